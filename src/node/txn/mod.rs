@@ -4,10 +4,12 @@
 //! a transaction changes until the commit, and enters the commit's steps into the partitions' logs. `docs/transactions.md` has
 //! the protocol.
 
+mod blocks;
 mod changes;
 mod commit;
 mod encounters;
 mod enter;
+mod finding;
 pub(crate) mod graph;
 mod numbers;
 mod reads;

@@ -1,0 +1,203 @@
+//! The blocks that a transaction makes: first ones of new entities, and the versions that its commit writes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+
+use super::{
+    Transaction,
+    changes::Base,
+    random_bytes,
+    values::{self, to_properties},
+};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::{
+        Cid, EdgeBlock, Generation, Marks, NodeBlock, VersionBlock,
+        look::Identity,
+        transaction::{Place, Write},
+    },
+    limits::LABEL_BYTES_MAX,
+    placement::PartitionId,
+    query::{Map, Node, NodeId, Relationship, RelationshipId},
+};
+
+impl Transaction {
+    pub(super) fn new_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> Result<Arc<Node>, ClusterError> {
+        let (stored, types) = to_properties(&properties)?;
+        check_names(labels.iter())?;
+        let block = NodeBlock { key: Some(fresh_key()?), properties: stored };
+        let block = encoded(block.encode_with(&values::marks(&labels, types)))?;
+        let id = NodeId(*Cid::of(&block).digest());
+        let node = Arc::new(Node { id, labels, properties });
+        self.changes.create_node(&node, block);
+        Ok(node)
+    }
+
+    pub(super) async fn new_edge(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> Result<Arc<Relationship>, ClusterError> {
+        let (stored, types) = to_properties(&properties)?;
+        check_names(std::iter::once(&kind))?;
+        let lives = self.lives_of([start, end]).await?;
+        let block = EdgeBlock {
+            label: kind.to_string(),
+            source: Cid::from_digest(start.0),
+            target: Cid::from_digest(end.0),
+            source_generation: lives[0],
+            target_generation: lives[1],
+            properties: stored,
+        };
+        let marks = Marks { edge_key: Some(fresh_key()?), types, ..Marks::default() };
+        let block = encoded(block.encode_with(&marks))?;
+        let id = RelationshipId(*Cid::of(&block).digest());
+        let edge = Arc::new(Relationship { id, kind, start, end, properties });
+        self.changes.create_edge(&edge, block);
+        Ok(edge)
+    }
+
+    /// The lives in which nodes are that a new edge connects.
+    async fn lives_of(&mut self, nodes: [NodeId; 2]) -> Result<[Generation; 2], ClusterError> {
+        let is_new = |changes: &super::Changes, node: &NodeId| {
+            changes.nodes.get(&node.0).is_some_and(|changed| changed.first.is_some())
+        };
+        // That they live is a part of what the transaction rests on: it has read them, or does so now.
+        let is_known =
+            |this: &Self, node: &NodeId| is_new(&this.changes, node) || this.changes.base(&node.0).is_some();
+        let unknown: BTreeSet<Identity> =
+            nodes.iter().filter(|node| !is_known(self, node)).map(|node| node.0).collect();
+        if !unknown.is_empty() {
+            self.living(unknown).await?;
+        }
+        let mut lives = [Generation::FIRST; 2];
+        for (life, node) in lives.iter_mut().zip(nodes) {
+            if !is_new(&self.changes, &node) {
+                let base = self.changes.base(&node.0).filter(|base| !base.deleted).ok_or_else(|| {
+                    let cid = Cid::from_digest(node.0);
+                    ClusterError::new(
+                        ErrorCode::EndpointMissing,
+                        format!("node {cid} of a relationship is deleted"),
+                    )
+                })?;
+                *life = Generation(base.generation);
+            }
+        }
+        Ok(lives)
+    }
+
+    /// What the commit writes, by partition.
+    pub(super) async fn writes(&mut self) -> Result<BTreeMap<PartitionId, Vec<Write>>, ClusterError> {
+        if self.changes.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        self.read_bases().await?;
+        let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
+        for (identity, changed) in &self.changes.nodes {
+            let cid = Cid::from_digest(*identity);
+            let now = changed.now.as_ref().map(|node| (&node.properties, Some(&node.labels)));
+            let write = self.write(cid, &Place::node(cid), changed.first.as_ref(), changed.is_first, now)?;
+            if let Some(write) = write {
+                writes.entry(self.shell.home_of(&cid)).or_default().push(write);
+            }
+        }
+        for (identity, changed) in &self.changes.edges {
+            let Some((source, label)) = &changed.place else { continue };
+            let (cid, source) = (Cid::from_digest(*identity), Cid::from_digest(*source));
+            let now = changed.now.as_ref().map(|edge| (&edge.properties, None));
+            let place = Place::edge(source, label, cid);
+            let write = self.write(cid, &place, changed.first.as_ref(), changed.is_first, now)?;
+            if let Some(write) = write {
+                writes.entry(self.shell.home_of(&source)).or_default().push(write);
+            }
+        }
+        Ok(writes)
+    }
+
+    /// Finds out which versions are to be followed, where that was forgotten.
+    async fn read_bases(&mut self) -> Result<(), ClusterError> {
+        let lacks = |first: &Option<Bytes>, identity: &Identity| {
+            first.is_none() && self.changes.base(identity).is_none()
+        };
+        let nodes = self.changes.nodes.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
+        let nodes: BTreeSet<Identity> = nodes.map(|(identity, _)| *identity).collect();
+        let edges = self.changes.edges.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
+        let edges: BTreeSet<Identity> = edges.map(|(identity, _)| *identity).collect();
+        if !nodes.is_empty() {
+            self.living(nodes).await?;
+        }
+        if !edges.is_empty() {
+            self.edges(edges).await?;
+        }
+        Ok(())
+    }
+
+    fn write(
+        &self,
+        identity: Cid,
+        place: &Place,
+        first: Option<&Bytes>,
+        is_first: bool,
+        now: Option<(&Map, Option<&BTreeSet<Arc<str>>>)>,
+    ) -> Result<Option<Write>, ClusterError> {
+        let version = |base: Base, now: Option<(&Map, Option<&BTreeSet<Arc<str>>>)>| {
+            let (properties, types) =
+                now.map_or_else(|| Ok(Default::default()), |(now, _)| to_properties(now))?;
+            let labels = now.and_then(|(_, labels)| labels).cloned().unwrap_or_default();
+            let block = VersionBlock {
+                identity,
+                previous: Cid::from_digest(base.version),
+                generation: Generation(base.generation),
+                deleted: now.is_none(),
+                properties,
+            };
+            encoded(block.encode_with(&values::marks(&labels, types))).map(|block| block.to_vec())
+        };
+        let write = |block, then| Some(Write { place: place.clone(), block, then });
+        match (first, now) {
+            // It came and went.
+            (Some(_), None) => Ok(None),
+            (Some(first), Some(_)) if is_first => Ok(write(first.to_vec(), None)),
+            (Some(first), now) => {
+                let base =
+                    Base { version: *identity.digest(), generation: Generation::FIRST.0, deleted: false };
+                Ok(write(first.to_vec(), Some(version(base, now)?)))
+            }
+            (None, now) => {
+                let base = self.changes.base(identity.digest()).ok_or_else(super::conflict)?;
+                Ok(write(version(base, now)?, None))
+            }
+        }
+    }
+}
+
+/// Tells entities apart that are equal otherwise.
+fn fresh_key() -> Result<String, ClusterError> {
+    let bytes: [u8; 15] = random_bytes()?;
+    Ok(data_encoding::BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+}
+
+fn encoded(block: Result<Bytes, crate::graph::ValueError>) -> Result<Bytes, ClusterError> {
+    block.map_err(|error| ClusterError::new(ErrorCode::Statement, error.to_string()))
+}
+
+pub(super) fn check_names<'a>(mut names: impl Iterator<Item = &'a Arc<str>>) -> Result<(), ClusterError> {
+    match names.find(|name| name.is_empty() || name.len() > LABEL_BYTES_MAX) {
+        None => Ok(()),
+        Some(name) => {
+            let what =
+                format!("a label or type has {} bytes, 1 to {LABEL_BYTES_MAX} are possible", name.len());
+            Err(ClusterError::new(ErrorCode::TooLarge, what))
+        }
+    }
+}
