@@ -137,6 +137,7 @@ impl<'a> Scan<'a> {
                 last = Some(offset..end);
                 (offset, next) = (end, next.next());
             } else if let Some(completed) = self.evidence(offset, next) {
+                let completed = self.first_of(completed, offset, next);
                 self.salvage(offset..completed.end, replay);
                 last = None;
                 (offset, next) = (completed.end, completed.next);
@@ -203,6 +204,17 @@ impl<'a> Scan<'a> {
         let marks = self.marks.iter().copied().chain(behind);
         let mark = marks.filter(|mark| mark.sequence >= next && mark.end > offset && !mutant!(M45));
         mark.max_by_key(|mark| mark.end).map(|mark| Completed { end: mark.end, next: mark.sequence.next() })
+    }
+
+    /// The first of several damaged batches, where its header says how long it is: the damaged header of the next one would
+    /// otherwise be taken for lost records, of any group.
+    fn first_of(&self, all: Completed, offset: u64, next: BatchSequence) -> Completed {
+        let header = self.batch_header(offset).filter(|header| header.sequence == next);
+        let first = header.map(|header| Completed {
+            end: offset + BATCH_HEADER_BYTES as u64 + u64::from(header.body_bytes),
+            next: next.next(),
+        });
+        first.filter(|first| first.end < all.end && first.next < all.next).unwrap_or(all)
     }
 
     /// Replays what can be read of a range that begins with a batch header, readable or not.

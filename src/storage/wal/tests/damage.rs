@@ -94,6 +94,23 @@ fn a_flipped_bit_in_a_sealed_segment_is_found_or_harmless() {
 }
 
 #[test]
+fn a_damaged_batch_header_behind_a_damaged_entry_loses_no_more_than_the_entry() {
+    let (mut writer, _) = open(closed().0);
+    let receipt = writer.write(&[append(1, 13..=13, 5)]).expect("a sound disk takes it");
+    let (_, entry, place) = *receipt.places.last().expect("an entry was written");
+    let (segment, header) = writer.tail();
+    writer.write(&[vote(2, 8, 3)]).expect("a sound disk takes it");
+    let mut disk = writer.close().expect("a sound disk takes it");
+    let name = segment_name(segment);
+    disk.flip_bit(&name, usize::try_from(place.offset).unwrap() + RECORD_HEADER_BYTES, 0);
+    disk.flip_bit(&name, usize::try_from(header).unwrap() + 16, 0);
+    let (mut writer, recovery) = open(disk);
+    assert_eq!(writer.mend(GroupId(1)), Some([entry.index].into()));
+    assert_eq!(recovery.groups.values().filter(|group| group.damage.is_some()).count(), 1);
+    assert_eq!(Some(recovery.groups[&GroupId(2)].hard_state), vote(2, 8, 3).hard_state);
+}
+
+#[test]
 fn a_lost_sector_anywhere_is_found_or_harmless() {
     let (disk, model) = closed();
     let name = segment_name(SegmentNumber(1));
