@@ -44,7 +44,10 @@ impl Durable {
             self.entries.truncate(from);
         }
         for entry in &write.entries {
-            self.entries.push(entry.term, Place { segment: None, offset: 0, length: 0 });
+            // One that another replica gives back stands where it stood.
+            if entry.index > self.entries.last().index {
+                self.entries.push(entry.term, Place { segment: None, offset: 0, length: 0 });
+            }
         }
         if let Some(meta) = &write.purge {
             self.begin_at(meta);

@@ -85,9 +85,10 @@ impl<M: StateMachine> World<M> {
         });
         let verdict = hosted.marks.look(group, replica, hosted.applied.index, hosted.start);
         let answered = hosted.answers.look(group, replica, host.clock.now(self.now).monotonic);
-        let decided = leads.then(|| self.decided.entry(group).or_default());
-        let committed = decided.filter(|decided| replica.commit() > **decided).map(|decided| {
-            *decided = replica.commit();
+        // Whatever its role: a leader that commits its own removal is none any more after that step.
+        let decided = self.decided.entry(group).or_default();
+        let before = std::mem::replace(decided, replica.commit().max(*decided));
+        let committed = (leads && replica.commit() > before).then(|| {
             let term = process.log.term_at(group, replica.commit());
             (replica.id(), replica.configuration().clone(), replica.commit(), term)
         });
