@@ -544,6 +544,16 @@ mutants! {
         "a request to a leader that was deposed";
     M198 Transactions Safety "a new leader of the oracle gives out numbers that others may have",
         "an election in the oracle's group";
+    M199 Transactions Safety "a leader lets readers in before its own number is committed",
+        "a partition's first reader, an election that loses the number, and a write";
+    M200 Transactions Safety "in the simulator's model, a deposed leader lets readers in",
+        "an election, and a reader that asks the leader before";
+    M201 Transactions Safety "in the simulator's model, a range leaves out rows that are only locked yet",
+        "a reader of a range while a transaction writes a row for the first time";
+    M202 Transactions Safety "in the simulator's model, a replica that is behind answers for a transaction's home",
+        "a reader at a locked row";
+    M203 Transactions Safety "in the simulator's model, the target of a new edge is looked at before the edge only",
+        "a node that is deleted while an edge to it is written";
 }
 
 #[cfg(test)]
@@ -579,7 +589,9 @@ mod tests {
     #[test]
     fn every_mutant_has_a_place_and_a_name_of_its_own() {
         let mut sources = String::new();
-        read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut sources);
+        for directory in ["src", "sim/src/transactions"] {
+            read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut sources);
+        }
         let mut names = BTreeSet::new();
         for mutant in Mutant::ALL {
             assert!(names.insert(mutant.id()), "{mutant} is there twice");

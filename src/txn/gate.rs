@@ -62,7 +62,7 @@ impl Gate {
     #[must_use]
     pub fn takes_readers(&mut self, applied: Index) -> bool {
         self.is_wanted = true;
-        self.numbered.is_some_and(|numbered| numbered <= applied)
+        self.numbered.is_some_and(|numbered| numbered <= applied || mutant!(M199))
     }
 
     /// A reader comes in. It may be answered by replicas that hold the leader's whole log of now, once it is sure that it

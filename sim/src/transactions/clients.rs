@@ -67,7 +67,7 @@ async fn single(model: &Model, client: u32, seen: &Seen) {
             _ => step().await,
         }
     };
-    if let Some(target) = target.filter(|_| number > Timestamp::ZERO) {
+    if let Some(target) = target.filter(|_| number > Timestamp::ZERO && !mutant!(M203)) {
         // The target may have been deleted since it was looked up.
         let place = place_of(target);
         let mut view = View::from([(place, model.admit(place, number).await)]);

@@ -8,28 +8,46 @@ use super::rows::{Row, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// One write, in no transaction.
     Single,
     Query,
     Transaction,
 }
 
-/// One operation. Times are steps of the run.
+/// One operation. Times are only compared with each other.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Event {
-    pub(super) kind: Kind,
-    pub(super) client: u32,
-    pub(super) begun: u64,
-    pub(super) ended: Option<u64>,
-    pub(super) reads: BTreeMap<Row, Value>,
-    pub(super) writes: Vec<Row>,
+pub(crate) struct Event {
+    pub(crate) kind: Kind,
+    pub(crate) client: u32,
+    pub(crate) begun: u64,
+    pub(crate) ended: Option<u64>,
+    pub(crate) reads: BTreeMap<Row, Value>,
+    pub(crate) writes: Vec<Row>,
     /// Whether the client was told that it happened. Nothing: it does not know.
-    pub(super) done: Option<bool>,
+    pub(crate) done: Option<bool>,
     /// The node that a new edge leads to.
-    pub(super) target: Option<Row>,
+    pub(crate) target: Option<Row>,
     /// The edge was written, and its target found deleted then.
-    pub(super) is_refused: bool,
+    pub(crate) is_refused: bool,
     /// The node that a transaction deletes, which no edge may lead to.
-    pub(super) deletes: Option<Row>,
+    pub(crate) deletes: Option<Row>,
+}
+
+impl Event {
+    /// One that has done nothing yet.
+    pub(crate) const fn new(kind: Kind, client: u32, begun: u64) -> Self {
+        Self {
+            kind,
+            client,
+            begun,
+            ended: None,
+            reads: BTreeMap::new(),
+            writes: Vec::new(),
+            done: None,
+            target: None,
+            is_refused: false,
+            deletes: None,
+        }
+    }
 }

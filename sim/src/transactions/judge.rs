@@ -13,7 +13,7 @@ use super::{
 use crate::check::{Check, Verdict, Violation};
 
 /// Judges what clients saw by what the rows have come to.
-pub(super) fn judge(events: &[Event], rows: &BTreeMap<Row, Value>) -> Verdict {
+pub(crate) fn judge(events: &[Event], rows: &BTreeMap<Row, Value>) -> Verdict {
     let mut written = vec![BTreeSet::new(); events.len()];
     for (row, value) in rows {
         for name in value {

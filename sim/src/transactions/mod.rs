@@ -4,15 +4,30 @@
 //! die, and any replica that has applied enough answers readers. Coordinators die at any step, answers are lost, entries
 //! arrive again much later, and a time-out may come at any moment.
 
+/// Whether a bug is planted in what is modelled here: the checks must notice those as well.
+#[cfg(kotoba_mutants)]
+macro_rules! mutant {
+    ($id:ident) => {
+        kotoba_db_cluster::mutants::active() == Some(kotoba_db_cluster::mutants::Mutant::$id)
+    };
+}
+#[cfg(not(kotoba_mutants))]
+macro_rules! mutant {
+    ($id:ident) => {
+        false
+    };
+}
+
 mod clients;
-mod event;
-mod judge;
+pub(crate) mod event;
+pub(crate) mod judge;
 mod leaders;
 mod model;
 mod oracle;
 mod partition;
-mod rows;
+pub(crate) mod rows;
 mod tasks;
+mod totals;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
@@ -132,7 +147,9 @@ impl<'a> Run<'a> {
             let rows: BTreeMap<_, _> = (0..world.rows)
                 .map(|row| (row, world.partitions[world.place(row)].newest().newest(row)))
                 .collect();
-            judge::judge(&world.events, &rows)
+            totals::check(&world.events, &rows)?;
+            judge::judge(&world.events, &rows)?;
+            world.partitions.iter().try_for_each(|partition| partition.has_kept_snapshots(world.rows))
         })
     }
 

@@ -195,6 +195,12 @@ impl Model {
 
     /// Lets a reader in: what is written later comes above its number.
     pub(super) async fn admit(&self, place: usize, number: Timestamp) -> usize {
+        if mutant!(M200)
+            && let Some(index) = self.with(|world| world.partitions[place].deposed_at)
+            && self.with(|world| world.choices.chance(Topic::Stale, 1, 100))
+        {
+            return index;
+        }
         loop {
             let admitted = self.with(|world| {
                 let partition = &mut world.partitions[place];
@@ -208,7 +214,9 @@ impl Model {
             if let Some((index, term)) = admitted
                 && self.with(|world| world.partitions[place].term) == term
             {
-                return self.reached(place, index, term).await;
+                let index = self.reached(place, index, term).await;
+                self.with(|world| world.partitions[place].admitted.push((number, index)));
+                return index;
             }
         }
     }
@@ -271,7 +279,8 @@ impl Model {
     async fn record(&self, holder: Holder) -> Option<Record> {
         let home = holder.home.0 as usize;
         let fresh = self.fresh(home).await;
-        self.at_replica(home, fresh, |rows| rows.records.get(&holder.attempt).cloned())
+        let least = if mutant!(M202) { fresh.saturating_sub(3) } else { fresh };
+        self.at_replica(home, least, |rows| rows.records.get(&holder.attempt).cloned())
     }
 
     /// Asks a transaction's home to abort it, and does here what the home has decided.
@@ -324,18 +333,7 @@ impl Model {
     pub(super) fn begin_event(&self, kind: Kind, client: u32) -> Name {
         self.with(|world| {
             let (name, begun) = (world.events.len() as Name, world.time);
-            world.events.push(Event {
-                kind,
-                client,
-                begun,
-                ended: None,
-                reads: BTreeMap::new(),
-                writes: Vec::new(),
-                done: None,
-                target: None,
-                is_refused: false,
-                deletes: None,
-            });
+            world.events.push(Event::new(kind, client, begun));
             name
         })
     }

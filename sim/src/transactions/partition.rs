@@ -7,6 +7,7 @@ use kotoba_db_cluster::{
 };
 
 use super::rows::{Entry, RequestId, Rows};
+use crate::check::{Check, Verdict, Violation};
 
 #[derive(Debug)]
 struct Logged {
@@ -41,6 +42,10 @@ pub(super) struct Partition {
     outcomes: Vec<Outcome>,
     pub(super) term: u64,
     pub(super) gate: Gate,
+    /// The numbers of readers, each with the index from which on replicas answer it.
+    pub(super) admitted: Vec<(Timestamp, usize)>,
+    /// What the leader before this one has applied.
+    pub(super) deposed_at: Option<usize>,
     stamps: u64,
 }
 
@@ -49,7 +54,17 @@ impl Partition {
         let mut gate = Gate::new(Index::ZERO);
         gate.on_applied(Index::ZERO, Timestamp::ZERO);
         let states = vec![Rows::default()];
-        Self { here, log: Vec::new(), states, outcomes: Vec::new(), term: 1, gate, stamps: 0 }
+        Self {
+            here,
+            log: Vec::new(),
+            states,
+            outcomes: Vec::new(),
+            term: 1,
+            gate,
+            admitted: Vec::new(),
+            deposed_at: None,
+            stamps: 0,
+        }
     }
 
     pub(super) fn applied(&self) -> usize {
@@ -120,10 +135,30 @@ impl Partition {
         Some((&self.log[applied - 1].entry, outcome))
     }
 
+    /// Nothing was written below the number of a reader that was let in, whether it came to look there or not, but what it
+    /// would have found locked. Versions stay, so the last state speaks for all before it.
+    pub(super) fn has_kept_snapshots(&self, rows: u32) -> Verdict {
+        for &(number, index) in &self.admitted {
+            let state = self.state(index);
+            for row in 0..rows {
+                let (then, now) = (state.below(row, number), self.newest().below(row, number));
+                let locked = state.locked.get(&row).map(|(name, _)| name);
+                if now != then && !now.iter().eq(then.iter().chain(locked)) {
+                    let what = format!(
+                        "below {number}, row {row} was {then:?} when a reader was let in, and became {now:?}"
+                    );
+                    return Err(Violation::new(Check::Invariant, what));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// The leader dies. Its successor has so many of the entries that were not applied.
     pub(super) fn elect(&mut self, kept: usize) {
         self.log.truncate(self.applied() + kept);
         self.term += 1;
+        self.deposed_at = Some(self.applied());
         self.gate = Gate::new(Index(self.log.len() as u64));
         self.gate.on_applied(Index(self.applied() as u64), self.newest().clock);
         // Raft's own empty entry.

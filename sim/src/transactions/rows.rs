@@ -8,11 +8,11 @@ use kotoba_db_cluster::{
 };
 
 /// A row. It lies in the partition that its remainder names.
-pub(super) type Row = u32;
+pub(crate) type Row = u32;
 /// Somebody who does something: see [`Event`](super::event::Event).
-pub(super) type Name = u32;
+pub(crate) type Name = u32;
 /// Who has written a row.
-pub(super) type Value = Vec<Name>;
+pub(crate) type Value = Vec<Name>;
 pub(super) type Entry = txn::Entry<(Row, Name), (Row, Value)>;
 
 /// Names what is executed once: the first outcome is everybody's.
@@ -49,7 +49,7 @@ impl Rows {
 
     /// Whether a row is there, or may be soon.
     pub(super) fn has(&self, row: Row) -> bool {
-        self.versions.contains_key(&row) || self.locked.contains_key(&row)
+        self.versions.contains_key(&row) || (self.locked.contains_key(&row) && !mutant!(M201))
     }
 
     /// Applies an entry under its session.
