@@ -20,12 +20,14 @@ impl FeatureLevel {
     /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
     pub const FIRST: Self = Self(1);
     /// The highest one that this program can do.
-    pub const CURRENT: Self = Self::TRANSACTIONS;
+    pub const CURRENT: Self = Self::CATALOGUE;
     /// Snapshots and digests describe contents, not rows.
     #[cfg(any(feature = "node", all(test, feature = "graph")))]
     pub(crate) const CONTENTS: Self = Self(2);
     /// Transactions, and with them labels.
     pub(crate) const TRANSACTIONS: Self = Self(3);
+    /// Constraints and users, and single operations that have labels and say what they did.
+    pub(crate) const CATALOGUE: Self = Self(4);
 
     /// Its number, from 1.
     #[must_use]

@@ -8,11 +8,13 @@ pub(crate) const CONFLICT: &str = "Neo.TransientError.Transaction.Outdated";
 const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.TransactionCommitFailed";
 /// Nothing has changed, and it may work soon: drivers try again.
 const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
+const CONSTRAINT: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
 
 /// What a driver is told of an error.
 pub(crate) fn statement_code(error: &ClusterError) -> &'static str {
     match error.code() {
         ErrorCode::Conflict => CONFLICT,
+        ErrorCode::Constraint => CONSTRAINT,
         ErrorCode::UnknownOutcome => UNKNOWN_OUTCOME,
         ErrorCode::Statement | ErrorCode::TooLarge | ErrorCode::MalformedValue => {
             "Neo.ClientError.Statement.ArgumentError"
@@ -28,6 +30,8 @@ pub(crate) fn of_statement(code: &str, message: &str) -> ClusterError {
     let of_code = match code {
         CONFLICT => ErrorCode::Conflict,
         UNKNOWN_OUTCOME => ErrorCode::UnknownOutcome,
+        // Drivers know a node that still has relationships under the same code.
+        CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
         UNAVAILABLE => ErrorCode::Unavailable,
         code if code.starts_with("Neo.DatabaseError") && !code.contains(".Schema.") => ErrorCode::Internal,
         _ => ErrorCode::Statement,

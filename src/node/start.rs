@@ -403,7 +403,14 @@ impl<S: GraphStore> Loaded<S> {
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);
         let (peer, level, numbers) = (membership.peer, last.level(), last.numbers());
-        let held = Held { peer, begun, level, numbers, meta: last.into_state() };
+        let held = Held {
+            peer,
+            begun,
+            level,
+            numbers,
+            registers: last.registers().clone(),
+            meta: last.into_state(),
+        };
         held.forget_ended(&store, &mut writer, &mut recovery)?;
         Ok(Self { store, writer, recovery, held })
     }
@@ -444,6 +451,7 @@ impl<S: GraphStore> Loaded<S> {
             meta: RwLock::new(Arc::clone(&meta)),
             level: level.number().into(),
             numbers: held.numbers.into(),
+            registers: watch::channel(Arc::new(held.registers)).0,
             numbers_wanted,
             hints: RwLock::default(),
             log: wal_metrics,

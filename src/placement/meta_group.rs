@@ -10,13 +10,15 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{DecodeError, MetaCommand, MetaOutcome, MetaState, codec};
+use super::{DecodeError, MetaCommand, MetaOutcome, MetaState, RegisterChange, Registers, codec};
 use crate::{level::FeatureLevel, raft::PeerId};
 
 /// Behind it stand the level and the bytes of the [`MetaState`]. Written above the first level only.
 const STATE_VERSION: u8 = 4;
 /// The same with the reserved numbers behind the level. Written only where there are any.
 const STATE_VERSION_WITH_NUMBERS: u8 = 5;
+/// The same with the registers behind the numbers. Written only where one was set.
+const STATE_VERSION_WITH_REGISTERS: u8 = 6;
 const COMMAND_VERSION: u8 = 2;
 
 /// The state of the meta group.
@@ -25,6 +27,7 @@ pub struct MetaGroup {
     state: MetaState,
     level: FeatureLevel,
     numbers: u64,
+    registers: Registers,
 }
 
 /// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
@@ -51,6 +54,8 @@ pub enum LevelCommand {
         /// The last one.
         up_to: u64,
     },
+    /// Changes a register.
+    Set(RegisterChange),
 }
 
 /// Why the level did not allow a command. The state is unchanged.
@@ -83,7 +88,19 @@ impl MetaGroup {
     /// The state of a cluster at a level.
     #[must_use]
     pub const fn new(state: MetaState, level: FeatureLevel) -> Self {
-        Self { state, level, numbers: 0 }
+        Self { state, level, numbers: 0, registers: Registers::EMPTY }
+    }
+
+    /// The same with numbers reserved up to there, and these registers.
+    #[must_use]
+    pub fn with(self, numbers: u64, registers: Registers) -> Self {
+        Self { numbers, registers, ..self }
+    }
+
+    /// What it keeps for others.
+    #[must_use]
+    pub const fn registers(&self) -> &Registers {
+        &self.registers
     }
 
     /// Up to where numbers for transactions are reserved.
@@ -121,6 +138,11 @@ impl MetaGroup {
             LevelCommand::Admit { .. } if self.level == FeatureLevel::FIRST => None,
             LevelCommand::Admit { level, command } => Some(self.carry_out(command, level)),
             LevelCommand::Reserve { .. } if self.level < FeatureLevel::TRANSACTIONS => None,
+            LevelCommand::Set(_) if self.level < FeatureLevel::CATALOGUE => None,
+            LevelCommand::Set(change) => {
+                self.registers.apply(change);
+                Some(Ok(MetaOutcome::Done))
+            }
             LevelCommand::Reserve { up_to } => {
                 self.numbers = self.numbers.max(up_to);
                 Some(Ok(MetaOutcome::Done))
@@ -155,6 +177,9 @@ impl MetaGroup {
             return state;
         }
         let mut bytes = match self.numbers {
+            numbers if self.registers.version() > 0 => {
+                codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, numbers, &self.registers))
+            }
             0 => codec::encode(STATE_VERSION, &self.level),
             numbers => codec::encode(STATE_VERSION_WITH_NUMBERS, &(self.level, numbers)),
         };
@@ -179,6 +204,14 @@ impl MetaGroup {
                     return Err(DecodeError::Contradiction("numbers are told of, and there are none"));
                 }
                 ((level, numbers), state)
+            }
+            Some((&STATE_VERSION_WITH_REGISTERS, body)) => {
+                let ((level, numbers, registers), state): ((FeatureLevel, u64, Registers), _) =
+                    postcard::take_from_bytes(body).map_err(malformed)?;
+                if registers.version() == 0 || level < FeatureLevel::CATALOGUE {
+                    return Err(DecodeError::Contradiction("registers are told of, and there are none"));
+                }
+                return Ok(Self::new(MetaState::decode(state)?, level).with(numbers, registers));
             }
             Some(_) | None => {
                 return MetaState::decode(bytes).map(|state| Self::new(state, FeatureLevel::FIRST));
@@ -208,7 +241,7 @@ impl LevelCommand {
             Self::Admit { command, .. } if !lets_in(command) => {
                 Err(DecodeError::Contradiction("a node is let in by a command that lets in nobody"))
             }
-            Self::Admit { .. } | Self::Raise { .. } | Self::Reserve { .. } => Ok(command),
+            Self::Admit { .. } | Self::Raise { .. } | Self::Reserve { .. } | Self::Set(_) => Ok(command),
         }
     }
 }

@@ -21,6 +21,7 @@ mod member;
 mod meta;
 mod meta_group;
 mod plan;
+mod registers;
 mod ring;
 mod step;
 
@@ -36,6 +37,7 @@ pub use member::{Announcement, Duty, Member, MemberStatus};
 pub use meta::MetaState;
 pub use meta_group::{LevelCommand, LevelRefusal, MetaGroup};
 pub use plan::{Outstanding, Plan};
+pub use registers::{Register, RegisterChange, Registers};
 pub use ring::{HashRing, RingError, partition_of};
 pub use step::{next_step, next_step_towards};
 

@@ -640,12 +640,26 @@ pub struct LookupResponse {
     pub staleness: ::core::option::Option<Staleness>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DrawRequest {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrawRequest {
+    /// The version of the meta group's registers that the asking node knows.
+    #[prost(uint64, tag = "1")]
+    pub registers: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrawResponse {
     #[prost(uint64, tag = "1")]
     pub number: u64,
+    /// The registers, where they are later than that.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub registers: ::prost::bytes::Bytes,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRegisterRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub change: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRegisterResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookRequest {
     #[prost(message, repeated, tag = "1")]
@@ -4050,6 +4064,36 @@ pub mod transaction_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.TransactionService", "Draw"));
             self.inner.unary(req, path, codec).await
         }
+        /// Between nodes only: has the meta group, which the asked node leads, look at a change of its registers.
+        pub async fn set_register(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetRegisterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRegisterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kotoba.cluster.v1.TransactionService/SetRegister",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "kotoba.cluster.v1.TransactionService",
+                        "SetRegister",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Between nodes only: what a transaction sees of partitions that the asked node leads.
         pub async fn look(
             &mut self,
@@ -4103,6 +4147,14 @@ pub mod transaction_service_server {
             &self,
             request: tonic::Request<super::DrawRequest>,
         ) -> std::result::Result<tonic::Response<super::DrawResponse>, tonic::Status>;
+        /// Between nodes only: has the meta group, which the asked node leads, look at a change of its registers.
+        async fn set_register(
+            &self,
+            request: tonic::Request<super::SetRegisterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRegisterResponse>,
+            tonic::Status,
+        >;
         /// Between nodes only: what a transaction sees of partitions that the asked node leads.
         async fn look(
             &self,
@@ -4263,6 +4315,52 @@ pub mod transaction_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DrawSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kotoba.cluster.v1.TransactionService/SetRegister" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetRegisterSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::SetRegisterRequest>
+                    for SetRegisterSvc<T> {
+                        type Response = super::SetRegisterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetRegisterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::set_register(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetRegisterSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

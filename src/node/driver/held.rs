@@ -39,6 +39,8 @@ pub(crate) struct Held {
     pub(crate) level: FeatureLevel,
     /// Up to where numbers for transactions are reserved there.
     pub(crate) numbers: u64,
+    /// Its registers there.
+    pub(crate) registers: crate::placement::Registers,
 }
 
 impl Held {

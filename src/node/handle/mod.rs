@@ -32,7 +32,7 @@ use self::{
 use crate::{
     graph::{Outcome, transaction::Answer},
     level::FeatureLevel,
-    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState},
+    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Registers},
     raft::{
         Body, GroupId, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term, TransferOutcome,
     },
@@ -171,6 +171,8 @@ pub(crate) struct Shared {
     pub(crate) level: AtomicU32,
     /// Up to where numbers for transactions are reserved. It only rises.
     pub(crate) numbers: AtomicU64,
+    /// The meta group's registers, as far as they are known here. Their version only rises.
+    pub(crate) registers: watch::Sender<Arc<Registers>>,
     /// Partitions whose leader, which is this node in that term, wants a number.
     pub(crate) numbers_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
     /// Per group: who leads, as far as this node knows.
@@ -280,10 +282,27 @@ impl Shared {
         FeatureLevel::common(self.level.load(Ordering::Acquire))
     }
 
+    /// The meta group's registers.
+    pub(crate) fn registers(&self) -> Arc<Registers> {
+        Arc::clone(&self.registers.borrow())
+    }
+
+    /// Remembers registers that are committed, unless later ones are known.
+    pub(crate) fn learn_registers(&self, registers: &Registers) {
+        self.registers.send_if_modified(|known| {
+            let is_later = registers.version() > known.version();
+            if is_later {
+                *known = Arc::new(registers.clone());
+            }
+            is_later
+        });
+    }
+
     /// Remembers what the meta group decided, and returns it, unless something later is known.
     pub(crate) fn learn_meta(&self, meta: MetaGroup) -> Option<Arc<MetaState>> {
         self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
         self.numbers.fetch_max(meta.numbers(), Ordering::AcqRel);
+        self.learn_registers(meta.registers());
         let meta = meta.into_state();
         let mut known = self.meta.write().expect("no holder of this lock panics");
         if meta.map.epoch < known.map.epoch {

@@ -54,6 +54,11 @@ impl Routing {
         self.handle.shared.level()
     }
 
+    /// The meta group's registers.
+    pub(crate) fn registers(&self) -> Arc<crate::placement::Registers> {
+        self.handle.shared.registers()
+    }
+
     /// This node's replica of the group, while it is in service. One that is not, or has not received its
     /// state yet, counts for nothing: its requests go to other nodes, as if it were not there.
     fn own(&self, group: GroupId) -> Option<Arc<GroupHint>> {

@@ -18,7 +18,8 @@ impl Services {
 
 /// What one is told that is a member.
 pub(super) fn joined(routing: &Routing) -> v1::JoinResponse {
-    let meta = MetaGroup::new(MetaState::clone(&routing.meta()), routing.level());
+    let meta = MetaGroup::new(MetaState::clone(&routing.meta()), routing.level())
+        .with(0, (*routing.registers()).clone());
     v1::JoinResponse { config: Some(config_of(routing)), meta_state: meta.encode().into() }
 }
 

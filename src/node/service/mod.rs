@@ -421,8 +421,15 @@ impl TransactionService for Services {
         answer(self.do_transact(request.into_inner()))
     }
 
-    async fn draw(&self, _request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {
-        answer(self.do_draw().await)
+    async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {
+        answer(async { self.serving()?.transactions.answer_draw(request.into_inner()).await }.await)
+    }
+
+    async fn set_register(
+        &self,
+        request: Request<v1::SetRegisterRequest>,
+    ) -> Result<Response<v1::SetRegisterResponse>, Status> {
+        answer(async { self.serving()?.transactions.answer_set(request.into_inner()).await }.await)
     }
 
     async fn look(&self, request: Request<v1::LookRequest>) -> Result<Response<v1::LookResponse>, Status> {

@@ -40,11 +40,6 @@ impl Services {
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 
-    pub(super) async fn do_draw(&self) -> Result<v1::DrawResponse, ClusterError> {
-        let number = self.serving()?.transactions.draw_here().await.ok_or(ClusterError::NoLeader)?;
-        Ok(v1::DrawResponse { number: number.0 })
-    }
-
     pub(super) async fn do_look(&self, request: v1::LookRequest) -> Result<v1::LookResponse, ClusterError> {
         self.serving()?.transactions.answer(request).await
     }

@@ -152,7 +152,7 @@ impl<S: GraphStore> Machine<S> {
             Kind::Graph(machine) => apply_graph(machine, &self.store, entries),
             Kind::Meta { state, applied, digest } => {
                 let mut batch = Batch::default();
-                let before = state.state().clone();
+                let (before, registers) = (state.state().clone(), state.registers().version());
                 let skipped = entries.partition_point(|entry| entry.index <= applied.index);
                 for entry in &entries[skipped..] {
                     *applied = entry.position();
@@ -164,8 +164,8 @@ impl<S: GraphStore> Machine<S> {
                 }
                 *digest = commit_meta(&self.store, state, *applied)?;
                 batch.digest = *digest;
-                if *state.state() != before {
-                    // Which replicas this node has must not be forgotten once they have voted.
+                if *state.state() != before || state.registers().version() != registers {
+                    // Which replicas this node has must not be forgotten once they have voted, nor who may log on.
                     self.store.persist()?;
                 }
                 if !batch.outcomes.is_empty() {

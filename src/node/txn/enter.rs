@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// How long one answer is waited for.
-const ANSWER: Duration = Duration::from_secs(2);
+pub(super) const ANSWER: Duration = Duration::from_secs(2);
 
 impl Transactions {
     /// Enters an entry under a session of its own.

@@ -13,6 +13,7 @@ mod finding;
 pub(crate) mod graph;
 mod numbers;
 mod reads;
+mod registers;
 pub(crate) mod statements;
 mod tidy;
 mod values;
@@ -99,7 +100,7 @@ impl Transactions {
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
         let until = Instant::now() + self.coordinator.deadline;
-        self.await_level(until).await?;
+        self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
         let number = self.draw(until).await?;
         let (age, coordinator) = (age.unwrap_or(number), self.own);
         let attempt = Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) };
@@ -115,14 +116,13 @@ impl Transactions {
     }
 
     /// A cluster that has just begun, or was upgraded, gets there by itself.
-    async fn await_level(&self, until: Instant) -> Result<(), ClusterError> {
-        while self.coordinator.handle.shared.level() < FeatureLevel::TRANSACTIONS {
+    async fn await_level(&self, needed: FeatureLevel, until: Instant) -> Result<(), ClusterError> {
+        while self.coordinator.handle.shared.level() < needed {
             if Instant::now() >= until {
                 let level = self.coordinator.handle.shared.level();
                 let what = format!(
-                    "the cluster has feature level {level}, and transactions need {}: a member runs an earlier version, is \
-                     away, or holds the level down",
-                    FeatureLevel::TRANSACTIONS
+                    "the cluster has feature level {level}, and this needs {needed}: a member runs an earlier version, is \
+                     away, or holds the level down"
                 );
                 return Err(ClusterError::new(ErrorCode::Unavailable, what));
             }

@@ -16,7 +16,7 @@ use crate::{
         handle::{AppliedOutcome, Command, NodeHandle, ReadUntil},
         routing::Route,
     },
-    placement::LevelCommand,
+    placement::{LevelCommand, Registers},
     raft::{GroupId, Index, ReadMode, Term},
     runtime::left,
     txn::{Oracle, Timestamp},
@@ -98,7 +98,8 @@ pub(super) async fn provide(
 }
 
 impl Transactions {
-    /// A number larger than all that were given out before.
+    /// A number larger than all that were given out before. Afterwards this node knows the registers as they were at the
+    /// call, or later ones.
     pub(super) async fn draw(&self, until: Instant) -> Result<Timestamp, ClusterError> {
         for attempt in 0.. {
             let number = match self.coordinator.routing.route(GroupId::META, attempt) {
@@ -125,17 +126,36 @@ impl Transactions {
     }
 
     /// The same, where this node leads the meta group.
-    pub(crate) async fn draw_here(&self) -> Option<Timestamp> {
+    async fn draw_here(&self) -> Option<Timestamp> {
         let (asker, answer) = oneshot::channel();
         self.numbers.send(asker).ok()?;
         answer.await.ok().flatten()
     }
 
+    /// Answers another node.
+    pub(crate) async fn answer_draw(
+        &self,
+        request: v1::DrawRequest,
+    ) -> Result<v1::DrawResponse, ClusterError> {
+        let number = self.draw_here().await.ok_or(ClusterError::NoLeader)?;
+        let known = self.coordinator.handle.shared.registers();
+        let registers = if known.version() > request.registers { known.encode() } else { Vec::new() };
+        Ok(v1::DrawResponse { number: number.0, registers: registers.into() })
+    }
+
     async fn draw_at(&self, address: &str) -> Result<Timestamp, ClusterError> {
         let mut client = self.coordinator.channels.transactions(address)?;
         let call = |request| async move { client.draw(request).await };
-        let answer = net::within(self.coordinator.deadline, v1::DrawRequest {}, call).await;
+        let shared = &self.coordinator.handle.shared;
+        let request = v1::DrawRequest { registers: shared.registers().version() };
+        let answer = net::within(self.coordinator.deadline, request, call).await;
         let answer = answer.map_err(|status| errors::of_status(&status))?.into_inner();
+        if !answer.registers.is_empty() {
+            let registers = Registers::decode(&answer.registers);
+            shared.learn_registers(
+                &registers.ok_or_else(|| errors::malformed("the registers cannot be read"))?,
+            );
+        }
         Ok(Timestamp(answer.number))
     }
 }

@@ -134,6 +134,7 @@ fn shared(nodes: &[&str]) -> Arc<Shared> {
         meta: RwLock::new(Arc::new(meta)),
         level: FeatureLevel::FIRST.number().into(),
         numbers: 0.into(),
+        registers: tokio::sync::watch::channel(Arc::default()).0,
         numbers_wanted: mpsc::unbounded_channel().0,
         hints: RwLock::new(hints),
         metrics: Metrics::default(),

@@ -1,0 +1,113 @@
+//! What the meta group keeps for others: small values that it does not look into, changed by compare-and-set.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+
+use serde::{Deserialize, Serialize};
+
+/// Changes that are remembered, for those whose answer was lost.
+const WRITERS_MAX: usize = 64;
+
+/// Names a value. New ones are added at the end: the place in this list is their number in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Register {
+    /// Indexes and constraints.
+    Catalogue,
+    /// Who may log on.
+    Users,
+}
+
+/// All values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Registers {
+    version: u64,
+    values: BTreeMap<Register, Vec<u8>>,
+    writers: Vec<u64>,
+}
+
+/// Replaces a value, unless any was changed since it was read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RegisterChange {
+    /// Which one.
+    pub register: Register,
+    /// The [`Registers::version`] that was read.
+    pub read: u64,
+    /// Tells this change from others.
+    pub writer: u64,
+    /// What it is to be.
+    pub value: Vec<u8>,
+}
+
+impl Registers {
+    pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
+
+    /// How many changes there were.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// A value: empty until it is set.
+    #[must_use]
+    pub fn get(&self, register: Register) -> &[u8] {
+        self.values.get(&register).map_or(&[], Vec::as_slice)
+    }
+
+    /// Makes a change, if nothing came between.
+    pub fn apply(&mut self, change: RegisterChange) {
+        if change.read != self.version {
+            return;
+        }
+        self.version = self.version.saturating_add(1);
+        self.values.insert(change.register, change.value);
+        self.writers.insert(0, change.writer);
+        self.writers.truncate(WRITERS_MAX);
+    }
+
+    /// Whether a change was made. `None`: it still can be, or that is too long ago.
+    #[must_use]
+    pub fn has(&self, change: &RegisterChange) -> Option<bool> {
+        let later = usize::try_from(self.version.checked_sub(change.read)?.checked_sub(1)?).ok()?;
+        self.writers.get(later).map(|writer| *writer == change.writer)
+    }
+
+    /// Their bytes.
+    ///
+    /// # Panics
+    /// Never: plain data always encodes.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(self).expect("plain data always encodes")
+    }
+
+    /// Reads them back.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_changes_of_one_version_the_first_is_made_and_both_learn_it() {
+        let change = |read, writer: u8| RegisterChange {
+            register: Register::Users,
+            read,
+            writer: writer.into(),
+            value: [writer].into(),
+        };
+        let (mut registers, first, second) = (Registers::default(), change(0, 7), change(0, 8));
+        assert_eq!(registers.has(&first), None);
+        for change in [first.clone(), second.clone(), change(1, 9), first.clone()] {
+            registers.apply(change);
+        }
+        assert_eq!((registers.has(&first), registers.has(&second)), (Some(true), Some(false)));
+        assert_eq!(registers.encode(), [2, 1, 1, 1, 9, 2, 9, 7]);
+        assert_eq!((registers.get(Register::Users), registers.get(Register::Catalogue)), (&[9][..], &[][..]));
+        (2..100).for_each(|read| registers.apply(change(read, 0)));
+        assert_eq!(registers.has(&first), None);
+    }
+}
