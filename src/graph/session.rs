@@ -240,11 +240,13 @@ impl Sessions {
         session.forget_below(group, overlay, request.acked_below);
         let id = request.request_id.0;
         let remembered = session.position(id).is_ok();
-        if !remembered && id >= session.row.open_from {
-            return Ok(Admission::New);
-        }
+        let is_new = !remembered && id >= session.row.open_from;
+        // Also where no outcome follows, as at a locked row: what was begun or forgotten here must reach the session's row.
         session.row.last_used = index;
         self.note_change(client);
+        if is_new {
+            return Ok(Admission::New);
+        }
         if remembered {
             let row = overlay.get(outcome_key(group, client, id))?;
             return recall(row, &request.print).map(Admission::Answer);

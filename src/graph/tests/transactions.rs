@@ -134,6 +134,28 @@ fn operations_of_clients_wait_at_locked_rows() {
 }
 
 #[test]
+fn a_replica_that_restarts_behind_a_request_at_a_locked_row_stays_like_the_others() {
+    // One client's session begins with that request, the other one's forgets an outcome by it.
+    for client in ["newcomer", "coordinator"] {
+        let [running, restarted] = [false, true].map(|restarts| {
+            let mut partition = Partition::new();
+            let lock = |age| Entry::Lock { holder: holder(age, HERE), writes: vec![first("a").1] };
+            assert_eq!(partition.enter(&lock(3)), Done::Locked);
+            let bench = &mut partition.bench;
+            let payload = entry_bytes(client, RequestId(2), RequestId(2), &lock(4));
+            for _ in 0..2 {
+                bench.apply(&[(bench.machine.applied().index.next(), Term(1), &payload)]);
+                if restarts {
+                    bench.machine = GraphMachine::open(&bench.store, GROUP).unwrap();
+                }
+            }
+            bench.machine.digest()
+        });
+        assert_eq!(running, restarted, "{client}");
+    }
+}
+
+#[test]
 fn a_transaction_within_a_partition_needs_what_it_read() {
     let mut partition = Partition::new();
     let (node, create) = first("a");
