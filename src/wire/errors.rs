@@ -76,6 +76,8 @@ pub(crate) fn of_status(status: &Status) -> ClusterError {
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Unknown | Code::Aborted => {
             ErrorCode::Network
         }
+        // No node has sent a status that has a cause: HTTP/2 has ended the stream or the connection.
+        Code::Internal if std::error::Error::source(status).is_some() => ErrorCode::Network,
         Code::ResourceExhausted | Code::OutOfRange => ErrorCode::TooLarge,
         Code::Unauthenticated => ErrorCode::Tls,
         Code::Unimplemented => ErrorCode::ProtocolVersion,
