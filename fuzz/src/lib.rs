@@ -13,7 +13,9 @@
 //! | [`wal_recover`] | recovery of the log, from damaged and forged disks | everything that was ever written |
 //! | [`graph_ops`] | the graph's state machine, sessions, snapshots | a naive twin |
 //! | [`world`] | a cluster in the simulator's world | all of the simulator's checks |
+//! | [`bolt_talk`] | one `bolt::Connection` | one answer to each message; values come back as they were sent |
 
+pub mod bolt_talk;
 mod choices;
 pub mod graph_ops;
 pub mod raft_step;
@@ -55,6 +57,7 @@ pub const TARGETS: &[Target] = &[
         bytes_max: 4096,
     },
     Target { name: "world", run: world::run, situations: world::SITUATIONS, bytes_max: 4096 },
+    Target { name: "bolt_talk", run: bolt_talk::run, situations: bolt_talk::SITUATIONS, bytes_max: 4096 },
 ];
 
 #[cfg(test)]

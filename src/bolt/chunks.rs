@@ -72,6 +72,11 @@ impl Dechunker {
         None
     }
 
+    /// Whether a message has begun and not ended.
+    pub(super) fn is_within_message(&self) -> bool {
+        self.half_length.is_some() || self.chunk_left > 0 || !self.message.is_empty() || self.is_skipping
+    }
+
     /// Takes a byte of the next part's length. Whether that is known now, and zero.
     fn length_is_zero(&mut self, bytes: &mut &[u8]) -> bool {
         let Some((&byte, rest)) = bytes.split_first() else { return false };

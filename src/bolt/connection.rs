@@ -189,6 +189,15 @@ impl Connection {
         self.write_failure(code, message);
     }
 
+    /// Ends the connection at any moment, and tells the client why if it speaks Bolt. What it has asked must not be answered
+    /// any more.
+    pub fn dismiss(&mut self, code: &'static str, message: &str) {
+        if self.dialect.is_some() && !self.is_closed() {
+            self.write_failure(code, message);
+        }
+        (self.state, self.asked) = (State::Closed, None);
+    }
+
     /// Tells the client that the server is still there.
     pub fn keep_alive(&mut self) {
         if !matches!(self.state, State::Greeting(_) | State::Closed) {
@@ -210,6 +219,16 @@ impl Connection {
     /// Whether to close the connection, as soon as all output is sent.
     pub fn is_closed(&self) -> bool {
         matches!(self.state, State::Closed)
+    }
+
+    /// Whether the client has logged on, and not off again.
+    pub fn is_logged_on(&self) -> bool {
+        self.state.is_logged_on()
+    }
+
+    /// Whether the client has begun a message and not ended it.
+    pub fn is_within_message(&self) -> bool {
+        self.dechunker.is_within_message()
     }
 
     /// What the client says of itself, once it has.
@@ -257,7 +276,8 @@ impl Connection {
             return Ok(None);
         }
         let Received::Whole(message) = received else {
-            return Err(invalid("A message is too long: send fewer rows at a time."));
+            let most = self.message_bytes_max();
+            return Err(invalid(format!("A message is longer than {most} bytes: send fewer rows at a time.")));
         };
         let mut limits = self.settings.limits;
         if !self.is_known {

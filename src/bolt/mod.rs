@@ -23,7 +23,8 @@
 //! Clients send several messages in one go, without waiting for answers; each is asked for when its turn comes. After a
 //! failure all others up to the client's RESET are ignored.
 //!
-//! TLS, and a time within which clients have to log on, are the embedder's business.
+//! TLS is the embedder's business, and so is time: it [dismisses](Connection::dismiss) a client that takes too long to [log
+//! on](Connection::is_logged_on) or to [end a message](Connection::is_within_message).
 //!
 //! # Where to read
 //!
