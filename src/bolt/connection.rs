@@ -271,13 +271,15 @@ impl Connection {
 
     /// Looks into the next message. `None`: it is answered already.
     fn take(&mut self, received: Received) -> Result<Option<Request>, Failure> {
-        if matches!(self.state, State::Failed) && received.tag() != Some(tag::GOODBYE) {
+        if matches!(self.state, State::Failed) && !matches!(received.tag(), Some(tag::GOODBYE | tag::RESET)) {
             self.write_ignored();
             return Ok(None);
         }
         let Received::Whole(message) = received else {
             let most = self.message_bytes_max();
-            return Err(invalid(format!("A message is longer than {most} bytes: send fewer rows at a time.")));
+            return Err(invalid(format!(
+                "A message is longer than {most} bytes: send fewer rows at a time."
+            )));
         };
         let mut limits = self.settings.limits;
         if !self.is_known {

@@ -109,7 +109,9 @@ impl State {
             (Self::Ready, Message::Discard(_)) => return Ok(Step::Agree),
             (Self::Transaction(_), Message::Commit) => (Asked::Commit, Request::Commit),
             (Self::Transaction(_), Message::Rollback) => (Asked::Rollback, Request::Rollback),
-            (Self::Ready, Message::Reset) => (Asked::Reset, Request::Reset),
+            (Self::Ready | Self::Streaming | Self::Transaction(_) | Self::Failed, Message::Reset) => {
+                (Asked::Reset, Request::Reset)
+            }
             _ => return Err(invalid(format!("{name} cannot come now: {}.", self.expectation()))),
         };
         Ok(Step::Ask(asked, request))

@@ -115,7 +115,13 @@ impl Embedder {
             }
             Request::Pull(fetch) | Request::Discard(fetch) => {
                 self.results.remove(&fetch.result);
-                Success::End { summary, took: Duration::ZERO, database: "d", bookmark: None, notifications: &[] }
+                Success::End {
+                    summary,
+                    took: Duration::ZERO,
+                    database: "d",
+                    bookmark: None,
+                    notifications: &[],
+                }
             }
             Request::Commit => {
                 self.reached.reach("committed");

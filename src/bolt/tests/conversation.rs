@@ -312,7 +312,8 @@ fn what_a_client_makes_the_server_hold_is_bounded() {
     let parameters = map([("x", long)]);
     let deep = map([("x", map([("x", map([("x", map([]))]))]))]);
     let large = Value::List(Arc::new(vec![map([("x", Value::Null)]); 15]));
-    for (parameters, expected) in [(parameters, "too long"), (deep, "too deeply"), (large, "too much memory")]
+    for (parameters, expected) in
+        [(parameters, "is longer than"), (deep, "too deeply"), (large, "too much memory")]
     {
         send(&mut connection, &[(tag::RUN, &[text("A"), map([("x", parameters)]), map([])])]);
         assert_eq!(connection.poll_request(), None);
