@@ -111,3 +111,30 @@ pub const VIEWS_MAX: usize = 4096;
 pub const EVENTS_MAX: usize = 4096;
 /// How long a node keeps the view that a verification asked for.
 pub const VERIFY_VIEW_LIFETIME: Duration = Duration::from_secs(60);
+
+/// Bytes of rows that wait for one client: of a statement that has committed, or unread when the next statement came.
+pub const STATEMENT_ROWS_BYTES_MAX: usize = 64 << 20;
+/// Drivers' connections that have logged on to one node, or an eighth of the files it may open where that is less.
+pub const BOLT_CONNECTIONS_MAX: usize = 4096;
+/// Connections that have not logged on yet, and no more than those; the oldest is closed for the next.
+pub const BOLT_STRANGERS_MAX: usize = 512;
+/// Time from connecting until a driver has logged on.
+pub const BOLT_LOG_ON_MAX: Duration = Duration::from_secs(10);
+/// Time for which a driver may send nothing within a message, or take nothing of what it has asked for.
+pub const BOLT_STALL_MAX: Duration = Duration::from_secs(60);
+/// Bytes of one message of a driver.
+pub const BOLT_MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// Bytes of one message before the driver has logged on.
+pub const BOLT_STRANGER_BYTES_MAX: usize = 64 << 10;
+/// Bytes that the parameters of one message take in memory.
+pub const BOLT_VALUE_BYTES_MAX: usize = 64 << 20;
+/// Nesting of lists and maps in a message.
+pub const BOLT_DEPTH_MAX: usize = 100;
+/// Results of one transaction that are open at a time.
+pub const BOLT_RESULTS_MAX: usize = 1000;
+/// Messages of one connection that wait; behind them nothing is read.
+pub const BOLT_WAITING_MAX: usize = 256;
+/// Bytes of a user's name.
+pub const USER_NAME_BYTES_MAX: usize = 64;
+/// Bytes of a password.
+pub const PASSWORD_BYTES_MAX: usize = 1024;

@@ -16,7 +16,7 @@ use super::{
     events::ClusterEvents, network::ClusterNetwork, replication::ReplicationManager, shared::Shared,
 };
 #[cfg(not(madsim))]
-use crate::node::service::bolt::BoltAddress;
+use crate::node::service::bolt::BoltConfig;
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Cid, Operation, OperationDetails},
@@ -159,7 +159,7 @@ impl KotobaClusterBuilder {
         self
     }
 
-    /// Serves the drivers of Neo4j at this address, which must be one of this machine's alone (port 0 takes any free one).
+    /// Serves the drivers of Neo4j at this address (port 0 takes any free one), to other machines once there are users.
     /// Without it the node does not.
     pub fn bolt(mut self, address: SocketAddr) -> Self {
         self.bolt = Some(address);
@@ -183,13 +183,6 @@ impl KotobaClusterBuilder {
         self.membership.check()?;
         self.replication.check()?;
         self.tuning.check()?;
-        if let Some(bolt) = self.bolt.filter(|bolt| !bolt.ip().is_loopback()) {
-            let what = format!(
-                "{bolt} cannot be an address for drivers: there are no users yet, so only this machine's own \
-                                programs may connect"
-            );
-            return Err(ClusterError::new(ErrorCode::Configuration, what));
-        }
         let tls = self.tls.as_ref().map(Tls::load).transpose()?;
         let network = ClusterNetwork::new(Arc::new(Channels::new(tls, self.tuning.network.clone())));
         let partition_count = u32::try_from(self.config.partition_count).ok().and_then(NonZeroU32::new);
@@ -263,6 +256,7 @@ impl KotobaCluster {
         let config = self.node_config(address);
         let alone = config.peers.is_empty();
         let node = starter(config).await?;
+        self.network.channels.sign_as(node.incarnation.0);
         let services = node.services.clone();
         self.shared.run(services.clone());
         let watching = tokio::spawn(watch(Arc::clone(&self.shared), services.clone()));
@@ -559,7 +553,11 @@ impl KotobaCluster {
             replication: self.shared.replication.clone(),
             max_feature_level: self.settings.max_feature_level,
             #[cfg(not(madsim))]
-            bolt: self.settings.bolt.map(|address| BoltAddress { address, or_another_port: false }),
+            bolt: self
+                .settings
+                .bolt
+                .map(|address| BoltConfig { listen: Some(address), ..BoltConfig::default() }),
+            without_passwords: false,
         }
     }
 }

@@ -46,7 +46,7 @@ pub enum RaftReply {
 /// Connections to nodes by their ids. Clones are the same connections.
 #[derive(Clone, Debug)]
 pub struct ClusterNetwork {
-    channels: Arc<Channels>,
+    pub(super) channels: Arc<Channels>,
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 

@@ -1,6 +1,6 @@
 //! What a client may make a connection hold.
 
-use crate::limits::GRPC_MESSAGE_BYTES_MAX;
+use crate::limits;
 
 /// Bounds of one connection. Together they bound its memory: two messages as they are sent, one as it is decoded, and what
 /// was received at once.
@@ -23,12 +23,12 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            message_bytes_max: GRPC_MESSAGE_BYTES_MAX,
-            stranger_bytes_max: 64 << 10,
-            value_bytes_max: 64 << 20,
-            depth_max: 100,
-            results_max: 1_000,
-            waiting_max: 256,
+            message_bytes_max: limits::BOLT_MESSAGE_BYTES_MAX,
+            stranger_bytes_max: limits::BOLT_STRANGER_BYTES_MAX,
+            value_bytes_max: limits::BOLT_VALUE_BYTES_MAX,
+            depth_max: limits::BOLT_DEPTH_MAX,
+            results_max: limits::BOLT_RESULTS_MAX,
+            waiting_max: limits::BOLT_WAITING_MAX,
         }
     }
 }

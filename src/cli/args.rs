@@ -51,15 +51,34 @@ pub(super) struct NodeArgs {
     /// the highest this version supports].
     #[arg(long, value_name = "N")]
     pub(super) max_feature_level: Option<u32>,
-    /// Where the node serves Neo4j's drivers, on this machine only; "off": nowhere [default: port 7687, or a free one where
-    /// that is taken].
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(super) bolt_address: Option<String>,
+    #[command(flatten)]
+    pub(super) bolt: BoltArgs,
+    /// For when all passwords are lost: this node's gRPC port asks nobody for one. Only as a flag.
+    #[arg(long)]
+    pub(super) without_passwords: bool,
     /// Settings from a TOML file.
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
     pub(super) tls: TlsArgs,
+}
+
+/// How a node serves Neo4j's drivers.
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct BoltArgs {
+    /// Where the node serves Neo4j's drivers; "off": nowhere. Other machines are served once there are users [default: port
+    /// 7687, or a free one where that is taken].
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(super) bolt_address: Option<String>,
+    /// Where drivers reach the node, if that is not where it listens.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(super) bolt_advertised_address: Option<String>,
+    /// The certificate chain that drivers are shown (PEM) [default: that of --tls-cert].
+    #[arg(long, value_name = "FILE")]
+    pub(super) bolt_tls_cert: Option<PathBuf>,
+    /// Its private key (PEM).
+    #[arg(long, value_name = "FILE")]
+    pub(super) bolt_tls_key: Option<PathBuf>,
 }
 
 /// Mutual TLS: all three files or none.
@@ -82,6 +101,12 @@ pub(super) struct ConnectArgs {
     /// Nodes of the cluster; one that answers is enough [default: $KOTOBA_ENDPOINTS, else 127.0.0.1:8080].
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(super) endpoints: Option<Vec<String>>,
+    /// Who you are, where the cluster has users [default: $KOTOBA_USER].
+    #[arg(long, value_name = "NAME")]
+    pub(super) user: Option<String>,
+    /// A file with your password [default: $KOTOBA_PASSWORD_FILE, else $KOTOBA_PASSWORD, else it is asked for].
+    #[arg(long, value_name = "FILE")]
+    pub(super) password_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) tls: TlsArgs,
 }
@@ -200,6 +225,11 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: MemberCommand,
     },
+    /// Lists, adds and removes users, and changes their passwords.
+    User {
+        #[command(subcommand)]
+        command: UserCommand,
+    },
     /// Creates, reads, changes and deletes nodes of the graph.
     Node {
         #[command(subcommand)]
@@ -270,6 +300,9 @@ pub(super) struct QueryArgs {
     /// What $NAME stands for: NAME=TEXT, NAME:=JSON, or NAME=@FILE.csv for the rows of a CSV file, as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(super) parameters: Vec<String>,
+    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis.
+    #[arg(long, value_name = "NAME", default_value = "utf-8")]
+    pub(super) encoding: String,
     /// How results are printed.
     #[arg(long, value_name = "FORM", value_enum, default_value_t)]
     pub(super) output: QueryOutput,
@@ -295,6 +328,42 @@ pub(super) struct StatusArgs {
     pub(super) connect: ConnectArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum UserCommand {
+    /// Lists the users.
+    List {
+        #[command(flatten)]
+        connect: ConnectArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Adds a user. From the first one on, the cluster serves users only.
+    Add(NewPasswordArgs),
+    /// Gives a user another password.
+    Password(NewPasswordArgs),
+    /// Removes a user.
+    Remove {
+        /// The user's name.
+        name: String,
+        /// Even the last one: then nobody is asked for a password any more.
+        #[arg(long)]
+        last: bool,
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NewPasswordArgs {
+    /// The user's name.
+    pub(super) name: String,
+    /// A file with the new password [default: it is asked for, or read from standard input].
+    #[arg(long, value_name = "FILE")]
+    pub(super) new_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) connect: ConnectArgs,
 }
 
 #[derive(Debug, Subcommand)]

@@ -37,7 +37,10 @@ pub(super) async fn connect_briefly(args: ConnectArgs) -> Result<Client, Cluster
 async fn connect_with(args: ConnectArgs, mut options: ClientOptions) -> Result<Client, ClusterError> {
     options.tls = tls(args.tls)?;
     let endpoints = args.endpoints.unwrap_or_else(|| endpoints_from(env::var(ENDPOINTS).ok()));
-    Client::connect(endpoints, options).await
+    match super::password::credentials(args.user, args.password_file)? {
+        Some(credentials) => Client::connect_as(endpoints, options, credentials).await,
+        None => Client::connect(endpoints, options).await,
+    }
 }
 
 fn endpoints_from(environment: Option<String>) -> Vec<String> {

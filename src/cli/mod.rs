@@ -20,6 +20,7 @@ mod member;
 mod neighbors;
 mod node;
 mod output;
+mod password;
 mod progress;
 mod properties;
 mod query;
@@ -29,6 +30,7 @@ mod restore;
 mod serve;
 mod settings;
 mod status;
+mod user;
 mod verify;
 
 use std::{ffi::OsString, pin::Pin, process::ExitCode};
@@ -89,6 +91,7 @@ fn dispatch(arguments: Arguments) -> Running {
         Command::Demo(args) => Box::pin(demo::run(args)),
         Command::Status(args) => Box::pin(status::run(args)),
         Command::Member { command } => Box::pin(member::run(command)),
+        Command::User { command } => Box::pin(user::run(command)),
         Command::Node { command } => Box::pin(node::run(command)),
         Command::Edge { command } => Box::pin(edge::run(command)),
         Command::Query(args) => Box::pin(query::run(args)),

@@ -40,6 +40,7 @@ pub(super) async fn run(args: NodeArgs) -> Result<ExitCode, ClusterError> {
         replication: settings.replication,
         max_feature_level: settings.max_feature_level,
         bolt: settings.bolt,
+        without_passwords: settings.without_passwords,
     };
     // Listened for before the node starts: whoever sees the process can already stop it gracefully.
     let stop = stop_signal()?;

@@ -3,7 +3,7 @@
 use std::{
     fmt::Display,
     fs,
-    net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _},
+    net::{SocketAddr, ToSocketAddrs as _},
     path::{Path, PathBuf},
     str::FromStr,
     time::Duration,
@@ -11,11 +11,14 @@ use std::{
 
 use serde::{Deserialize, Deserializer, de};
 
-use super::{args::NodeArgs, connect::DEFAULT_ADDRESS};
+use super::{
+    args::{BoltArgs, NodeArgs},
+    connect::DEFAULT_ADDRESS,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    node::service::bolt::{self, BoltAddress},
+    node::service::bolt::BoltConfig,
     placement::NodeId,
     types::config::{
         ClusterConfig, LogTuning, NetworkTuning, RaftTuning, ReplicationConfig, StoreTuning, TlsConfig,
@@ -41,7 +44,8 @@ pub(super) struct Settings {
     pub(super) zone: String,
     pub(super) max_feature_level: FeatureLevel,
     /// Where Neo4j's drivers are served, if they are.
-    pub(super) bolt: Option<BoltAddress>,
+    pub(super) bolt: Option<BoltConfig>,
+    pub(super) without_passwords: bool,
     pub(super) tuning: Tuning,
     pub(super) replication: ReplicationConfig,
 }
@@ -59,6 +63,9 @@ struct File {
     zone: Option<String>,
     max_feature_level: Option<u32>,
     bolt_address: Option<String>,
+    bolt_advertised_address: Option<String>,
+    bolt_tls_cert: Option<PathBuf>,
+    bolt_tls_key: Option<PathBuf>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_ca: Option<PathBuf>,
@@ -162,7 +169,28 @@ impl Settings {
         let max_feature_level = level
             .map_or(Ok(FeatureLevel::CURRENT), FeatureLevel::try_from)
             .map_err(|unknown| usage(unknown.to_string()))?;
-        let bolt = args.bolt_address.or_else(|| variable("KOTOBA_BOLT_ADDRESS")).or(file.bolt_address);
+        let bolt = bolt_config(BoltArgs {
+            bolt_address: args
+                .bolt
+                .bolt_address
+                .or_else(|| variable("KOTOBA_BOLT_ADDRESS"))
+                .or(file.bolt_address),
+            bolt_advertised_address: args
+                .bolt
+                .bolt_advertised_address
+                .or_else(|| variable("KOTOBA_BOLT_ADVERTISED_ADDRESS"))
+                .or(file.bolt_advertised_address),
+            bolt_tls_cert: args
+                .bolt
+                .bolt_tls_cert
+                .or_else(|| path("KOTOBA_BOLT_TLS_CERT"))
+                .or(file.bolt_tls_cert),
+            bolt_tls_key: args
+                .bolt
+                .bolt_tls_key
+                .or_else(|| path("KOTOBA_BOLT_TLS_KEY"))
+                .or(file.bolt_tls_key),
+        })?;
         let tls = TlsConfig::from_parts(
             args.tls.tls_cert.or_else(|| path("KOTOBA_TLS_CERT")).or(file.tls_cert),
             args.tls.tls_key.or_else(|| path("KOTOBA_TLS_KEY")).or(file.tls_key),
@@ -176,10 +204,11 @@ impl Settings {
         tuning.check()?;
         let mut replication = ReplicationConfig::default();
         file.replication.onto(&mut replication);
-        let listen = resolve(&address)?;
+        let listen = resolve("--address", &address)?;
         let settings = Self {
             listen,
-            bolt: bolt_address(bolt.as_deref(), listen)?,
+            bolt,
+            without_passwords: args.without_passwords,
             peers: peers_of(peers, &address)?,
             data_dir: data_dir.unwrap_or_else(|| default_data_dir(&node_id)),
             node_id,
@@ -252,8 +281,8 @@ where
     Ok(file)
 }
 
-fn resolve(address: &str) -> Result<SocketAddr, ClusterError> {
-    let wrong = |why: String| usage(format!("--address {address:?} cannot be used: {why}"));
+fn resolve(flag: &str, address: &str) -> Result<SocketAddr, ClusterError> {
+    let wrong = |why: String| usage(format!("{flag} {address:?} cannot be used: {why}"));
     address
         .to_socket_addrs()
         .map_err(|error| wrong(error.to_string()))?
@@ -261,31 +290,26 @@ fn resolve(address: &str) -> Result<SocketAddr, ClusterError> {
         .ok_or_else(|| wrong("the name has no address".into()))
 }
 
-/// Where Neo4j's drivers are served. There are no users yet: only programs of this machine may connect.
-fn bolt_address(said: Option<&str>, node: SocketAddr) -> Result<Option<BoltAddress>, ClusterError> {
-    match said {
-        Some("off") => Ok(None),
-        Some(said) => {
-            let address = resolve(said)?;
-            if !address.ip().is_loopback() {
-                let what = format!(
-                    "--bolt-address {said} can be reached from other machines: drivers are served on this one only, as \
-                     long as there are no users"
-                );
-                return Err(usage(what));
-            }
-            Ok(Some(BoltAddress { address, or_another_port: false }))
-        }
-        None => {
-            let own = SocketAddr::new(node.ip(), bolt::PORT);
-            let address = if own.ip().is_loopback() {
-                own
-            } else {
-                SocketAddr::from((Ipv4Addr::LOCALHOST, bolt::PORT))
-            };
-            Ok(Some(BoltAddress { address, or_another_port: true }))
-        }
+/// How Neo4j's drivers are served, if they are.
+fn bolt_config(said: BoltArgs) -> Result<Option<BoltConfig>, ClusterError> {
+    let listen = match said.bolt_address.as_deref() {
+        Some("off") => return Ok(None),
+        address => address.map(|address| resolve("--bolt-address", address)).transpose()?,
+    };
+    let advertised = said.bolt_advertised_address;
+    if let Some(address) = advertised.as_ref().filter(|address| !is_host_and_port(address)) {
+        return Err(usage(format!("--bolt-advertised-address {address:?} is not of the form HOST:PORT")));
     }
+    if said.bolt_tls_cert.is_some() != said.bolt_tls_key.is_some() {
+        return Err(usage("--bolt-tls-cert and --bolt-tls-key need each other"));
+    }
+    Ok(Some(BoltConfig { listen, advertised, certificate: said.bolt_tls_cert.zip(said.bolt_tls_key) }))
+}
+
+fn is_host_and_port(address: &str) -> bool {
+    address
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0))
 }
 
 /// The peers without white space, repetitions and this node itself.
@@ -293,8 +317,7 @@ fn peers_of(listed: Vec<String>, own: &str) -> Result<Vec<String>, ClusterError>
     let mut peers: Vec<String> = Vec::new();
     for peer in listed {
         let peer = peer.trim();
-        let port = peer.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-        if !port.is_some_and(|(host, port)| !host.is_empty() && port != 0) {
+        if !is_host_and_port(peer) {
             return Err(usage(format!("--peers names {peer:?}, which is not of the form HOST:PORT")));
         }
         if peer != own && !peers.iter().any(|known| known == peer) {

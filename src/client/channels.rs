@@ -10,18 +10,22 @@ use std::{
 
 use kotoba_db_cluster_proto::v1::{
     cluster_service_client::ClusterServiceClient, transaction_service_client::TransactionServiceClient,
+    user_service_client::UserServiceClient,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     time::timeout,
 };
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
-    net::{self, Dial, Timing},
+    net::{
+        self, Dial, Timing,
+        credentials::{Signature, Signed},
+    },
     runtime::fs,
     types::config::TlsConfig,
 };
@@ -33,30 +37,35 @@ const TLS_ALERT: u8 = 21;
 const WINDOW_BYTES: u32 = 4 << 20;
 
 /// The generated client over a shared connection.
-pub(super) type Service = ClusterServiceClient<Channel>;
+pub(super) type Service = ClusterServiceClient<Signed>;
 
 #[derive(Debug)]
 pub(super) struct Channels {
     connect_timeout: Duration,
     tls: Option<ClientTlsConfig>,
-    open: Mutex<BTreeMap<String, Channel>>,
+    signature: Signature,
+    open: Mutex<BTreeMap<String, Signed>>,
     /// Who has answered anything: the TLS handshake with them is over.
     answered: Mutex<BTreeSet<String>>,
 }
 
 impl Channels {
-    pub(super) fn new(connect_timeout: Duration, tls: Option<&TlsConfig>) -> Result<Self, ClusterError> {
+    pub(super) fn new(
+        connect_timeout: Duration,
+        tls: Option<&TlsConfig>,
+        signature: Signature,
+    ) -> Result<Self, ClusterError> {
         let tls = tls.map(client_tls).transpose()?;
-        Ok(Self { connect_timeout, tls, open: Mutex::default(), answered: Mutex::default() })
+        Ok(Self { connect_timeout, tls, signature, open: Mutex::default(), answered: Mutex::default() })
     }
 
     /// The connection to this `HOST:PORT`; it is made in the background.
-    pub(super) fn channel(&self, address: &str) -> Result<Channel, ClusterError> {
+    pub(super) fn channel(&self, address: &str) -> Result<Signed, ClusterError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = open.get(address) {
             return Ok(channel.clone());
         }
-        let channel = self.endpoint(address)?.connect_lazy();
+        let channel = Signed::new(self.endpoint(address)?.connect_lazy(), self.signature.clone());
         open.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
@@ -71,11 +80,15 @@ impl Channels {
     pub(super) fn transactions(
         &self,
         address: &str,
-    ) -> Result<TransactionServiceClient<Channel>, ClusterError> {
+    ) -> Result<TransactionServiceClient<Signed>, ClusterError> {
         let service = TransactionServiceClient::new(self.channel(address)?);
         Ok(service
             .max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    pub(super) fn users(&self, address: &str) -> Result<UserServiceClient<Signed>, ClusterError> {
+        Ok(UserServiceClient::new(self.channel(address)?))
     }
 
     /// Whether a connection to this node may still turn out to be refused: with TLS 1.3 this side hears of

@@ -25,7 +25,10 @@ use super::{
 use crate::{
     error::{ClusterError, Effect, ErrorCode},
     limits::CLIENT_ID_BYTES_MAX,
-    net::failure::{Reach, how_far},
+    net::{
+        credentials::{Caller, Credentials, Signature},
+        failure::{Reach, how_far},
+    },
     placement::PartitionId,
     wire::convert,
 };
@@ -127,20 +130,44 @@ impl Client {
     /// # Errors
     /// Where an address, the client id or a TLS file cannot be used.
     pub async fn connect(endpoints: Vec<String>, options: ClientOptions) -> Result<Self, ClusterError> {
-        let client = Self::unconnected(endpoints, options)?;
+        Self::connect_signed(endpoints, options, Signature::default()).await
+    }
+
+    /// The same as a user. A cluster without users takes any.
+    ///
+    /// # Errors
+    /// As of [`Client::connect`]. A wrong password is the error of each call: [`ErrorCode::Unauthenticated`].
+    pub async fn connect_as(
+        endpoints: Vec<String>,
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClusterError> {
+        Self::connect_signed(endpoints, options, Caller::User(credentials).signature()).await
+    }
+
+    async fn connect_signed(
+        endpoints: Vec<String>,
+        options: ClientOptions,
+        signature: Signature,
+    ) -> Result<Self, ClusterError> {
+        let client = Self::unconnected(endpoints, options, signature)?;
         let patience = client.shared.options.connect_timeout;
         // Best effort: without it the first calls take one hop more.
         let _ = timeout(patience, client.refresh()).await;
         Ok(client)
     }
 
-    fn unconnected(endpoints: Vec<String>, options: ClientOptions) -> Result<Self, ClusterError> {
+    fn unconnected(
+        endpoints: Vec<String>,
+        options: ClientOptions,
+        signature: Signature,
+    ) -> Result<Self, ClusterError> {
         if endpoints.is_empty() {
             return Err(ClusterError::new(ErrorCode::Usage, "no endpoint was given"));
         }
         endpoints.iter().try_for_each(|endpoint| check_address(endpoint))?;
         let session = Session::new(options.client_id.clone())?;
-        let channels = Channels::new(options.connect_timeout, options.tls.as_ref())?;
+        let channels = Channels::new(options.connect_timeout, options.tls.as_ref(), signature)?;
         let routes = Mutex::new(Routes::new(endpoints));
         let refreshing = AtomicBool::new(false);
         let shared = Shared { options, channels, routes, preferred: Mutex::new(0), refreshing };

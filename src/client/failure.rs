@@ -41,7 +41,12 @@ impl Purpose {
 /// Whether the same request may get another answer from another node or at another time. A node whose
 /// certificate is wrong does not speak for the others.
 pub(super) fn is_retryable(error: &ClusterError) -> bool {
-    error.code().retry() == Retry::Same || error.code() == ErrorCode::Tls
+    error.code().retry() == Retry::Same || is_shut_out(error)
+}
+
+/// Whether a node does not let this client in. That says nothing of an earlier attempt, which may have taken effect.
+pub(super) fn is_shut_out(error: &ClusterError) -> bool {
+    matches!(error.code(), ErrorCode::Tls | ErrorCode::Unauthenticated)
 }
 
 /// Failed handshakes, without anything else between them, after which every node was asked several times.
@@ -68,7 +73,7 @@ impl Trace {
     /// Notes a failed attempt.
     pub(super) fn note(&mut self, error: ClusterError) {
         self.maybe_taken |= error.code().effect() == Effect::Unknown;
-        self.handshakes_failed = if error.code() == ErrorCode::Tls { self.handshakes_failed + 1 } else { 0 };
+        self.handshakes_failed = if is_shut_out(&error) { self.handshakes_failed + 1 } else { 0 };
         self.last = Some(error);
     }
 
@@ -96,7 +101,7 @@ impl Trace {
         }
         match &self.last {
             Some(error @ (ClusterError::NoLeader | ClusterError::Busy(_))) => error.clone(),
-            Some(error) if error.code() == ErrorCode::Tls => error.clone(),
+            Some(error) if is_shut_out(error) => error.clone(),
             _ => {
                 let what = format!("no node took the request within {seconds:.1} s: {last}");
                 ClusterError::new(ErrorCode::Unavailable, what)
@@ -113,7 +118,7 @@ pub(super) fn unanswered_change(trace: Trace, after: std::time::Duration) -> Clu
 
 /// The error of a read whose deadline has passed: nothing can have changed.
 pub(super) fn unanswered_read(last: Option<ClusterError>, after: std::time::Duration) -> ClusterError {
-    if let Some(error) = last.as_ref().filter(|error| error.code() == ErrorCode::Tls) {
+    if let Some(error) = last.as_ref().filter(|error| is_shut_out(error)) {
         return error.clone();
     }
     let last = last.map_or_else(|| "no node answered".into(), |error| error.what());

@@ -27,7 +27,9 @@ mod reads;
 pub(crate) mod routes;
 mod session;
 mod statements;
+mod users;
 
+pub use crate::net::credentials::Credentials;
 pub use connection::{Client, Queued, Receipt};
 pub use options::ClientOptions;
 pub use pipeline::{Completion, Job, Pipeline, PipelineOptions, Refusals};

@@ -4,7 +4,7 @@ use kotoba_db_cluster_proto::v1;
 
 use super::{channels::Service, connection::Client, failure::Purpose};
 use crate::{
-    error::{ClusterError, ErrorCode},
+    error::ClusterError,
     graph::Kind,
     placement::PartitionId,
     raft::ReadMode,
@@ -255,7 +255,7 @@ impl Client {
                 Err(error) => last = Some(error),
             }
         }
-        if let Some(error) = last.as_ref().filter(|error| error.code() == ErrorCode::Tls) {
+        if let Some(error) = last.as_ref().filter(|error| super::failure::is_shut_out(error)) {
             return Err(error.clone());
         }
         let what = last.map_or_else(String::new, |error| error.what());

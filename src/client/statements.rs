@@ -7,6 +7,7 @@ use tonic::Streaming;
 use super::{connection::Client, failure::Purpose};
 use crate::{
     error::{ClusterError, ErrorCode},
+    limits::GRPC_MESSAGE_BYTES_MAX,
     query::{Map, Value},
     wire::statements::{datum, value},
 };
@@ -39,6 +40,7 @@ impl Client {
         for address in self.addresses_to_try() {
             match self.statements_at(&address).await {
                 Ok(statements) => return Ok(statements),
+                Err(error) if error.code() == ErrorCode::Unauthenticated => return Err(error),
                 Err(error) => last = Some(error),
             }
             self.avoid(&address);
@@ -119,6 +121,13 @@ impl Statements {
 
     async fn ask(&mut self, what: Asked) -> Result<(), ClusterError> {
         let request = v1::TransactRequest { what: Some(what) };
+        let bytes = prost::Message::encoded_len(&request);
+        if bytes > GRPC_MESSAGE_BYTES_MAX {
+            let what = format!(
+                "a statement and its parameters have {bytes} bytes, {GRPC_MESSAGE_BYTES_MAX} are possible"
+            );
+            return Err(ClusterError::new(ErrorCode::TooLarge, what));
+        }
         self.requests.send(request).await.map_err(|_| gone("it ended the connection"))
     }
 }

@@ -265,6 +265,12 @@ codes! {
     /// What was to be created is there, and has changed since.
     ChangedSince = 47, Usage, FailedPrecondition, Nothing, AfterChange,
         "it exists, and has changed since", next "update that one, or create another one with a --key of its own";
+    /// The cluster has users, and the client is none of them.
+    Unauthenticated = 48, Error, Unauthenticated, Nothing, AfterChange,
+        "a user's name and password are needed", next "log on with a user's name and password (commands take --user)";
+    /// A user was not added, removed or given a password.
+    UsersRefused = 49, Error, FailedPrecondition, Nothing, AfterChange,
+        "the users cannot be changed like this", next "correct the request; `kotoba-cluster user list` shows the users";
 }
 
 impl ErrorCode {

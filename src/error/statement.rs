@@ -19,6 +19,7 @@ pub(crate) fn statement_code(error: &ClusterError) -> &'static str {
         ErrorCode::Statement | ErrorCode::TooLarge | ErrorCode::MalformedValue => {
             "Neo.ClientError.Statement.ArgumentError"
         }
+        ErrorCode::Unauthenticated => "Neo.ClientError.Security.Unauthorized",
         ErrorCode::EndpointMissing => "Neo.ClientError.Statement.EntityNotFound",
         code if code.retry() == Retry::Same && code != ErrorCode::Internal => UNAVAILABLE,
         _ => "Neo.DatabaseError.General.UnknownError",

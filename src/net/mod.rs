@@ -1,6 +1,7 @@
 //! Connections: TLS, listening, connecting, and what a failed call says of them.
 
 pub(crate) mod channels;
+pub(crate) mod credentials;
 pub(crate) mod failure;
 pub(crate) mod serve;
 pub(crate) mod tls;

@@ -21,7 +21,7 @@ use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 
 #[cfg(not(madsim))]
-use super::service::bolt::{self, BoltAddress};
+use super::service::bolt::{BoltConfig, BoltListener};
 use super::{
     bootstrap::{self, Connector, Outcome, Plan},
     data_dir::{
@@ -39,7 +39,7 @@ use super::{
     queue::{Pace, Queue, QueueSettings},
     routing::{Coordinator, Routing},
     service::{
-        Services, Serving,
+        Access, Services, Serving,
         comparing::Comparing,
         healing::Healing,
         membership::Introduction,
@@ -60,7 +60,7 @@ use crate::{
     level::FeatureLevel,
     net::{channels::Channels, serve::Listener, tls::Tls},
     node::driver::watcher,
-    placement::{MetaGroup, NodeId},
+    placement::{Incarnation, MetaGroup, NodeId},
     runtime::{fs, tasks},
     storage::{
         graph_store::{GraphStore, StoreError},
@@ -95,7 +95,9 @@ pub(crate) struct NodeConfig {
     pub(crate) max_feature_level: FeatureLevel,
     /// Where it serves Neo4j's drivers, if it does.
     #[cfg(not(madsim))]
-    pub(crate) bolt: Option<BoltAddress>,
+    pub(crate) bolt: Option<BoltConfig>,
+    /// Its gRPC services ask nobody for a password.
+    pub(crate) without_passwords: bool,
 }
 
 impl NodeConfig {
@@ -130,6 +132,8 @@ impl NodeConfig {
 pub(crate) struct RunningNode {
     pub(crate) services: Services,
     pub(crate) address: SocketAddr,
+    /// Names its data directory.
+    pub(crate) incarnation: Incarnation,
     /// Tells the node to stop.
     stop: watch::Sender<bool>,
     /// Ends when the node has stopped.
@@ -176,10 +180,15 @@ pub(crate) async fn start<S: GraphStore>(
     let refused = metrics.connections_refused.clone();
     let listener = Listener { refused, ..Listener::bind(config.listen).await? };
     let address = listener.address();
+    let own_address = config.address.clone().unwrap_or_else(|| address.to_string());
+    #[cfg(not(madsim))]
+    let bolt = match &config.bolt {
+        Some(bolt) => Some(BoltListener::bind(bolt, address, &own_address, config.tls.as_ref()).await?),
+        None => None,
+    };
     fs::create_dir_all(&config.data_dir).map_err(|error| unwritable(&config.data_dir, &error))?;
     let lock = DataDirLock::acquire(&config.data_dir)?;
     let identity = Identity::open(&config.data_dir, &config.node_id)?;
-    let own_address = config.address.clone().unwrap_or_else(|| address.to_string());
     let (partitions, factor) = config.counts();
     let plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
         .expecting(config.expected.iter().cloned());
@@ -189,26 +198,29 @@ pub(crate) async fn start<S: GraphStore>(
     }
     hello.offer(config.max_feature_level);
     #[cfg(not(madsim))]
-    let bolt = match config.bolt {
-        Some(bolt) => {
-            let bolt = bolt.bind().await?;
-            if let Ok(address) = bolt.local_addr() {
-                hello.serve_bolt(address.to_string());
-            }
-            Some(bolt)
-        }
-        None => None,
-    };
+    let local_bolt = bolt.as_ref().map(|bolt| {
+        hello.serve_bolt(bolt.advertised.clone());
+        bolt.local
+    });
+    #[cfg(madsim)]
+    let local_bolt = None;
+    if config.without_passwords {
+        tracing::warn!(
+            "gRPC at {address} asks nobody for a password: restart without --without-passwords soon"
+        );
+    }
 
-    let services = Services::new(config.node_id.clone(), own_address);
+    let access = Access { local_bolt, without_passwords: config.without_passwords };
+    let services = Services::new(config.node_id.clone(), own_address, access);
     let server = PeerServer::new(hello.clone());
     let mut routes = RoutesBuilder::default();
     let health = services.add_to(&mut routes)?;
     tell_health(&health, ServingStatus::NotServing).await;
     routes.add_service(server.clone().into_service());
-    let routes = services.with_metrics(routes.routes());
+    let routes = services.with_metrics(services.guard(routes.routes()));
     let (stop, stopping) = watch::channel(false);
 
+    let incarnation = identity.incarnation();
     let bringing_up = BringUp {
         config: config.clone(),
         identity,
@@ -227,7 +239,7 @@ pub(crate) async fn start<S: GraphStore>(
         let serving =
             tokio::spawn(async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await });
         #[cfg(not(madsim))]
-        let bolt = bolt.map(|bolt| tokio::spawn(bolt::serve(bolt, bringing_up.services.clone())));
+        let bolt = bolt.map(|bolt| tokio::spawn(bolt.serve(bringing_up.services.clone())));
         let result = bringing_up.run(open_store, stopping, serving).await;
         #[cfg(not(madsim))]
         if let Some(bolt) = bolt {
@@ -238,7 +250,7 @@ pub(crate) async fn start<S: GraphStore>(
         }
         result
     });
-    Ok(RunningNode { services, address, stop, ended })
+    Ok(RunningNode { services, address, incarnation, stop, ended })
 }
 
 async fn told(mut stopping: watch::Receiver<bool>) {
@@ -539,6 +551,7 @@ impl<S: GraphStore> Loaded<S> {
         let handle = NodeHandle { commands, shared };
         let routing = Arc::new(Routing::new(handle.clone()));
         let channels = Arc::new(Channels::new(node.tls.clone(), tuning.network.clone()));
+        channels.sign_as(node.identity.incarnation().0);
         let reads = Arc::new(StoredReads::new(store));
         let deadline = tuning.network.request_timeout;
         let coordinator =

@@ -31,6 +31,10 @@ pub mod temporal;
 mod tests;
 mod value;
 
+#[cfg(all(feature = "node", not(madsim)))]
+pub(crate) use self::eval::functions::functions;
+#[cfg(feature = "node")]
+pub(crate) use self::run::memory::weight;
 pub use self::{
     context::Context,
     error::{Error, Phase, Position},

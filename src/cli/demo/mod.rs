@@ -17,7 +17,7 @@ use self::{
 };
 use super::{
     args::{DemoArgs, Output},
-    import, output,
+    import, output, query,
     serve::stop_signal,
     verify,
 };
@@ -29,6 +29,8 @@ use crate::{
 
 /// The dependencies of a program, as `cargo metadata` tells them.
 const GRAPH: &str = include_str!("cargo_metadata.json");
+/// What the demo ends with.
+const QUERY: &str = "MATCH (a)-[:depends_on]->(b) RETURN b.name AS package, count(DISTINCT a) AS users ORDER BY users DESC, package LIMIT 5";
 const WRITERS: usize = 8;
 /// How long writers write before the kill, and after the next leader is there.
 const WRITING: Duration = Duration::from_secs(2);
@@ -54,6 +56,10 @@ pub(super) async fn run(args: DemoArgs) -> Result<ExitCode, ClusterError> {
     let code = if result.passed() { ExitCode::SUCCESS } else { ExitCode::from(1) };
     if !args.once {
         story.say(&processes.how_to_talk_to_them());
+        story.say(&format!(
+            "Change this one: [:depends_on*1..3] counts indirect users too, b.license ranks licences.\n\n  \
+             kotoba-cluster query \"{QUERY}\"\n"
+        ));
         stop.await;
     }
     processes.stop().await;
@@ -172,6 +178,10 @@ async fn act(processes: &mut Processes, story: &Story) -> Result<Outcome, Cluste
         findings.acknowledged - findings.lost
     ));
     let digests_equal = verify::verify(&client).await?.equal();
+    let table = query::table(&client, QUERY).await?;
+    story.say(&format!(
+        "\nWhich packages do most others depend on?\n\n$ kotoba-cluster query \"{QUERY}\"\n{table}"
+    ));
     Ok(Outcome { findings, killed: processes.name(leader), failover: probed.failover, digests_equal })
 }
 

@@ -1,57 +1,46 @@
 //! `query`: statements of Cypher, from an argument, a file, standard input or a prompt.
 
+mod complete;
 mod parameters;
 mod prompt;
+mod sheet;
 mod show;
 mod split;
+mod text;
 
-use std::{
-    io::{IsTerminal as _, Read as _},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
+use self::show::Printer;
 use super::{
     args::{QueryArgs, QueryOutput},
     connect::connect,
     output,
 };
 use crate::{
-    client::{Client, Part, Statements, v1},
+    client::{Client, Part, Statements},
     error::{ClusterError, ErrorCode},
-    query::{Map, Value},
+    query::Map,
+    runtime::tasks,
 };
 
 /// A statement that takes longer says now and then how far it is.
 const PROGRESS: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
-    let parameters = parameters::read(&args.parameters)?;
-    let client = connect(args.connect).await?;
-    if let Some(statement) = args.statement {
-        let statement = statement.trim().trim_end_matches(';').to_owned();
-        one(&mut client.statements().await?, &statement, &parameters, args.output).await?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let text = match args.file {
-        Some(path) => std::fs::read_to_string(&path).map_err(|error| {
-            ClusterError::new(ErrorCode::File, format!("cannot read {}: {error}", path.display()))
-        })?,
-        None if std::io::stdin().is_terminal() => {
-            prompt::run(&client, &parameters, args.output).await?;
-            return Ok(ExitCode::SUCCESS);
-        }
-        None => {
-            let mut text = String::new();
-            std::io::stdin().read_to_string(&mut text).map_err(|error| {
-                ClusterError::new(ErrorCode::File, format!("cannot read standard input: {error}"))
-            })?;
-            text
-        }
+    let encoding = text::encoding(&args.encoding)?;
+    let parameters = parameters::read(&args.parameters, encoding)?;
+    let text = match (args.statement, args.file) {
+        (Some(statement), _) => Some(statement),
+        (None, None) if std::io::stdin().is_terminal() => None,
+        (None, file) => Some(text::read(file.as_deref(), encoding)?),
     };
-    all(&client, &text, &parameters, args.output).await?;
+    let client = connect(args.connect).await?;
+    match text {
+        Some(text) => all(&client, &text, &parameters, args.output).await?,
+        None => prompt::run(&client, &parameters, args.output).await?,
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -73,55 +62,76 @@ async fn all(client: &Client, text: &str, parameters: &Map, form: QueryOutput) -
                     ClusterError::new(error.code(), what)
                 })?;
             }
-            node.commit().await
+            Progress::new().during(node.commit()).await
         }
     }
 }
 
-/// Runs a statement and prints its result.
+/// Runs a statement and prints its result as it comes.
 async fn one(
     node: &mut Statements,
     statement: &str,
     parameters: &Map,
     form: QueryOutput,
 ) -> Result<(), ClusterError> {
-    let result = read(node, statement, parameters).await?;
-    match form {
-        QueryOutput::Table => show::table(&result),
-        QueryOutput::Json => output::line(&show::json(&result).to_string()),
-        QueryOutput::Csv => show::csv(&result),
+    let (mut progress, mut printer) = (Progress::new(), Printer::new(form));
+    node.run(statement, parameters).await?;
+    loop {
+        let part = progress.during(node.next()).await?;
+        let text = printer.print(&part);
+        // A slow reader must not keep this side from answering the node's pings.
+        let printed = tasks::blocking(move || output::write(text.as_bytes())).await;
+        printed.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))??;
+        progress.rows = printer.rows;
+        if let Part::Done(summary) = part {
+            if form == QueryOutput::Table {
+                output::message(&show::footer(printer.rows, &summary, progress.began.elapsed()));
+            }
+            return Ok(());
+        }
     }
 }
 
-/// The result of a statement.
-struct Outcome {
-    columns: Vec<String>,
-    rows: Vec<Vec<Value>>,
-    summary: v1::Summary,
-    took: Duration,
+/// The result of a statement as a table.
+pub(super) async fn table(client: &Client, statement: &str) -> Result<String, ClusterError> {
+    let (mut node, mut printer, mut text) =
+        (client.statements().await?, Printer::new(QueryOutput::Table), String::new());
+    node.run(statement, &Map::new()).await?;
+    loop {
+        let part = node.next().await?;
+        text.push_str(&printer.print(&part));
+        if let Part::Done(_) = part {
+            return Ok(text);
+        }
+    }
 }
 
-async fn read(node: &mut Statements, statement: &str, parameters: &Map) -> Result<Outcome, ClusterError> {
-    let began = Instant::now();
-    node.run(statement, parameters).await?;
-    let (mut columns, mut rows, mut told) = (Vec::new(), Vec::new(), began);
-    loop {
-        let part = tokio::select! {
-            biased;
-            part = node.next() => part?,
-            () = tokio::time::sleep(PROGRESS) => {
-                output::message(&format!("running for {} s …", began.elapsed().as_secs()));
-                node.next().await?
+/// Says now and then how far a statement is.
+struct Progress {
+    began: Instant,
+    told: Instant,
+    rows: usize,
+}
+
+impl Progress {
+    fn new() -> Self {
+        Self { began: Instant::now(), told: Instant::now(), rows: 0 }
+    }
+
+    async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        tokio::pin!(work);
+        loop {
+            if self.told.elapsed() >= PROGRESS {
+                self.told = Instant::now();
+                output::message(&format!(
+                    "running for {} s, {} rows so far …",
+                    self.began.elapsed().as_secs(),
+                    self.rows
+                ));
             }
-        };
-        match part {
-            Part::Columns(names) => columns = names,
-            Part::Rows(more) => rows.extend(more),
-            Part::Done(summary) => return Ok(Outcome { columns, rows, summary, took: began.elapsed() }),
-        }
-        if told.elapsed() >= PROGRESS {
-            told = Instant::now();
-            output::message(&format!("{} rows so far …", rows.len()));
+            if let Ok(done) = timeout_at(self.told + PROGRESS, &mut work).await {
+                return done;
+            }
         }
     }
 }

@@ -2,15 +2,17 @@
 
 use std::{path::Path, sync::Arc};
 
+use encoding_rs::Encoding;
 use serde_json::Value as Json;
 
+use super::{super::output, sheet, text};
 use crate::{
     error::{ClusterError, ErrorCode},
     query::{Map, Value},
 };
 
 /// Reads `NAME=TEXT`, `NAME:=JSON` and `NAME=@FILE.csv`.
-pub(super) fn read(arguments: &[String]) -> Result<Map, ClusterError> {
+pub(super) fn read(arguments: &[String], encoding: &'static Encoding) -> Result<Map, ClusterError> {
     let mut parameters = Map::new();
     for argument in arguments {
         let Some((name, text)) = argument.split_once('=') else {
@@ -20,7 +22,7 @@ pub(super) fn read(arguments: &[String]) -> Result<Map, ClusterError> {
             (Some(name), _) => {
                 (name, json(text).map_err(|why| usage(format!("{argument:?} is no JSON: {why}")))?)
             }
-            (None, Some(file)) => (name, rows(Path::new(file))?),
+            (None, Some(file)) => (name, rows(Path::new(file), encoding)?),
             (None, None) => (name, Value::String(text.into())),
         };
         let name = name.trim_start_matches('$');
@@ -60,39 +62,16 @@ fn of_json(json: Json) -> Value {
 }
 
 /// The rows of a CSV file with a header, each a map of texts. What is blank is not there.
-fn rows(path: &Path) -> Result<Value, ClusterError> {
-    let failed = |why: String| {
-        ClusterError::new(ErrorCode::File, format!("cannot read {} as CSV: {why}", path.display()))
-    };
-    let bytes = crate::runtime::fs::read(path).map_err(|error| failed(error.to_string()))?;
-    let text = std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes))
-        .map_err(|error| failed(format!("byte {} is not UTF-8", error.valid_up_to())))?;
-    let mut reader =
-        csv::ReaderBuilder::new().delimiter(separator(text)).flexible(true).from_reader(text.as_bytes());
-    let header = reader.headers().map_err(|error| failed(error.to_string()))?.clone();
-    let mut rows = Vec::new();
-    for record in reader.records() {
-        let record = record.map_err(|error| failed(error.to_string()))?;
-        if record.len() > header.len() {
-            let line = record.position().map_or(0, csv::Position::line);
-            let what = format!("line {line} has {} cells, the header {}", record.len(), header.len());
-            return Err(failed(what));
-        }
-        let cells = header.iter().zip(&record).filter(|(_, cell)| !cell.is_empty());
-        let row = cells.map(|(name, cell)| (name.trim().into(), Value::String(cell.into()))).collect();
-        rows.push(Value::Map(Arc::new(row)));
+fn rows(path: &Path, encoding: &'static Encoding) -> Result<Value, ClusterError> {
+    let sheet = sheet::read(&text::read(Some(path), encoding)?);
+    let sheet = sheet.map_err(|why| usage(format!("cannot read {} as CSV: {why}", path.display())))?;
+    if let Some(line) = sheet.below_titles {
+        output::message(&format!(
+            "{}: line {line} is the header, and what is above it is left out",
+            path.display()
+        ));
     }
-    Ok(Value::List(Arc::new(rows)))
-}
-
-/// What stands between the names of the header: spreadsheets write others where the comma is in numbers.
-fn separator(text: &str) -> u8 {
-    let header = text.lines().next().unwrap_or_default();
-    let count = |separator: u8| header.bytes().filter(|byte| *byte == separator).count();
-    [b',', b';', b'\t']
-        .into_iter()
-        .max_by_key(|separator| (count(*separator), *separator == b','))
-        .unwrap_or(b',')
+    Ok(Value::List(Arc::new(sheet.rows)))
 }
 
 #[cfg(test)]
@@ -106,7 +85,7 @@ mod tests {
         std::fs::write(&file, "\u{feff}id;name\r\n1;\"a;b\"\r\n2;\r\n").expect("it can be written");
         let arguments =
             ["a=x=y".to_owned(), "$b:=[1, 2.5, null]".to_owned(), format!("rows=@{}", file.display())];
-        let parameters = read(&arguments).expect("they can be read");
+        let parameters = read(&arguments, encoding_rs::UTF_8).expect("they can be read");
         assert_eq!(parameters["a"], Value::String("x=y".into()));
         let list = vec![Value::Integer(1), Value::Float(2.5), Value::Null];
         assert_eq!(parameters["b"], Value::List(Arc::new(list)));
@@ -117,7 +96,7 @@ mod tests {
         let rows = vec![row(&[("id", "1"), ("name", "a;b")]), row(&[("id", "2")])];
         assert_eq!(parameters["rows"], Value::List(Arc::new(rows)));
         for wrong in ["a", "=1", "a:=x", "a=@/nowhere.csv"] {
-            assert!(read(&[wrong.to_owned()]).is_err(), "{wrong}");
+            assert!(read(&[wrong.to_owned()], encoding_rs::UTF_8).is_err(), "{wrong}");
         }
     }
 }

@@ -1,10 +1,11 @@
 //! The prompt: statements typed one after the other, with those of earlier times at hand.
 
-use std::{env, path::PathBuf};
+use std::{env, path::PathBuf, time::Duration};
 
-use rustyline::{DefaultEditor, error::ReadlineError};
+use rustyline::{CompletionType, Config, error::ReadlineError, history::FileHistory};
+use tokio::{signal::ctrl_c, time::timeout};
 
-use super::{super::output, QueryOutput, one, split};
+use super::{super::output, QueryOutput, complete::Words, one, split};
 use crate::{
     client::Client,
     error::{ClusterError, ErrorCode},
@@ -12,13 +13,20 @@ use crate::{
     runtime::tasks,
 };
 
-const HELP: &str = "Statements end with a semicolon. The arrow keys bring back earlier ones; ctrl-d ends.";
+const HELP: &str = "Statements end with a semicolon. Tab completes, the arrow keys bring back earlier ones, ctrl-c stops one, ctrl-d ends.";
+/// How long a large graph is searched for names to complete.
+const SEARCH: Duration = Duration::from_secs(5);
+
+type Editor = rustyline::Editor<Words, FileHistory>;
 
 /// Reads statements and runs them until the input ends.
 pub(super) async fn run(client: &Client, parameters: &Map, form: QueryOutput) -> Result<(), ClusterError> {
     let broken =
         |error: ReadlineError| ClusterError::new(ErrorCode::File, format!("the prompt failed: {error}"));
-    let mut editor = DefaultEditor::new().map_err(broken)?;
+    let config = Config::builder().completion_type(CompletionType::List).build();
+    let (mut editor, words) = (Editor::with_config(config).map_err(broken)?, Words::new(parameters));
+    editor.set_helper(Some(words.clone()));
+    tokio::spawn(timeout(SEARCH, words.clone().ask(client.clone())));
     let history = history();
     if let Some(history) = &history {
         // There is none at the first time.
@@ -42,10 +50,18 @@ pub(super) async fn run(client: &Client, parameters: &Map, form: QueryOutput) ->
         let (statements, rest) = split::statements(&text);
         for statement in statements {
             // Without a history it runs all the same.
-            let _ = editor.add_history_entry(format!("{};", statement.replace('\n', " ")));
+            let _ = editor.add_history_entry(format!("{statement};"));
             let done = async { one(&mut client.statements().await?, statement, parameters, form).await };
-            if let Err(error) = done.await {
-                output::message(&output::visible(&error.report()));
+            tokio::select! {
+                biased;
+                Ok(()) = ctrl_c() => {
+                    output::message("Stopped. It has changed nothing, unless its commit had begun.");
+                    break;
+                }
+                done = done => match done {
+                    Ok(()) => words.learn(statement),
+                    Err(error) => output::message(&output::visible(&error.report())),
+                },
             }
         }
         text = if split::is_blank(rest) { String::new() } else { rest.trim_start().to_owned() };
@@ -58,9 +74,9 @@ pub(super) async fn run(client: &Client, parameters: &Map, form: QueryOutput) ->
 
 /// Reads a line where waiting does not hold up the connection.
 async fn read(
-    mut editor: DefaultEditor,
+    mut editor: Editor,
     prompt: &'static str,
-) -> Result<(DefaultEditor, Result<String, ReadlineError>), ClusterError> {
+) -> Result<(Editor, Result<String, ReadlineError>), ClusterError> {
     let reading = tasks::blocking(move || {
         let line = editor.readline(prompt);
         (editor, line)

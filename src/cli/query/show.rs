@@ -1,80 +1,120 @@
 //! Results as tables, JSON and CSV.
 
-use std::{io, sync::Arc};
+use std::{mem::take, sync::Arc, time::Duration};
 
 use serde_json::{Value as Json, json};
 
-use super::{
-    super::output::{self, columns},
-    Outcome,
-};
+use super::{super::output::columns, QueryOutput};
 use crate::{
-    error::ClusterError,
+    client::{Part, v1},
     graph::Cid,
     query::{Map, Value, temporal},
 };
 
-/// Prints a table, and below it what was changed.
-pub(super) fn table(result: &Outcome) -> Result<(), ClusterError> {
-    if !result.columns.is_empty() {
-        let rows = result.rows.iter().map(|row| row.iter().map(text).collect());
-        output::write(
-            columns(&std::iter::once(result.columns.clone()).chain(rows).collect::<Vec<_>>()).as_bytes(),
-        )?;
+/// Rows of a table that are lined up with each other. No more than these are held.
+const TABLE_ROWS: usize = 10_000;
+
+/// Makes text of one result, part by part.
+pub(super) struct Printer {
+    form: QueryOutput,
+    /// How many there were so far.
+    pub(super) rows: usize,
+    /// What comes before the rows waits for the first one: a statement that fails at once prints nothing.
+    head: String,
+    table: Vec<Vec<String>>,
+}
+
+impl Printer {
+    pub(super) fn new(form: QueryOutput) -> Self {
+        Self { form, rows: 0, head: String::new(), table: Vec::new() }
     }
-    if !result.summary.plan.is_empty() {
-        output::write(result.summary.plan.as_bytes())?;
+
+    /// What can be printed after this part.
+    pub(super) fn print(&mut self, part: &Part) -> String {
+        match part {
+            Part::Columns(names) => {
+                self.begin(names);
+                String::new()
+            }
+            Part::Rows(rows) => take(&mut self.head) + &self.more(rows),
+            Part::Done(summary) => take(&mut self.head) + &self.end(summary),
+        }
     }
-    let mut changes: Vec<String> = result
-        .summary
+
+    fn begin(&mut self, names: &[String]) {
+        match self.form {
+            QueryOutput::Json => self.head = format!(r#"{{"columns":{},"rows":["#, json!(names)),
+            _ if names.is_empty() => {}
+            QueryOutput::Table => self.table.push(names.to_vec()),
+            QueryOutput::Csv => {
+                self.head = csv(&[names.iter().map(|name| Value::String(name.as_str().into())).collect()])
+            }
+        }
+    }
+
+    fn more(&mut self, rows: &[Vec<Value>]) -> String {
+        let first = self.rows;
+        self.rows += rows.len();
+        match self.form {
+            QueryOutput::Table => {
+                self.table.extend(rows.iter().map(|row| row.iter().map(text).collect()));
+                if self.table.len() > TABLE_ROWS { columns(&take(&mut self.table)) } else { String::new() }
+            }
+            QueryOutput::Json => {
+                let rows = rows.iter().map(|row| row.iter().map(to_json).collect::<Json>());
+                (first..)
+                    .zip(rows)
+                    .map(|(place, row)| format!("{}{row}", if place == 0 { "" } else { "," }))
+                    .collect()
+            }
+            QueryOutput::Csv => csv(rows),
+        }
+    }
+
+    fn end(&self, summary: &v1::Summary) -> String {
+        match self.form {
+            QueryOutput::Table => columns(&self.table) + &summary.plan,
+            QueryOutput::Json => {
+                let changes: Json =
+                    summary.counters.iter().map(|(name, count)| (name.replace('-', "_"), *count)).collect();
+                let plan = (!summary.plan.is_empty()).then(|| format!(r#","plan":{}"#, json!(summary.plan)));
+                format!("],\"changes\":{changes}{}}}\n", plan.unwrap_or_default())
+            }
+            QueryOutput::Csv => String::new(),
+        }
+    }
+}
+
+/// What is said below a table.
+pub(super) fn footer(rows: usize, summary: &v1::Summary, took: Duration) -> String {
+    let mut changes: Vec<String> = summary
         .counters
         .iter()
-        .map(|(name, count)| format!("{}: {count}", name.replace('-', " ")))
+        .map(|(name, count)| format!(", {}: {count}", name.replace('-', " ")))
         .collect();
     changes.sort_unstable();
-    let changes = changes.iter().map(|change| format!(", {change}")).collect::<String>();
-    let rows = result.rows.len();
     let noun = if rows == 1 { "row" } else { "rows" };
-    output::message(&format!("{rows} {noun}{changes} ({} ms)", result.took.as_millis()));
-    Ok(())
+    format!("{rows} {noun}{} ({} ms)", changes.concat(), took.as_millis())
 }
 
-/// Everything as one JSON value.
-pub(super) fn json(result: &Outcome) -> Json {
-    let counters: serde_json::Map<String, Json> =
-        result.summary.counters.iter().map(|(name, count)| (name.replace('-', "_"), json!(count))).collect();
-    let mut json = json!({
-        "columns": result.columns,
-        "rows": result.rows.iter().map(|row| row.iter().map(to_json).collect::<Vec<_>>()).collect::<Vec<_>>(),
-        "changes": counters,
-    });
-    if !result.summary.plan.is_empty() {
-        json["plan"] = result.summary.plan.as_str().into();
+fn csv(rows: &[Vec<Value>]) -> String {
+    let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
+    for row in rows {
+        writer.write_record(row.iter().map(cell)).expect("memory takes everything");
     }
-    json
+    String::from_utf8(writer.into_inner().expect("memory takes everything")).expect("only texts were written")
 }
 
-/// Prints CSV.
-pub(super) fn csv(result: &Outcome) -> Result<(), ClusterError> {
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    let write = |writer: &mut csv::Writer<Vec<u8>>, cells: Vec<String>| writer.write_record(cells);
-    let wrote = write(&mut writer, result.columns.clone()).and_then(|()| {
-        result.rows.iter().try_for_each(|row| write(&mut writer, row.iter().map(cell).collect()))
-    });
-    wrote.map_err(io::Error::from).or_else(|error| output::whole(Err(error)))?;
-    let bytes = writer.into_inner().map_err(|error| error.into_error());
-    match bytes {
-        Ok(bytes) => output::write(&bytes),
-        Err(error) => output::whole(Err(error)),
-    }
-}
-
-/// A cell of a CSV file. A spreadsheet would run a text that begins like a formula.
+/// A cell of a CSV file. A spreadsheet would run one that begins like a formula, unless it is a number.
 fn cell(value: &Value) -> String {
+    let text = text(value);
     match value {
         Value::Null => String::new(),
-        Value::String(text) if text.starts_with(['=', '+', '-', '@', '\t', '\r']) => format!("'{text}"),
-        value => text(value),
+        Value::Integer(_) | Value::Float(_) => text,
+        _ if text.trim_start_matches([' ', '\n']).starts_with(['=', '+', '-', '@', '\t', '\r']) => {
+            format!("'{text}")
+        }
+        _ => text,
     }
 }
 
@@ -127,4 +167,27 @@ fn map(entries: &Map) -> Json {
         .map(|(name, value)| (name.to_string(), to_json(value)))
         .collect::<serde_json::Map<_, _>>()
         .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_add_up_to_one_result_and_no_cell_is_a_formula() {
+        let print = |form| {
+            let parts = [
+                Part::Columns(vec!["=a".into()]),
+                Part::Rows(vec![vec![Value::Integer(-1)]]),
+                Part::Rows(vec![vec![Value::String(" +b".into())]]),
+                Part::Done(v1::Summary::default()),
+            ];
+            let mut printer = Printer::new(form);
+            parts.map(|part| printer.print(&part))
+        };
+        assert_eq!(print(QueryOutput::Csv), ["", "'=a\n-1\n", "' +b\n", ""]);
+        assert_eq!(print(QueryOutput::Table).concat(), "=a\n-1\n +b\n");
+        let whole: Json = serde_json::from_str(&print(QueryOutput::Json).concat()).unwrap();
+        assert_eq!(whole, json!({ "columns": ["=a"], "rows": [[-1], [" +b"]], "changes": {} }));
+    }
 }

@@ -3,12 +3,13 @@
 use kotoba_db_cluster_proto::v1;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Request, Status, codegen::http::uri::PathAndQuery};
 
 use crate::{
     client::{backoff::Backoff, codec::EncodedRequest, codec::StreamCodec, failure::Purpose},
     error::ClusterError,
     limits::{GRPC_MESSAGE_BYTES_MAX, STREAM_IN_FLIGHT_MAX},
+    net::credentials::Signed,
 };
 
 const EXECUTE_STREAM: &str = "/kotoba.cluster.v1.ClusterService/ExecuteStream";
@@ -53,7 +54,7 @@ impl Lane {
         self.stream.is_some()
     }
 
-    pub(super) fn open(&mut self, index: usize, channel: Channel, events: mpsc::Sender<Event>) {
+    pub(super) fn open(&mut self, index: usize, channel: Signed, events: mpsc::Sender<Event>) {
         // Room for a whole window, and for resent writes behind it.
         let (stream, requests) = mpsc::channel(2 * STREAM_IN_FLIGHT_MAX);
         self.stream = Some(stream);
@@ -76,7 +77,7 @@ impl Lane {
 /// Runs the stream to its end and says why it ended.
 async fn carry(
     lane: usize,
-    channel: Channel,
+    channel: Signed,
     requests: mpsc::Receiver<EncodedRequest>,
     events: &mpsc::Sender<Event>,
 ) -> Status {

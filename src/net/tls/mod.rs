@@ -4,6 +4,9 @@
 //! A node's certificate must name the host part of the address that others reach it at (as a DNS
 //! name or an IP address), because whoever connects checks that.
 
+#[cfg(not(madsim))]
+pub(crate) mod drivers;
+
 use std::{io, path::PathBuf, time::Duration};
 
 use thiserror::Error;

@@ -467,12 +467,12 @@ impl Peers {
         self.member_of(peer).is_some_and(can)
     }
 
-    /// Where a node serves Bolt, this one included, as far as it is there and does.
+    /// Where a node serves Bolt, this one included, as far as it has said so.
     pub(crate) fn bolt_address(&self, peer: PeerId) -> Option<String> {
         let address = if peer == self.0.config.own {
             self.0.config.hello.current().bolt_address
         } else {
-            let member = self.member_of(peer).filter(|member| member.queue.is_connected())?;
+            let member = self.member_of(peer)?;
             member.bolt.lock().expect("no holder of this lock panics").clone()
         };
         Some(address).filter(|address| !address.is_empty())

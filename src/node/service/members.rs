@@ -8,13 +8,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::{
     Request, Response, Status,
     metadata::{MetadataMap, MetadataValue},
-    transport::Channel,
 };
 
 use super::{Services, config::joined, status::NODE_TIMEOUT};
 use crate::{
     error::{ClusterError, ErrorCode},
-    net,
+    net::{self, credentials::Signed},
     node::{
         handle::{AppliedOutcome, ReadUntil, status::name_of},
         routing::Route,
@@ -50,7 +49,7 @@ pub(super) fn name_meta_replica<M>(request: &mut Request<M>, replica: Option<Rep
 }
 
 /// The generated client of another node.
-pub(super) type ClusterClient = ClusterServiceClient<Channel>;
+pub(super) type ClusterClient = ClusterServiceClient<Signed>;
 
 /// How a request came here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -72,6 +72,15 @@ impl Services {
                 let zone = joiner.zone.clone().unwrap_or_default();
                 MetaCommand::AssignZone { node_id: joiner.node.clone(), zone }
             }
+            Standing::Unknown
+                if self.serving()?.users.exist() && !meta.announced.contains_key(&joiner.node) =>
+            {
+                let Joiner { node, address, .. } = joiner;
+                let what = format!(
+                    "the cluster has users, so a new node waits for `kotoba-cluster member add {node} {address}`"
+                );
+                return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
             Standing::Unknown => {
                 self.check_reached(joiner).await?;
                 MetaCommand::AddNode {

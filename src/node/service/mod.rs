@@ -10,6 +10,7 @@ pub(crate) mod bolt;
 pub(crate) mod comparing;
 pub(crate) mod config;
 mod consensus;
+mod fairness;
 pub(crate) mod healing;
 mod levels;
 mod members;
@@ -19,11 +20,13 @@ mod reads_service;
 pub(crate) mod status;
 mod transact;
 pub(crate) mod upgrade;
+mod users;
 mod verify;
 mod writes;
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     pin::Pin,
     sync::{Arc, Mutex, OnceLock},
 };
@@ -35,13 +38,17 @@ use kotoba_db_cluster_proto::{
         cluster_service_server::ClusterService,
         read_service_server::ReadService,
         transaction_service_server::{TransactionService, TransactionServiceServer},
+        user_service_server::UserServiceServer,
     },
 };
 use tokio::sync::Notify;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::members::Hop;
+use self::{
+    members::Hop,
+    users::{Pass, Users},
+};
 use super::{reads::Reads, state::views::VerifyViews};
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -65,6 +72,7 @@ pub(crate) struct Serving {
     pub(crate) transactions: Arc<Transactions>,
     /// Of writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
+    users: Users,
 }
 
 impl Serving {
@@ -76,8 +84,18 @@ impl Serving {
         transactions: Arc<Transactions>,
     ) -> Self {
         let reads = Reads::new(Arc::clone(&coordinator));
-        Self { coordinator, reads, verify, queue, transactions, own_session }
+        let users = Users::new(Arc::clone(&coordinator.handle.shared), Arc::clone(&transactions));
+        Self { coordinator, reads, verify, queue, transactions, own_session, users }
     }
+}
+
+/// How clients get at a node.
+#[derive(Debug)]
+pub(crate) struct Access {
+    /// Where it serves Bolt to its own machine.
+    pub(crate) local_bolt: Option<SocketAddr>,
+    /// Its gRPC services ask nobody for a password.
+    pub(crate) without_passwords: bool,
 }
 
 /// A node's gRPC services. Clones are the same services.
@@ -88,6 +106,7 @@ pub(crate) struct Services(Arc<Inner>);
 struct Inner {
     node_id: NodeId,
     address: String,
+    access: Access,
     serving: OnceLock<Serving>,
     waiting_for: Mutex<Vec<String>>,
     opened: Notify,
@@ -99,11 +118,12 @@ struct Inner {
 
 impl Services {
     /// The services of a node that has no cluster yet.
-    pub(crate) fn new(node_id: NodeId, address: String) -> Self {
+    pub(crate) fn new(node_id: NodeId, address: String, access: Access) -> Self {
         let waiting_for = Mutex::new(Vec::new());
         Self(Arc::new(Inner {
             node_id,
             address,
+            access,
             serving: OnceLock::new(),
             waiting_for,
             opened: Notify::new(),
@@ -164,6 +184,14 @@ impl Services {
         &self.0.address
     }
 
+    /// Where drivers reach this node now.
+    fn bolt_address(&self, serving: &Serving) -> Option<String> {
+        if serving.users.exist() {
+            return serving.coordinator.peers.bolt_address(serving.coordinator.handle.shared.peer);
+        }
+        self.0.access.local_bolt.map(|address| address.to_string())
+    }
+
     /// Adds these services, gRPC health and reflection to a node's routes. Health says `SERVING`
     /// while every group has a leader that answers.
     ///
@@ -184,6 +212,7 @@ impl Services {
         };
         routes
             .add_service(health)
+            .add_service(UserServiceServer::new(self.clone()))
             .add_service(reflection().build_v1().map_err(broken)?)
             // What older clients ask for; it answers the same.
             .add_service(reflection().build_v1alpha().map_err(broken)?)
@@ -226,7 +255,8 @@ impl ClusterService for Services {
         &self,
         request: Request<Streaming<v1::ClientRequest>>,
     ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
-        answer(self.do_execute_stream(request.into_inner()))
+        let pass = Pass::of(&request);
+        answer(self.do_execute_stream(request.into_inner()).map(|answers| self.while_admitted(pass, answers)))
     }
 
     async fn get_entity(
@@ -242,7 +272,10 @@ impl ClusterService for Services {
         &self,
         request: Request<Streaming<v1::GetEntityRequest>>,
     ) -> Result<Response<Self::GetEntityStreamStream>, Status> {
-        answer(self.do_get_entity_stream(request.into_inner()))
+        let pass = Pass::of(&request);
+        answer(
+            self.do_get_entity_stream(request.into_inner()).map(|answers| self.while_admitted(pass, answers)),
+        )
     }
 
     async fn get_block(
@@ -293,6 +326,11 @@ impl ClusterService for Services {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let hop = Hop::of(request.metadata());
+        // A node may come by itself, but only a user announces one.
+        let is_admitted = self.serving().is_ok_and(|serving| serving.users.still_admit(&Pass::of(&request)));
+        if request.get_ref().incarnation.is_empty() && !is_admitted {
+            return answer(Err(users::nameless()));
+        }
         answer(self.do_join(request.into_inner(), hop).await)
     }
 
@@ -418,7 +456,8 @@ impl TransactionService for Services {
         &self,
         request: Request<Streaming<v1::TransactRequest>>,
     ) -> Result<Response<Self::TransactStream>, Status> {
-        answer(self.do_transact(request.into_inner()))
+        let pass = Pass::of(&request);
+        answer(self.do_transact(request.into_inner()).map(|answers| self.while_admitted(pass, answers)))
     }
 
     async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {

@@ -76,7 +76,7 @@ impl Services {
             state: state_of(&coordinator.handle.shared, &groups).into(),
             feature_level: coordinator.peers.offered_level().number(),
             fsyncs: coordinator.handle.shared.log.syncs.load(Ordering::Relaxed),
-            bolt: coordinator.peers.bolt_address(coordinator.handle.shared.peer).unwrap_or_default(),
+            bolt: self.bolt_address(serving).unwrap_or_default(),
             ..v1::NodeStatus::default()
         };
         for group in groups {

@@ -8,11 +8,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Answers, Services};
+use super::{Answers, Services, fairness::taking_turns};
 use crate::{
     error::ClusterError,
     limits::ANSWER_BYTES_MAX,
-    node::txn::{Transaction, Transactions, graph::failure},
+    node::txn::{Transactions, graph::failure, session::Session, terms::Terms},
     query::{Description, Error, Summary, Value},
     wire::{
         errors,
@@ -35,8 +35,16 @@ impl Services {
         let commands = serving.coordinator.handle.commands.clone();
         let requests = requests.take_until(async move { commands.closed().await });
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-        let dialogue = Dialogue { transactions: Arc::clone(&serving.transactions), open: None, answers };
-        tokio::spawn(dialogue.run(Box::pin(requests)));
+        let transactions = Arc::clone(&serving.transactions);
+        let dialogue = Dialogue { transactions, session: Session::default(), answers: answers.clone() };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                // The client is gone: its statement ends wherever it is.
+                () = answers.closed() => {}
+                () = taking_turns(dialogue.run(Box::pin(requests))) => {}
+            }
+        });
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 
@@ -48,13 +56,9 @@ impl Services {
 /// One client's statements, one after the other.
 struct Dialogue {
     transactions: Arc<Transactions>,
-    /// The transaction that its statements are parts of.
-    open: Option<Transaction>,
+    session: Session,
     answers: mpsc::Sender<Result<v1::TransactResponse, Status>>,
 }
-
-/// The client is gone.
-struct Gone;
 
 impl Dialogue {
     async fn run(
@@ -62,108 +66,76 @@ impl Dialogue {
         mut requests: impl Stream<Item = Result<v1::TransactRequest, Status>> + Unpin + Send,
     ) {
         while let Some(request) = requests.next().await {
-            let answered = match request.map(|request| request.what) {
-                Ok(Some(what)) => self.answer(what).await,
-                Ok(None) => self.fail(&errors::malformed("a request of a transaction is empty")).await,
+            let answered = match request {
+                Ok(request) => self.answer(request.what).await,
                 Err(status) => {
                     let status = errors::of_transport(&status).unwrap_or(status);
                     let _ = self.answers.send(Err(status)).await;
                     return;
                 }
             };
-            if answered.is_err() {
-                return;
-            }
+            let last = answered.unwrap_or_else(|error| {
+                // A part of it may have been done.
+                self.session.roll_back();
+                Answer::Error(v1::StatementError { code: error.code.to_owned(), message: error.message })
+            });
+            self.say(last).await;
         }
     }
 
-    async fn answer(&mut self, what: Asked) -> Result<(), Gone> {
-        match what {
-            Asked::Begin(_) if self.open.is_some() => {
-                self.fail(&errors::malformed("a transaction is open already")).await
-            }
-            Asked::Begin(_) => match self.transactions.begin().await {
-                Ok(transaction) => {
-                    self.open = Some(transaction);
-                    self.say(Answer::Summary(v1::Summary::default())).await
-                }
-                Err(error) => self.fail(&error).await,
-            },
-            Asked::Commit(_) => match self.open.take() {
-                None => self.fail(&errors::malformed("no transaction is open")).await,
-                Some(transaction) => match transaction.commit().await {
-                    Ok(()) => self.say(Answer::Summary(v1::Summary::default())).await,
-                    Err(error) => self.fail(&error).await,
-                },
-            },
-            Asked::RollBack(_) => {
-                self.open = None;
-                self.say(Answer::Summary(v1::Summary::default())).await
-            }
-            Asked::Run(statement) => match self.statement(statement).await {
-                Ok(answered) => answered,
-                Err(error) => {
-                    // A part of it may have been done.
-                    self.open = None;
-                    let error = v1::StatementError { code: error.code.to_owned(), message: error.message };
-                    self.say(Answer::Error(error)).await
-                }
-            },
+    /// Does what is asked. Returns the last part of the answer.
+    async fn answer(&mut self, what: Option<Asked>) -> Result<Answer, Error> {
+        match what.ok_or_else(|| failure(errors::malformed("a request of a transaction is empty")))? {
+            Asked::Begin(_) => self.session.begin(&self.transactions, Terms::default()).await?,
+            Asked::Commit(_) => self.session.commit().await?,
+            Asked::RollBack(_) => self.session.roll_back(),
+            Asked::Run(statement) => return self.statement(statement).await,
         }
+        Ok(Answer::Summary(v1::Summary::default()))
     }
 
-    async fn statement(&mut self, statement: v1::Statement) -> Result<Result<(), Gone>, Error> {
-        let parameters = values(statement.parameters).map_err(failure)?;
-        let Some(transaction) = &mut self.open else {
-            let mut running = self.transactions.run(&statement.text, parameters).await?;
-            let columns = running.columns().iter().map(ToString::to_string).collect();
-            if self.say(Answer::Columns(v1::Columns { names: columns })).await.is_err() {
-                return Ok(Err(Gone));
-            }
-            loop {
-                let rows = running.next(ROWS_MAX).await?;
-                let is_last = rows.len() < ROWS_MAX;
-                if self.rows(&rows).await.is_err() {
-                    return Ok(Err(Gone));
-                }
-                if is_last {
-                    return Ok(self.say(summary(&running.summary())).await);
-                }
-            }
+    async fn statement(&mut self, statement: v1::Statement) -> Result<Answer, Error> {
+        /// There is one at a time.
+        const RESULT: u64 = 0;
+        let (text, parameters) = (&statement.text, values(statement.parameters).map_err(failure)?);
+        let columns = if self.session.is_in_transaction() {
+            self.session.run(RESULT, text, parameters).await?
+        } else {
+            self.session.run_alone(&self.transactions, Terms::default(), RESULT, text, parameters).await?
         };
-        let table = transaction.run(&statement.text, parameters).await?;
-        let columns = table.columns.iter().map(ToString::to_string).collect();
-        let answered = async {
-            self.say(Answer::Columns(v1::Columns { names: columns })).await?;
-            self.rows(&table.rows).await?;
-            self.say(summary(&table.summary)).await
-        };
-        Ok(answered.await)
+        self.say(Answer::Columns(v1::Columns { names: columns.iter().map(ToString::to_string).collect() }))
+            .await;
+        loop {
+            let (rows, end) = self.session.next(RESULT, ROWS_MAX).await?;
+            self.rows(&rows).await;
+            if let Some(end) = end {
+                return Ok(summary(&end));
+            }
+        }
     }
 
     /// Sends rows, as many at a time as one message holds.
-    async fn rows(&self, rows: &[Vec<Value>]) -> Result<(), Gone> {
+    async fn rows(&mut self, rows: &[Vec<Value>]) {
         let (mut message, mut bytes) = (v1::Rows::default(), 0);
         for row in rows {
             let row = list(row);
             bytes += prost::Message::encoded_len(&row);
             message.rows.push(row);
-            if bytes >= ANSWER_BYTES_MAX || message.rows.len() >= ROWS_MAX {
-                self.say(Answer::Rows(std::mem::take(&mut message))).await?;
+            if bytes >= ANSWER_BYTES_MAX {
+                self.say(Answer::Rows(std::mem::take(&mut message))).await;
                 bytes = 0;
             }
         }
-        if message.rows.is_empty() { Ok(()) } else { self.say(Answer::Rows(message)).await }
+        if !message.rows.is_empty() {
+            self.say(Answer::Rows(message)).await;
+        }
     }
 
-    async fn say(&self, what: Answer) -> Result<(), Gone> {
-        self.answers.send(Ok(v1::TransactResponse { what: Some(what) })).await.map_err(|_| Gone)
-    }
-
-    async fn fail(&self, error: &ClusterError) -> Result<(), Gone> {
-        let error = failure(error.clone());
-        let error = v1::StatementError { code: error.code.to_owned(), message: error.message };
-        self.say(Answer::Error(error)).await
+    async fn say(&mut self, what: Answer) {
+        if self.answers.send(Ok(v1::TransactResponse { what: Some(what) })).await.is_err() {
+            // The client is gone, so the dialogue is about to be dropped.
+            std::future::pending::<()>().await;
+        }
     }
 }
 

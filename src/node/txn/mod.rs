@@ -14,7 +14,9 @@ pub(crate) mod graph;
 mod numbers;
 mod reads;
 mod registers;
+pub(crate) mod session;
 pub(crate) mod statements;
+pub(crate) mod terms;
 mod tidy;
 mod values;
 

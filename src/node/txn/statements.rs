@@ -7,24 +7,26 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Transaction, Transactions, graph::failure, random_bytes};
+use super::{Transaction, Transactions, graph::failure, random_bytes, terms::Terms};
 use crate::{
     error::{CONFLICT, ClusterError, of_statement},
     graph::Cid,
-    query::{Context, Cursor, DateTime, Error, Map, Statement, Summary, Value, Zone},
+    limits::STATEMENT_ROWS_BYTES_MAX,
+    query::{Context, Cursor, DateTime, Error, Failure, Map, Statement, Summary, Value, Zone, weight},
     runtime::clock,
+    txn::Timestamp,
     types::Table,
 };
 
 /// Rows that are taken at a time where all are wanted.
 const ROWS: usize = 1024;
 
-/// A statement that runs by itself.
+/// A statement whose rows are taken.
 #[derive(Debug)]
 pub(crate) enum Running {
-    /// It only reads: rows come as they are found.
+    /// Rows come as they are found.
     Reading(Box<Cursor<Transaction>>),
-    /// It has written, and that is committed.
+    /// It has run to its end.
     Done { rows: std::vec::IntoIter<Vec<Value>>, columns: Vec<Arc<str>>, summary: Summary },
 }
 
@@ -46,7 +48,6 @@ impl Running {
     }
 
     /// Whether all rows were taken.
-    #[cfg_attr(madsim, expect(dead_code, reason = "only Bolt asks, which simulated nodes do not serve"))]
     pub(crate) fn is_complete(&self) -> bool {
         match self {
             Self::Reading(cursor) => cursor.is_complete(),
@@ -98,20 +99,35 @@ impl Transactions {
     /// Runs a statement as a transaction of its own. Where another one is in its way it runs again: nobody has seen anything
     /// of it by then.
     pub(crate) async fn run(self: &Arc<Self>, text: &str, parameters: Map) -> Result<Running, Error> {
+        Ok(self.run_on(Terms::default(), text, parameters).await?.0)
+    }
+
+    /// The same on a client's terms. Also tells the transaction's number.
+    pub(super) async fn run_on(
+        self: &Arc<Self>,
+        terms: Terms,
+        text: &str,
+        parameters: Map,
+    ) -> Result<(Running, Timestamp), Error> {
         let statement = Statement::parse(text)?;
+        terms.allow(&statement)?;
         if statement.is_read_only() {
-            let mut transaction = self.begin().await.map_err(failure)?;
-            transaction.only_reads();
-            let cursor = statement.run(transaction, parameters, context()?).await?;
-            return Ok(Running::Reading(Box::new(cursor)));
+            let transaction = self.begin_on(Terms { only_reads: true, ..terms }, None).await?;
+            let number = transaction.number;
+            let cursor = terms.within(statement.run(transaction, parameters, context()?)).await?;
+            return Ok((Running::Reading(Box::new(cursor)), number));
         }
         let (until, mut age, mut turn) = (self.deadline(), None, None);
         loop {
-            let mut transaction = self.begin_again(age).await.map_err(failure)?;
+            let transaction = self.begin_on(terms, age).await?;
+            let number = transaction.number;
             age = Some(transaction.age());
-            let done = match transaction.run_parsed(&statement, parameters.clone()).await {
-                Ok(table) => {
-                    transaction.commit().await.map_err(|error| failure(error).into()).map(|()| table)
+            let running = async {
+                hold(statement.run(transaction, parameters.clone(), context()?).await?, &mut 0).await
+            };
+            let done = match terms.within(running).await {
+                Ok((done, transaction)) => {
+                    transaction.commit().await.map_err(|error| failure(error).into()).map(|()| done)
                 }
                 Err(error) => Err(error),
             };
@@ -119,15 +135,27 @@ impl Transactions {
                 Err(error) if error.code == CONFLICT && Instant::now() < until => {
                     // The same statement of others is what it met, nearly always: from now on one after the other.
                     if turn.is_none() {
-                        turn = Some(self.contended.turn(text).await);
+                        turn = Some(terms.within(async { Ok(self.contended.turn(text).await) }).await?);
                     }
                 }
-                Err(error) => return Err(error),
-                Ok(Table { columns, rows, summary }) => {
-                    return Ok(Running::Done { rows: rows.into_iter(), columns, summary });
-                }
+                done => return Ok((done?, number)),
             }
         }
+    }
+
+    /// Begins a transaction on a client's terms.
+    pub(super) async fn begin_on(
+        self: &Arc<Self>,
+        terms: Terms,
+        age: Option<Timestamp>,
+    ) -> Result<Transaction, Error> {
+        let mut transaction =
+            terms.within(async { Ok(self.begin_again(age).await.map_err(failure)?) }).await?;
+        terms.check_order(&transaction)?;
+        if terms.only_reads {
+            transaction.only_reads();
+        }
+        Ok(transaction)
     }
 
     /// Until when something that is begun now may be tried again.
@@ -139,10 +167,7 @@ impl Transactions {
 impl Transaction {
     /// Runs a statement as a part of the transaction.
     pub(crate) async fn run(&mut self, text: &str, parameters: Map) -> Result<Table, Error> {
-        self.run_parsed(&Statement::parse(text)?, parameters).await
-    }
-
-    async fn run_parsed(&mut self, statement: &Statement, parameters: Map) -> Result<Table, Error> {
+        let statement = Statement::parse(text)?;
         let mut cursor = statement.run(&mut *self, parameters, context()?).await?;
         let mut rows = Vec::new();
         loop {
@@ -159,8 +184,32 @@ impl Transaction {
     }
 }
 
+/// Runs a statement to its end and keeps its rows. `bytes` counts all that wait for the same client.
+pub(super) async fn hold(
+    mut cursor: Cursor<Transaction>,
+    bytes: &mut usize,
+) -> Result<(Running, Transaction), Error> {
+    let mut rows = Vec::new();
+    while !cursor.is_complete() {
+        let next = cursor.next(ROWS).await?;
+        *bytes += size_of_val(&next[..]) + next.iter().flatten().map(weight).sum::<usize>();
+        if *bytes > STATEMENT_ROWS_BYTES_MAX {
+            let message = format!(
+                "More than {} MiB of rows would have to wait: return less from a statement that writes, and read a large \
+                 result before the next statement of its transaction.",
+                STATEMENT_ROWS_BYTES_MAX >> 20
+            );
+            return Err(Failure { code: Error::MEMORY, message }.into());
+        }
+        rows.extend(next);
+    }
+    let columns = cursor.fields().to_vec();
+    let (summary, transaction) = cursor.finish().await?;
+    Ok((Running::Done { rows: rows.into_iter(), columns, summary }, transaction))
+}
+
 /// Where and when a statement runs.
-fn context() -> Result<Context, Error> {
+pub(super) fn context() -> Result<Context, Error> {
     let now = clock::time_of_day();
     let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     Ok(Context {

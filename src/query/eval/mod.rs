@@ -4,7 +4,7 @@ mod aggregate;
 mod arithmetic;
 mod compare;
 mod environment;
-mod functions;
+pub(super) mod functions;
 mod lists;
 mod text;
 

@@ -16,7 +16,7 @@ pub(super) fn row_weight(row: &Row) -> usize {
 }
 
 /// Bytes that a value takes, about. What several values share is divided among them.
-pub(super) fn weight(value: &Value) -> usize {
+pub(crate) fn weight(value: &Value) -> usize {
     size_of::<Value>()
         + match value {
             Value::String(text) => text.len() / Arc::strong_count(text),

@@ -12,7 +12,7 @@ mod create;
 mod delete;
 mod expand;
 mod expand_many;
-mod memory;
+pub(super) mod memory;
 mod merge;
 mod procedure;
 mod rows;

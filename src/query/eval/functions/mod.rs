@@ -111,6 +111,11 @@ impl fmt::Debug for Function {
 
 /// The function with this name, in any case.
 pub(crate) fn function(name: &str) -> Option<&'static Function> {
+    functions().find(|function| function.name.eq_ignore_ascii_case(name))
+}
+
+/// All of them.
+pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
     const TABLES: [&[Function]; 6] = [
         convert::FUNCTIONS,
         graph::FUNCTIONS,
@@ -119,7 +124,7 @@ pub(crate) fn function(name: &str) -> Option<&'static Function> {
         point::FUNCTIONS,
         string::FUNCTIONS,
     ];
-    TABLES.into_iter().flatten().find(|function| function.name.eq_ignore_ascii_case(name))
+    TABLES.into_iter().flatten()
 }
 
 /// Refuses an argument.

@@ -1,0 +1,33 @@
+//! Bolt, for the drivers of Neo4j: sockets around [`bolt`](crate::bolt), and statements behind it.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `listen` | where drivers connect, and how many |
+//! | `talk` | the bytes of one connection, and how long they may take |
+//! | `requests` | what is done about a request |
+//! | `routes` | the table that leads drivers to all nodes |
+
+mod listen;
+mod requests;
+mod routes;
+mod talk;
+
+use std::{net::SocketAddr, path::PathBuf};
+
+pub(crate) use self::listen::BoltListener;
+
+/// How a node is to serve Bolt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BoltConfig {
+    /// `None`: the usual port or a free one, on loopback, and at the node's own address too once there are users.
+    pub(crate) listen: Option<SocketAddr>,
+    /// `HOST:PORT` at which drivers reach it. `None`: where it listens.
+    pub(crate) advertised: Option<String>,
+    /// A certificate and its key. `None`: those of the node, if it has any.
+    pub(crate) certificate: Option<(PathBuf, PathBuf)>,
+}
+
+/// The host of `HOST:PORT`.
+fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}

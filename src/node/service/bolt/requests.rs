@@ -1,0 +1,212 @@
+//! What is done about a driver's requests.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{listen::Guest, routes};
+use crate::{
+    bolt::{Access, Credentials, Fetch, Request, RoutingTable, Run, TransactionOptions},
+    net::credentials,
+    node::{
+        service::{Serving, users::Pass},
+        txn::{
+            graph::failure,
+            session::Session,
+            terms::{INVALID_BOOKMARK, Terms},
+        },
+    },
+    query::{Error, Failure, Summary, Value},
+    txn::Timestamp,
+};
+
+/// The one database there is.
+const DATABASE: &str = "neo4j";
+/// Where tools ask which databases there are. It is the same one, for reading.
+const SYSTEM: &str = "system";
+const UNAUTHORIZED: &str = "Neo.ClientError.Security.Unauthorized";
+/// Rows that are read at a time.
+const ROWS: usize = 1000;
+
+/// What came of a request.
+pub(super) enum Done {
+    Nothing,
+    LoggedOn(Pass),
+    Route(RoutingTable),
+    Open { columns: Vec<Arc<str>>, took: Duration },
+    Rows(Vec<Vec<Value>>, Rest),
+    Committed { bookmark: Option<String> },
+}
+
+/// What is behind some rows.
+pub(super) enum Rest {
+    /// More that were asked for: this is what is left of the request.
+    Wanted(Request),
+    /// More, when the client asks.
+    Waits,
+    None {
+        summary: Box<Summary>,
+        took: Duration,
+        database: &'static str,
+        bookmark: Option<String>,
+    },
+}
+
+/// One client's requests, from a reset to the next.
+pub(super) struct Requests {
+    guest: Arc<Guest>,
+    session: Session,
+    database: &'static str,
+    /// When the latest statement began.
+    began: Instant,
+}
+
+impl Requests {
+    pub(super) fn new(guest: Arc<Guest>) -> Self {
+        Self { guest, session: Session::default(), database: DATABASE, began: Instant::now() }
+    }
+
+    pub(super) async fn answer(&mut self, pass: &Pass, request: Request) -> Result<Done, Error> {
+        let guest = Arc::clone(&self.guest);
+        let serving = guest.services.serving().map_err(failure)?;
+        Ok(match request {
+            Request::LogOn(credentials) => Done::LoggedOn(log_on(&guest, serving, credentials).await?),
+            // Drivers log on anew after this code.
+            _ if !serving.users.still_admit(pass) => {
+                let message = "The users have changed since this connection logged on: log on again.";
+                return Err(refusal("Neo.ClientError.Security.AuthorizationExpired", message));
+            }
+            Request::Route(route) => {
+                refuse_impersonation(route.impersonated_user.as_deref())?;
+                let database = database(route.database.as_deref())?;
+                Done::Route(routes::table(&guest.services, serving, route.address.as_deref(), database))
+            }
+            Request::Begin(options) => {
+                let terms = self.terms(serving, &options)?;
+                self.session.begin(&serving.transactions, terms).await?;
+                Done::Nothing
+            }
+            Request::Run(run) => self.run(serving, run).await?,
+            Request::Pull(fetch) => {
+                let (rows, rest) = self.fetch(serving, fetch, Request::Pull).await?;
+                Done::Rows(rows, rest)
+            }
+            Request::Discard(Fetch { result, rows_max: None }) => {
+                let summary = self.session.close(result.0).await?;
+                Done::Rows(Vec::new(), self.end(serving, summary))
+            }
+            Request::Discard(fetch) => {
+                Done::Rows(Vec::new(), self.fetch(serving, fetch, Request::Discard).await?.1)
+            }
+            Request::Commit => {
+                self.session.commit().await?;
+                Done::Committed { bookmark: self.bookmark(serving) }
+            }
+            Request::Rollback | Request::Reset => {
+                self.session.roll_back();
+                Done::Nothing
+            }
+        })
+    }
+
+    async fn run(&mut self, serving: &Serving, run: Run) -> Result<Done, Error> {
+        let Run { result, statement, parameters, auto_commit } = run;
+        self.began = Instant::now();
+        let columns = match auto_commit {
+            None => self.session.run(result.0, &statement, parameters).await?,
+            Some(options) => {
+                let terms = self.terms(serving, &options)?;
+                self.session.run_alone(&serving.transactions, terms, result.0, &statement, parameters).await?
+            }
+        };
+        Ok(Done::Open { columns, took: self.began.elapsed() })
+    }
+
+    async fn fetch(
+        &mut self,
+        serving: &Serving,
+        Fetch { result, rows_max }: Fetch,
+        again: fn(Fetch) -> Request,
+    ) -> Result<(Vec<Vec<Value>>, Rest), Error> {
+        let wanted = rows_max.map_or(ROWS, |most| usize::try_from(most).unwrap_or(ROWS).min(ROWS));
+        let (rows, summary) = self.session.next(result.0, wanted).await?;
+        let rest = match (summary, rows_max.map(|most| most.saturating_sub(rows.len() as u64))) {
+            (Some(summary), _) => self.end(serving, summary),
+            (None, Some(0)) => Rest::Waits,
+            (None, rows_max) => Rest::Wanted(again(Fetch { result, rows_max })),
+        };
+        Ok((rows, rest))
+    }
+
+    fn end(&self, serving: &Serving, summary: Summary) -> Rest {
+        let (took, bookmark) = (self.began.elapsed(), self.bookmark(serving));
+        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark }
+    }
+
+    fn terms(&mut self, serving: &Serving, options: &TransactionOptions) -> Result<Terms, Error> {
+        refuse_impersonation(options.impersonated_user.as_deref())?;
+        self.database = database(options.database.as_deref())?;
+        let mut after = None;
+        for bookmark in &options.bookmarks {
+            let number =
+                bookmark.strip_prefix(&bookmark_prefix(serving)).and_then(|number| number.parse().ok());
+            let foreign =
+                || format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it.");
+            after = after.max(Some(Timestamp(number.ok_or_else(|| refusal(INVALID_BOOKMARK, foreign()))?)));
+        }
+        let timeout = options.timeout.filter(|timeout| !timeout.is_zero());
+        Ok(Terms {
+            until: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+            only_reads: options.access == Access::Read || self.database == SYSTEM,
+            after,
+        })
+    }
+
+    /// Names the cluster and the transaction, once that has ended.
+    fn bookmark(&self, serving: &Serving) -> Option<String> {
+        let Timestamp(number) = self.session.number.filter(|_| !self.session.is_in_transaction())?;
+        Some(format!("{}{number}", bookmark_prefix(serving)))
+    }
+}
+
+fn bookmark_prefix(serving: &Serving) -> String {
+    format!("kdb:{}:", serving.coordinator.routing.meta().cluster_id)
+}
+
+async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> Result<Pass, Error> {
+    let credentials = match credentials {
+        Credentials::None => None,
+        Credentials::Basic { user, password } => Some(credentials::Credentials::new(&*user, &*password)),
+        Credentials::Other { scheme, .. } => {
+            let message = format!("The authentication scheme '{scheme:.100}' is not known here: use basic.");
+            return Err(refusal(UNAUTHORIZED, message));
+        }
+    };
+    let pass = serving.users.admit(credentials).await.map_err(failure)?;
+    if matches!(pass, Pass::Nobody) && !guest.is_trusted {
+        let message = "The cluster has no users, so Bolt is served on loopback only, and beside mutual TLS only with \
+                       --bolt-address: add a user with `kotoba-cluster user add NAME`.";
+        return Err(refusal(UNAUTHORIZED, message));
+    }
+    guest.stay().map_err(failure)?;
+    Ok(pass)
+}
+
+fn database(named: Option<&str>) -> Result<&'static str, Error> {
+    let named = named.filter(|named| !named.is_empty()).unwrap_or(DATABASE);
+    [DATABASE, SYSTEM].into_iter().find(|known| known.eq_ignore_ascii_case(named)).ok_or_else(|| {
+        let message =
+            format!("There is no database '{named:.100}': a cluster has one. Name none, or '{DATABASE}'.");
+        refusal("Neo.ClientError.Database.DatabaseNotFound", message)
+    })
+}
+
+fn refuse_impersonation(user: Option<&str>) -> Result<(), Error> {
+    let Some(user) = user.filter(|user| !user.is_empty()) else { return Ok(()) };
+    let message = format!("Nobody can act as another user here: log on as '{user:.100}'.");
+    Err(refusal("Neo.ClientError.Security.Forbidden", message))
+}
+
+fn refusal(code: &'static str, message: impl Into<String>) -> Error {
+    Failure { code, message: message.into() }.into()
+}

@@ -1,0 +1,114 @@
+//! Bolt, byte by byte. `tests/drivers` has real drivers, and what takes a minute.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+};
+
+use crate::harness::{Cluster, PATIENCE};
+
+const RESET: u8 = 0x0F;
+const BEGIN: u8 = 0x11;
+const COMMIT: u8 = 0x12;
+/// More rows than anybody could hold or wait for.
+const ENDLESS: &str = "UNWIND range(1, 9999) AS a UNWIND range(1, 9999) AS b UNWIND range(1, 9999) AS c";
+
+/// What a request was answered with, rows included. Texts can be found in it.
+type Told = Result<String, String>;
+
+/// A connection in Bolt 5.0.
+#[derive(Debug)]
+pub(crate) struct Driver(TcpStream);
+
+impl Driver {
+    pub(crate) fn log_on(address: &str, user: &str, password: &str) -> Result<Self, String> {
+        let mut stream = TcpStream::connect(address).expect("it listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream
+            .write_all(&[[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]].concat())
+            .expect("it reads");
+        stream.read_exact(&mut [0; 4]).expect("a version");
+        let hello =
+            map(&[("scheme", text("basic")), ("principal", text(user)), ("credentials", text(password))]);
+        let mut driver = Self(stream);
+        driver.ask(0x01, &[hello]).map(|_| driver)
+    }
+
+    /// Runs a statement and takes two rows.
+    pub(crate) fn run(&mut self, statement: &str, options: &[(&str, Vec<u8>)]) -> Told {
+        self.ask(0x10, &[text(statement), map(&[]), map(options)])?;
+        self.ask(0x3F, &[map(&[("n", vec![2])])])
+    }
+
+    fn ask(&mut self, tag: u8, fields: &[Vec<u8>]) -> Told {
+        let message = [vec![0xB0 + fields.len() as u8, tag], fields.concat()].concat();
+        self.0
+            .write_all(&[&(message.len() as u16).to_be_bytes(), &message[..], &[0, 0]].concat())
+            .expect("it reads");
+        let mut told = String::new();
+        loop {
+            let mut length = [0; 2];
+            self.0.read_exact(&mut length).expect("an answer");
+            let mut answer = vec![0; u16::from_be_bytes(length).into()];
+            self.0.read_exact(&mut answer).expect("all of it");
+            told.push_str(&String::from_utf8_lossy(&answer));
+            match answer.get(1) {
+                None | Some(0x71) => {}
+                Some(0x70) => return Ok(told),
+                Some(_) => return Err(told),
+            }
+        }
+    }
+}
+
+fn text(text: &str) -> Vec<u8> {
+    [&[0xD0, u8::try_from(text.len()).expect("a short text")], text.as_bytes()].concat()
+}
+
+fn map(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {
+    let bytes = entries.iter().flat_map(|(name, value)| [text(name), value.clone()].concat());
+    std::iter::once(0xA0 + entries.len() as u8).chain(bytes).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_stream_and_terms_and_bounds_are_kept() {
+    const FILES: u32 = 128;
+    let mut cluster = Cluster::prepare(1, 2);
+    cluster.launch_with_files(0, FILES, "");
+    cluster.until_serving().await;
+    let status = cluster.status().await.expect("it serves");
+    let address = &status.nodes[0].bolt;
+    let _silent: Vec<_> = (0..FILES).map(|_| TcpStream::connect(address).expect("it listens")).collect();
+    let mut driver = Driver::log_on(address, "", "").expect("those who say nothing keep nobody out");
+
+    driver.ask(BEGIN, &[map(&[])]).unwrap();
+    driver.run("UNWIND ['a', 'b', 'third'] AS x CREATE (:A) RETURN x", &[]).unwrap();
+    assert!(driver.run(&format!("{ENDLESS} RETURN c"), &[]).unwrap().contains("has_more"));
+    assert!(driver.ask(0x3F, &[map(&[("qid", vec![0])])]).unwrap().contains("third"));
+    let committed = driver.ask(COMMIT, &[]).unwrap();
+    let bookmark = &committed[committed.find("kdb:").expect("a bookmark")..];
+
+    let after = |bookmark: &str| ("bookmarks", [vec![0x91], text(bookmark)].concat());
+    for (option, code) in [
+        (("mode", text("r")), "AccessMode"),
+        (("db", text("other")), "DatabaseNotFound"),
+        (("imp_user", text("bob")), "Forbidden"),
+        (("tx_timeout", vec![50]), "TransactionTimedOut"),
+        (after("kdb:other:1"), "InvalidBookmark"),
+        (after(&format!("{bookmark}000000")), "InvalidBookmark"),
+    ] {
+        let refused =
+            driver.run(&format!("CREATE (:A) WITH 1 AS one {ENDLESS} RETURN sum(c)"), &[option]).unwrap_err();
+        assert!(refused.contains(code), "{code}: {refused}");
+        driver.ask(RESET, &[]).unwrap();
+    }
+    let counted =
+        driver.run("MATCH (a:A) RETURN 'nodes: ' + toString(count(a))", &[after(bookmark)]).unwrap();
+    assert!(counted.contains("nodes: 3"), "{counted}");
+
+    let _others: Vec<_> =
+        (1..FILES / 8).map(|_| Driver::log_on(address, "", "").expect("there is a place")).collect();
+    let refused = Driver::log_on(address, "", "").unwrap_err();
+    assert!(refused.contains("TransientError") && refused.contains("connections"), "{refused}");
+    cluster.finish();
+}
