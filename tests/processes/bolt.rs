@@ -106,8 +106,26 @@ async fn results_stream_and_terms_and_bounds_are_kept() {
         driver.run("MATCH (a:A) RETURN 'nodes: ' + toString(count(a))", &[after(bookmark)]).unwrap();
     assert!(counted.contains("nodes: 3"), "{counted}");
 
+    // A transaction that met another one is repeated only where all that its client was told stays true.
+    let mut rival = Driver::log_on(address, "", "").unwrap();
+    for (statement, is_repeated) in [
+        ("MERGE (m:M) ON CREATE SET m.c = 1", false),
+        ("MATCH (m:M) SET m.c = m.c + 1", true),
+        ("MATCH (m:M) SET m.c = m.c + 1 RETURN m.c", false),
+        ("MATCH (m:M) RETURN m.c;MATCH (m:M) SET m.c = m.c + 1", false),
+    ] {
+        driver.ask(BEGIN, &[map(&[])]).unwrap();
+        for statement in statement.split(';') {
+            driver.run(statement, &[]).and(rival.run(statement, &[])).unwrap();
+        }
+        let committed = driver.ask(COMMIT, &[]).map(drop).map_err(|told| told.contains("Outdated"));
+        assert_eq!(committed, if is_repeated { Ok(()) } else { Err(true) }, "{statement}");
+        driver.ask(RESET, &[]).unwrap();
+    }
+    assert!(driver.run("MATCH (m:M) RETURN 'c: ' + toString(m.c)", &[]).unwrap().contains("c: 5"));
+
     let _others: Vec<_> =
-        (1..FILES / 8).map(|_| Driver::log_on(address, "", "").expect("there is a place")).collect();
+        (2..FILES / 8).map(|_| Driver::log_on(address, "", "").expect("there is a place")).collect();
     let refused = Driver::log_on(address, "", "").unwrap_err();
     assert!(refused.contains("TransientError") && refused.contains("connections"), "{refused}");
     cluster.finish();

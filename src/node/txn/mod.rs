@@ -7,6 +7,7 @@
 mod blocks;
 mod changes;
 mod commit;
+mod contended;
 mod encounters;
 mod enter;
 mod finding;
@@ -31,7 +32,7 @@ use std::{
 
 use tokio::{sync::mpsc, time::Instant};
 
-use self::{changes::Changes, numbers::Asker, reads::Asked, statements::Contended};
+use self::{changes::Changes, contended::Contended, numbers::Asker, reads::Asked};
 use super::{routing::Coordinator, writes::OwnSession};
 use crate::{
     error::{ClusterError, ErrorCode},

@@ -12,7 +12,8 @@ use super::{
     terms::Terms,
 };
 use crate::{
-    query::{Error, Failure, Map, Statement, Summary, Value},
+    error::CONFLICT,
+    query::{Error, Failure, Kind, Map, Statement, Summary, Value},
     txn::Timestamp,
 };
 
@@ -25,6 +26,9 @@ pub(crate) struct Session {
     terms: Terms,
     /// By the names that the client has for them, with the bytes of their rows that wait.
     results: BTreeMap<u64, (Running, usize)>,
+    has_statements: bool,
+    /// The transaction's statement and parameters, while it has only one.
+    sole: Option<(String, Map)>,
     /// The number of its latest transaction.
     pub(crate) number: Option<Timestamp>,
 }
@@ -76,6 +80,8 @@ impl Session {
     ) -> Result<Vec<Arc<str>>, Error> {
         let (statement, terms) = (Statement::parse(text)?, self.terms);
         terms.allow(&statement)?;
+        self.sole = (!self.has_statements).then(|| (text.to_owned(), parameters.clone()));
+        self.has_statements = true;
         let transaction = terms.within(self.take_transaction()).await?;
         let cursor = terms.within(statement.run(transaction, parameters, context()?)).await?;
         Ok(self.keep(result, Running::Reading(Box::new(cursor))))
@@ -99,6 +105,9 @@ impl Session {
             (Running::Done { summary, .. }, _) => Ok(summary),
             (Running::Reading(cursor), _) => {
                 let (summary, transaction) = self.terms.within(cursor.finish()).await?;
+                // Of this kind there are no rows.
+                self.terms.told =
+                    (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
                 self.idle = self.is_in_transaction.then_some(transaction);
                 Ok(summary)
             }
@@ -106,6 +115,9 @@ impl Session {
     }
 
     /// Commits the transaction. Its results end with it.
+    ///
+    /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
+    /// that the client has seen is how much was changed, the statement is repeated here: it cannot tell the runs apart.
     pub(crate) async fn commit(&mut self) -> Result<(), Error> {
         let open: Vec<u64> = self.results.keys().copied().collect();
         for result in open {
@@ -113,7 +125,23 @@ impl Session {
         }
         self.terms.check_time()?;
         self.is_in_transaction = false;
-        Ok(self.idle.take().ok_or_else(not_open)?.commit().await.map_err(failure)?)
+        let transaction = self.idle.take().ok_or_else(not_open)?;
+        let can_repeat = self.terms.told.is_some() && !transaction.changes.is_empty();
+        let Some((text, parameters)) = self.sole.take().filter(|_| can_repeat) else {
+            return Ok(transaction.commit().await.map_err(failure)?);
+        };
+        let transactions = Arc::clone(&transaction.shell);
+        let queue = transactions.contended.queue(&text);
+        if queue.is_crowded(&text, &parameters) {
+            drop(transaction);
+        } else {
+            match transaction.commit().await.map_err(failure) {
+                Err(failure) if failure.code == CONFLICT => queue.note(&text, &parameters),
+                done => return Ok(done?),
+            }
+        }
+        self.number = Some(transactions.run_on(self.terms, &text, parameters).await?.1);
+        Ok(())
     }
 
     /// Gives up all that is open.

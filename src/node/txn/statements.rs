@@ -1,13 +1,10 @@
 //! Statements of Cypher, each as a transaction or as a part of one.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    sync::{Mutex, MutexGuard},
-    time::Instant,
-};
+use tokio::time::Instant;
 
-use super::{Transaction, Transactions, graph::failure, random_bytes, terms::Terms};
+use super::{Transaction, Transactions, conflict, graph::failure, random_bytes, terms::Terms};
 use crate::{
     error::{CONFLICT, ClusterError, of_statement},
     graph::Cid,
@@ -20,6 +17,8 @@ use crate::{
 
 /// Rows that are taken at a time where all are wanted.
 const ROWS: usize = 1024;
+/// How long a statement is repeated once it has its turn: as long as drivers repeat a transaction.
+const REPEATING: Duration = Duration::from_secs(30);
 
 /// A statement whose rows are taken.
 #[derive(Debug)]
@@ -78,23 +77,6 @@ impl Running {
     }
 }
 
-/// Statements that met others, and take turns.
-#[derive(Debug)]
-pub(super) struct Contended([Mutex<()>; 64]);
-
-impl Default for Contended {
-    fn default() -> Self {
-        Self(std::array::from_fn(|_| Mutex::default()))
-    }
-}
-
-impl Contended {
-    async fn turn(&self, text: &str) -> MutexGuard<'_, ()> {
-        let place = xxhash_rust::xxh3::xxh3_64(text.as_bytes()) % self.0.len() as u64;
-        self.0[place as usize].lock().await
-    }
-}
-
 impl Transactions {
     /// Runs a statement as a transaction of its own. Where another one is in its way it runs again: nobody has seen anything
     /// of it by then.
@@ -117,8 +99,12 @@ impl Transactions {
             let cursor = terms.within(statement.run(transaction, parameters, context()?)).await?;
             return Ok((Running::Reading(Box::new(cursor)), number));
         }
-        let (until, mut age, mut turn) = (self.deadline(), None, None);
+        let queue = self.contended.queue(text);
+        let (mut age, mut turn) = (None, None);
         loop {
+            if turn.is_none() && (age.is_some() || queue.is_crowded(text, &parameters)) {
+                turn = Some((terms.within(async { Ok(queue.turn().await) }).await?, Instant::now()));
+            }
             let transaction = self.begin_on(terms, age).await?;
             let number = transaction.number;
             age = Some(transaction.age());
@@ -126,18 +112,17 @@ impl Transactions {
                 hold(statement.run(transaction, parameters.clone(), context()?).await?, &mut 0).await
             };
             let done = match terms.within(running).await {
+                Ok((done, _)) if terms.told.is_some_and(|told| told != done.summary().counters) => {
+                    return Err(failure(conflict()).into());
+                }
                 Ok((done, transaction)) => {
                     transaction.commit().await.map_err(|error| failure(error).into()).map(|()| done)
                 }
                 Err(error) => Err(error),
             };
+            let has_time = turn.as_ref().is_none_or(|(_, since)| since.elapsed() < REPEATING);
             match done {
-                Err(error) if error.code == CONFLICT && Instant::now() < until => {
-                    // The same statement of others is what it met, nearly always: from now on one after the other.
-                    if turn.is_none() {
-                        turn = Some(terms.within(async { Ok(self.contended.turn(text).await) }).await?);
-                    }
-                }
+                Err(error) if error.code == CONFLICT && has_time => queue.note(text, &parameters),
                 done => return Ok((done?, number)),
             }
         }

@@ -4,7 +4,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Transaction;
 use crate::{
-    query::{Error, Failure, Statement},
+    query::{Counters, Error, Failure, Statement},
     runtime::left,
     txn::Timestamp,
 };
@@ -21,6 +21,8 @@ pub(crate) struct Terms {
     pub(crate) only_reads: bool,
     /// The number of a transaction that came before it.
     pub(crate) after: Option<Timestamp>,
+    /// What the client was told of an earlier run of its one statement. Only one that counts the same may commit.
+    pub(crate) told: Option<Counters>,
 }
 
 impl Terms {
@@ -57,6 +59,6 @@ impl Terms {
 }
 
 fn timed_out() -> Error {
-    let message = "The transaction took longer than its time-out, and has changed nothing: allow it more time, or do less in it.";
+    let message = "The transaction took longer than its time-out, and is rolled back: allow it more time, or do less in it.";
     Failure { code: "Neo.ClientError.Transaction.TransactionTimedOut", message: message.into() }.into()
 }

@@ -159,6 +159,7 @@ impl Requests {
             until: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             only_reads: options.access == Access::Read || self.database == SYSTEM,
             after,
+            told: None,
         })
     }
 
