@@ -47,7 +47,7 @@ impl Printer {
             _ if names.is_empty() => {}
             QueryOutput::Table => self.table.push(names.to_vec()),
             QueryOutput::Csv => {
-                self.head = csv(&[names.iter().map(|name| Value::String(name.as_str().into())).collect()])
+                self.head = csv(&[names.iter().map(|name| Value::String(name.as_str().into())).collect()]);
             }
         }
     }

@@ -109,7 +109,6 @@ impl BoltListener {
                 wide.to_string()
             }
         });
-        tracing::info!(tls = tls.is_some(), "Bolt is served at {local}");
         // Who demands certificates of all clients has not asked for a port that lets programs in without.
         let trusts_machine = node_tls.is_none() || config.listen.is_some();
         Ok(Self { listeners, later, local, advertised, tls, trusts_machine })
@@ -117,6 +116,7 @@ impl BoltListener {
 
     /// Serves every connection until it is dropped.
     pub(crate) async fn serve(mut self, services: Services) {
+        tracing::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
         let places_max =
             fs::open_files_max().map_or(usize::MAX, |files| files / 8).clamp(1, BOLT_CONNECTIONS_MAX);
         let places = Arc::new(Semaphore::new(places_max));

@@ -208,10 +208,10 @@ impl Talk {
             }
             Done::Route(table) => self.connection.success(Success::Route(&table)),
             Done::Open { columns, took } => {
-                self.connection.success(Success::Open { columns: &columns, took })
+                self.connection.success(Success::Open { columns: &columns, took });
             }
             Done::Committed { bookmark } => {
-                self.connection.success(Success::Committed { bookmark: bookmark.as_deref() })
+                self.connection.success(Success::Committed { bookmark: bookmark.as_deref() });
             }
             Done::Rows(rows, rest) => {
                 for row in rows {
