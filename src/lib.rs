@@ -41,6 +41,8 @@ pub mod error;
 pub mod fuzzing;
 #[cfg(feature = "graph")]
 pub mod graph;
+#[cfg(feature = "query")]
+mod hashed;
 mod level;
 pub mod limits;
 pub mod multiraft;

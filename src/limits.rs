@@ -41,6 +41,16 @@ pub const GROUPS_PER_NODE_MAX: usize = 65_536;
 pub const OPERATION_BYTES_MAX: usize = 1 << 20;
 /// Bytes that one transaction writes in one partition.
 pub const TRANSACTION_BYTES_MAX: usize = 8 << 20;
+/// Bytes of the rows that one statement holds.
+pub const STATEMENT_MEMORY_BYTES_MAX: usize = 64 << 20;
+/// Bytes of what an open transaction has changed; as many of what it has to read again at its commit.
+pub const TRANSACTION_MEMORY_BYTES_MAX: usize = 256 << 20;
+/// Bytes of both, for all statements and transactions of a node.
+pub const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
+/// Bytes of the nodes and relationships that a node remembers for later statements.
+pub const REMEMBERED_BYTES_MAX: usize = 256 << 20;
+/// Values, and targets of edges, of which a node knows from memory whether a partition has them.
+pub const SIFTED_VALUES_MAX: usize = 458_752;
 /// Bytes of one line of an import: escapes make a text up to six times as long.
 pub const IMPORT_LINE_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of one edge label or node key.

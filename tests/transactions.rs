@@ -99,3 +99,88 @@ async fn eight_clients_create_one_node_and_count_together() {
     assert_eq!(number(&cluster.node(0), "MATCH (n:M) RETURN count(n)").await, 1);
     assert_eq!(number(&cluster.node(0), "MATCH (n:M) RETURN n.c").await, 200);
 }
+
+/// The first operator of a statement's plan, and what it got from the graph.
+async fn beginning(node: &KotobaCluster, statement: &str) -> (String, u64) {
+    let table = node.query(&format!("PROFILE {statement}"), Parameters::new()).await.expect(statement);
+    let first = table.summary.plan.expect("a plan").remove(0);
+    (first.details, first.hits.expect("a profile"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_node_remembers_is_never_stale_and_counts_as_read() {
+    let cluster = Cluster::of(3).await;
+    let [a, b] = [cluster.node(0), cluster.node(1)];
+    rows(&b, "CREATE (:A {id: 1})-[:R {w: 1}]->(:B {id: 2, x: 1})").await;
+    let out = "MATCH (:A {id: 1})-[r]->(n) RETURN sum(r.w * n.x)";
+    let into = "MATCH (:B {id: 2})<--(n) RETURN count(n)";
+    let pushed = "MATCH (n:B) RETURN sum(n.x)";
+    let scan = "UNWIND [1] AS one MATCH (n:B) RETURN sum(n.x)";
+    for (read, before, change, after) in [
+        (out, 1, "MATCH (n:B) SET n.x = 2", 2),
+        (out, 2, "MATCH ()-[r]->() SET r.w = 3", 6),
+        (into, 1, "MATCH (n:B) CREATE (:C)-[:R]->(n)", 2),
+        (into, 2, "MATCH (n:C) DETACH DELETE n", 1),
+        (pushed, 2, "CREATE (:B {x: 5})", 7),
+        (scan, 7, "MATCH (n:B {x: 5}) REMOVE n:B", 2),
+        (out, 6, "CREATE (:Unrelated)", 6),
+        (out, 6, "MATCH ()-[r]->() DELETE r", 0),
+    ] {
+        assert_eq!([number(&a, read).await, number(&a, read).await], [before; 2], "{change}");
+        let (mut writer, mut older) = (a.begin().await.unwrap(), a.begin().await.unwrap());
+        assert_eq!(writer.run(read, Parameters::new()).await.unwrap().rows, [[Value::Integer(before)]]);
+        rows(&b, change).await;
+        assert_eq!(number(&a, read).await, after, "{change}");
+        assert_eq!(older.run(read, Parameters::new()).await.unwrap().rows, [[Value::Integer(before)]]);
+        writer.run("CREATE (:Result)", Parameters::new()).await.unwrap();
+        let refusal = writer.commit().await.err().map(|error| error.code());
+        assert_eq!(refusal, (before != after).then_some(ErrorCode::Conflict), "{change}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scans_are_worked_on_where_the_nodes_are() {
+    let cluster = Cluster::of(3).await;
+    let node = cluster.node(0);
+    let create = "UNWIND range(1, 200) AS i CREATE (:N {i: i, g: [1, 1.0, 'a'][i % 4], `a``b`: [i],
+                  day: date('2020-01-01') + duration({days: i}), took: [duration({days: 2})][i - 1]})";
+    rows(&node, create).await;
+    rows(&node, "MATCH (n:N {day: date('2020-01-03')}) CREATE (n)-[:R]->(:Rare)").await;
+    for rest in [
+        "RETURN n.g = 1 AS g, count(*), count(n.g), sum(n.i), avg(n.i), min(n.day), max(-n.i) ORDER BY g",
+        "RETURN sum(n.took), avg(n.took), sum(n.none), avg(n.none)",
+        "WHERE n.i < 0 RETURN count(*), min(n.i)",
+        "RETURN count(DISTINCT n.g), percentileDisc(n.i, 0.5)",
+        "WHERE 3 < n.i - 1 - 1 <= 9 AND NOT n.g IS NULL RETURN n, n.`a``b`[0] ORDER BY n.i",
+        "WHERE n.day > date('2020-03-01') RETURN toString(n.day) ORDER BY n.i % 7 DESC, n.i SKIP 2 LIMIT 3",
+        "WITH DISTINCT n.i % 5 AS rest LIMIT 4 RETURN count(*)",
+        "WHERE n.i < 5 MATCH (n)-->(m) RETURN n.i, labels(m)",
+    ] {
+        let statement = format!("MATCH (n:N) {rest}");
+        assert!(beginning(&node, &statement).await.0.contains("at the data"), "{rest}");
+        let plain = rows(&node, &format!("UNWIND [1] AS one {statement}")).await;
+        assert!(!plain.is_empty(), "{rest}");
+        assert_eq!(rows(&node, &statement).await, plain, "{rest}");
+    }
+    assert!(beginning(&node, "MATCH (n:N) RETURN count(*)").await.1 < 200, "counts come, not nodes");
+    assert_eq!(beginning(&node, "MATCH (n:N)-->(:Rare) RETURN n").await.0, ":Rare");
+    let failed = node.query("MATCH (n:N) RETURN sum(1 / (n.i - 9))", Parameters::new()).await;
+    assert_eq!(failed.unwrap_err().code(), ErrorCode::Statement);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_are_committed_one_after_the_other() {
+    let cluster = Cluster::of(1).await;
+    let node = cluster.node(0);
+    rows(&node, "CREATE (:Sum {x: 0})").await;
+    let add =
+        "MATCH (n:Sum) UNWIND range(1, 7) AS i CALL (n, i) { SET n.x = n.x + i } IN TRANSACTIONS OF 2 ROWS";
+    tokio::join!(rows(&node, add), rows(&node, add));
+    assert_eq!(number(&node, "MATCH (n:Sum) RETURN n.x").await, 56);
+    let fails = "UNWIND [1, 1, 1, 0] AS i CALL (i) { CREATE (:Part {x: 1 / i}) } IN TRANSACTIONS OF 2 ROWS";
+    let error = node.query(fails, Parameters::new()).await.unwrap_err();
+    assert!(error.to_string().contains("first 2 rows are committed"), "{error}");
+    assert_eq!(number(&node, "MATCH (n:Part) RETURN count(n)").await, 2);
+    let error = node.begin().await.unwrap().run(add, Parameters::new()).await.unwrap_err();
+    assert!(error.to_string().contains("outside of a transaction"), "{error}");
+}

@@ -3,7 +3,7 @@
 //! Whoever asks looks after the rest: that nothing is written below the number any more, and what to do about rows that were
 //! locked before the reader was let in. Edges are shown while their sources live; their targets may lie elsewhere.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use crate::{
         stored::Stored,
         transaction::{self, Intent},
     },
-    limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX},
+    limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
     txn::{Attempt, Holder, Record, Timestamp},
@@ -75,13 +75,13 @@ pub struct Ends {
 
 /// Who asks, when, and from where on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Look {
+pub struct Look<Q = Question> {
     /// What is written below it is seen.
     pub number: Timestamp,
     /// Where the log ended when the reader was let in: what was locked later is written above the number.
     pub admitted: Index,
     /// The question.
-    pub question: Question,
+    pub question: Q,
     /// Behind this place.
     pub after: Option<Vec<u8>>,
     /// Everything up to this place, however much that is. Without it: as much as one answer holds.
@@ -90,6 +90,22 @@ pub struct Look {
     pub limit: u32,
     /// Rows that these have locked are seen as they were.
     pub ignored: Vec<Attempt>,
+}
+
+impl Look {
+    /// The same with a question that many partitions can share.
+    pub(super) fn borrowed(&self) -> Look<&Question> {
+        let (after, until, ignored) = (self.after.clone(), self.until.clone(), self.ignored.clone());
+        Look {
+            number: self.number,
+            admitted: self.admitted,
+            question: &self.question,
+            after,
+            until,
+            limit: self.limit,
+            ignored,
+        }
+    }
 }
 
 /// Where an earlier answer to the same question ended.
@@ -161,6 +177,10 @@ impl Looked {
     /// Sixteen bytes that are the same for equal answers.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
+        // What most partitions answer.
+        if self.found.is_empty() && self.names == Names::default() {
+            return [0; 16];
+        }
         let mut hasher = blake3::Hasher::new();
         for Found { of, identity, version, deleted, .. } in &self.found {
             hasher.update(&of.to_le_bytes()).update(identity).update(version).update(&[u8::from(*deleted)]);
@@ -177,9 +197,35 @@ impl Looked {
 /// # Errors
 /// Where the store fails or holds a damaged row.
 pub fn look(view: &impl ReadView, group: GroupId, look: &Look) -> Result<Looked, StoreError> {
-    let moment = Moment::new(view, group, look.number)?;
+    look_with(view, group, &look.borrowed(), &Hints::default())
+}
+
+/// What is known of a view without reading it. The answer is the same without.
+#[derive(Debug, Default)]
+pub(super) struct Hints {
+    /// The clock is below the reader's number.
+    pub(super) sees_all: bool,
+    /// There are no intents but under these keys.
+    pub(super) locked: Option<Vec<Vec<u8>>>,
+    /// For each filter or node of the question, whether there are no rows for it.
+    pub(super) lacking: Vec<bool>,
+    /// The names that are asked for.
+    pub(super) names: Option<Names>,
+}
+
+pub(super) fn look_with(
+    view: &impl ReadView,
+    group: GroupId,
+    look: &Look<&Question>,
+    hints: &Hints,
+) -> Result<Looked, StoreError> {
+    let moment = match hints.sees_all {
+        true => Moment::latest(view, group, look.number),
+        false => Moment::new(view, group, look.number)?,
+    };
+    let answer = Looked::default();
     let mut looking =
-        Looking { view, group, moment, look, answer: Looked::default(), bytes: 0, examined: 0, source: None };
+        Looking { view, group, moment, look, hints, answer, bytes: 0, examined: 0, source: None };
     looking.answer.met = looking.met()?;
     if looking.answer.met.is_empty() {
         looking.find()?;
@@ -191,7 +237,8 @@ struct Looking<'v, V> {
     view: &'v V,
     group: GroupId,
     moment: Moment<'v, V>,
-    look: &'v Look,
+    look: &'v Look<&'v Question>,
+    hints: &'v Hints,
     answer: Looked,
     bytes: usize,
     examined: usize,
@@ -207,8 +254,12 @@ type Show<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreE
 
 impl<V: ReadView> Looking<'_, V> {
     fn find(&mut self) -> Result<(), StoreError> {
-        let look = self.look;
-        match &look.question {
+        let (look, hints) = (self.look, self.hints);
+        if let Some(names) = &hints.names {
+            self.answer.names = names.clone();
+            return Ok(());
+        }
+        match look.question {
             Question::Nodes(nodes) => {
                 for (of, node) in (0..).zip(nodes) {
                     let found = self.moment.node(Cid::from_digest(*node))?;
@@ -227,6 +278,9 @@ impl<V: ReadView> Looking<'_, V> {
             }
             Question::NodesLike(filters) => {
                 for (of, filter) in (0..).zip(filters).skip(self.begun()) {
+                    if self.lacks(of) || filter.labels.iter().any(|label| label.len() > LABEL_BYTES_MAX) {
+                        continue;
+                    }
                     let prefix = self.nodes_like(filter);
                     let flow =
                         self.scan(of, &prefix, &mut |this, key, row| this.node_like(of, filter, key, row))?;
@@ -370,6 +424,10 @@ impl<V: ReadView> Looking<'_, V> {
         Ok(())
     }
 
+    fn lacks(&self, of: u32) -> bool {
+        self.hints.lacking.get(of as usize) == Some(&true)
+    }
+
     fn is_full(&self) -> bool {
         self.look.until.is_none()
             && (self.answer.found.len() >= ANSWER_ENTITIES_MAX.min(self.look.limit.max(1) as usize)
@@ -391,8 +449,12 @@ impl<V: ReadView> Looking<'_, V> {
         mut edge: impl FnMut(&mut Self, u32, &[u8], &Bytes) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         for (of, node) in (0..).zip(nodes).skip(self.begun()) {
+            if self.lacks(of) {
+                continue;
+            }
             let mut prefixes: Vec<Vec<u8>> = labels
                 .iter()
+                .filter(|label| label.len() <= LABEL_BYTES_MAX)
                 .map(|label| rows::key(self.group, table, &[node, &label_part(label)]))
                 .collect();
             // In the order in which the rows lie, and each of them once.
@@ -453,22 +515,34 @@ impl<V: ReadView> Looking<'_, V> {
         }
     }
 
+    /// All intents, with the places of their entities.
+    fn intents(&self) -> Result<Vec<(Vec<u8>, Intent)>, StoreError> {
+        let mut intents = Vec::new();
+        let mut add = |key: &[u8], row: &[u8]| {
+            intents.push(Intent::parse(row).map(|intent| (key[KEY_PREFIX..].to_vec(), intent)));
+            Flow::Continue(())
+        };
+        if let Some(keys) = &self.hints.locked {
+            for key in keys {
+                _ = self.view.get(key)?.map(|row| add(key, &row));
+            }
+        } else {
+            self.view.scan(
+                &KeyRange::prefix(&rows::key(self.group, INTENT, &[])),
+                Order::Ascending,
+                &mut add,
+            )?;
+        }
+        intents.into_iter().collect()
+    }
+
     /// Who had locked something that the answer depends on, when the reader was let in.
     fn met(&self) -> Result<Vec<Holder>, StoreError> {
-        let (mut met, mut failure): (Vec<Holder>, _) = (Vec::new(), None);
-        let prefix = rows::key(self.group, INTENT, &[]);
-        let mut locked = Vec::new();
-        self.view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, row| {
-            match Intent::parse(row) {
-                Ok(intent) => locked.push((key[KEY_PREFIX..].to_vec(), intent)),
-                Err(error) => failure = Some(error),
-            }
-            Flow::Continue(())
-        })?;
-        if let Some(error) = failure {
-            return Err(error);
+        let (mut met, locked) = (Vec::new(), self.intents()?);
+        if locked.is_empty() {
+            return Ok(met);
         }
-        let asked = Asked::of(&self.look.question);
+        let asked = Asked::of(self.look.question);
         for (place, intent) in locked {
             let holder = intent.holder;
             let counts = intent.since <= self.look.admitted.0
@@ -485,7 +559,7 @@ impl<V: ReadView> Looking<'_, V> {
         let row = [&rows::group_prefix(self.group)[..], place].concat();
         let identity = place.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
         let is_node = place.first() == Some(&NODE);
-        Ok(match &self.look.question {
+        Ok(match self.look.question {
             Question::Nodes(_) => is_node && asked.0.contains(identity),
             Question::Edges(_) => !is_node && asked.0.contains(identity),
             Question::NodesLike(filters) => {
@@ -557,12 +631,13 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
     }
     let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
     let properties = block.into_properties();
-    let has = |name: &String, wanted: &Brief| {
-        let kind = marks.types.get(name).map(String::as_str);
-        properties.get(name).and_then(|value| brief(value, kind)).as_ref() == Some(wanted)
-    };
+    // Hundreds of filters may ask for the same property.
+    let mut briefs = BTreeMap::new();
+    let brief_of = |name: &String| brief(properties.get(name)?, marks.types.get(name).map(String::as_str));
     Ok(filters.iter().any(|Filter { labels, equal }| {
         labels.iter().all(|label| marks.labels.contains(label))
-            && equal.iter().all(|(name, wanted)| has(name, wanted))
+            && equal
+                .iter()
+                .all(|(name, wanted)| *briefs.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
     }))
 }

@@ -29,12 +29,16 @@ mod overlay;
 pub mod read;
 mod released;
 mod rows;
+#[cfg(feature = "node")]
+pub(crate) mod sample;
 mod session;
 pub mod snapshot;
 mod stored;
 #[doc(hidden)]
 pub mod transaction;
 mod value;
+#[cfg(feature = "node")]
+pub(crate) mod watch;
 
 #[cfg(test)]
 mod tests;

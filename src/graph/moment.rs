@@ -34,6 +34,11 @@ impl<'v, V: ReadView> Moment<'v, V> {
         Ok(Self { view, group, number, unseen: first_unseen(view, group, number)? })
     }
 
+    /// The partition below a number that its clock has not come to.
+    pub(super) fn latest(view: &'v V, group: GroupId, number: Timestamp) -> Self {
+        Self { view, group, number, unseen: Index(u64::MAX) }
+    }
+
     fn sees(&self, when: When) -> bool {
         when.number.map_or(when.index < self.unseen, |own| own < self.number)
     }

@@ -14,6 +14,8 @@ mod reads;
 mod sessions;
 mod snapshots;
 mod transactions;
+#[cfg(feature = "node")]
+mod watch;
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -57,6 +57,7 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
+    graph::watch::Watched,
     level::FeatureLevel,
     net::{channels::Channels, serve::Listener, tls::Tls},
     node::driver::watcher,
@@ -379,7 +380,7 @@ impl BringUp {
 
 /// What a node's disk holds, opened.
 struct Loaded<S> {
-    store: S,
+    store: Watched<S>,
     writer: WalWriter<OsDisk>,
     recovery: Recovery,
     held: Held,
@@ -393,7 +394,7 @@ impl<S: GraphStore> Loaded<S> {
         first: MetaGroup,
         open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError>,
     ) -> Result<Self, ClusterError> {
-        let store = open_store(&config.data_dir, &config.tuning.store)?;
+        let store = Watched::new(open_store(&config.data_dir, &config.tuning.store)?);
         let options =
             WalOptions { segment_bytes: config.tuning.log.segment_bytes, ..WalOptions::new(log_id) };
         let log_dir = config.data_dir.join("wal");

@@ -1,9 +1,7 @@
 //! What a statement gets from outside, beside the graph and its parameters.
 
 use super::value::{DateTime, Zone};
-
-/// Bytes that the rows of one statement may take at a time.
-const MEMORY_BYTES: usize = 64 << 20;
+use crate::limits::STATEMENT_MEMORY_BYTES_MAX;
 
 /// Where and when a statement runs. Equal contexts, statements and graphs have equal results.
 #[derive(Clone, Debug)]
@@ -30,7 +28,7 @@ impl Default for Context {
         Self {
             now: DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) },
             seed: 0,
-            memory_bytes_max: MEMORY_BYTES,
+            memory_bytes_max: STATEMENT_MEMORY_BYTES_MAX,
             element_id: to_hex,
             parse_element_id: from_hex,
             database: "neo4j".into(),

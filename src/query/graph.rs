@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc};
 
-use super::value::{Map, Node, NodeId, Relationship, RelationshipId, Value};
+use super::{
+    error::Error,
+    fragment::{Fragment, Scanned},
+    pool::Pool,
+    value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
+};
 
 /// What a statement works on: one transaction, which sees one state of the graph and what it has changed itself.
 ///
@@ -15,6 +20,44 @@ pub trait Graph: Send {
         filter: &NodeFilter,
         after: Option<&[u8]>,
     ) -> impl Future<Output = Result<Page<Arc<Node>>, Failure>> + Send;
+
+    /// Whether nodes lie on other machines, so that it pays to send a [`Fragment`] there.
+    fn is_spread(&self) -> bool {
+        false
+    }
+
+    /// Nodes with these labels, or what a fragment has made of them where they are.
+    fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        _fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Scanned, Failure>> + Send {
+        async move {
+            let page =
+                self.scan_nodes(&NodeFilter { labels: labels.to_vec(), equal: Vec::new() }, after).await?;
+            Ok(Scanned { rows: Vec::new(), nodes: page.items, resume: page.resume })
+        }
+    }
+
+    /// About how many there are, where that is known. It decides where a pattern is begun, never what is found.
+    fn estimate(&self, _counted: Counted<'_>) -> Option<u64> {
+        None
+    }
+
+    /// The memory that a statement shares with others.
+    fn pool(&self) -> Pool {
+        Pool::new(usize::MAX)
+    }
+
+    /// A statement begins that may write.
+    fn expect_changes(&mut self) {}
+
+    /// Commits what was changed, and goes on as a new transaction. Returns false where another transaction was in the way: then
+    /// the changes are gone, and can be made again.
+    fn commit_batch(&mut self) -> impl Future<Output = Result<bool, Failure>> + Send {
+        async { Err(Failure::no_batches()) }
+    }
 
     /// For each filter, the nodes that pass it. They are few, since an index finds them.
     fn find_nodes(
@@ -115,6 +158,35 @@ impl<G: Graph> Graph for &mut G {
         (**self).scan_nodes(filter, after).await
     }
 
+    fn is_spread(&self) -> bool {
+        (**self).is_spread()
+    }
+
+    async fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, Failure> {
+        (**self).scan_through(labels, fragment, after).await
+    }
+
+    fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        (**self).estimate(counted)
+    }
+
+    fn pool(&self) -> Pool {
+        (**self).pool()
+    }
+
+    fn expect_changes(&mut self) {
+        (**self).expect_changes();
+    }
+
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        (**self).commit_batch().await
+    }
+
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
         (**self).find_nodes(filters).await
     }
@@ -187,6 +259,15 @@ impl<G: Graph> Graph for &mut G {
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         (**self).change_schema(change).await
     }
+}
+
+/// What a planner wants to know the number of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Counted<'a> {
+    /// Nodes with this label.
+    Nodes(&'a str),
+    /// Relationships of this type.
+    Relationships(&'a str),
 }
 
 /// Which nodes are wanted.
@@ -298,6 +379,15 @@ pub struct Failure {
     pub code: &'static str,
     /// What, where, and what to do next.
     pub message: String,
+}
+
+impl Failure {
+    /// A transaction is not that of one statement, and cannot be committed by it.
+    pub(crate) fn no_batches() -> Self {
+        let message =
+            "CALL { } IN TRANSACTIONS commits by itself: run it outside of a transaction".to_owned();
+        Self { code: Error::SEMANTIC, message }
+    }
 }
 
 impl fmt::Display for Failure {

@@ -16,10 +16,12 @@
 mod context;
 mod error;
 mod eval;
+mod fragment;
 mod graph;
 mod lower;
 mod memory;
 mod plan;
+mod pool;
 mod procedures;
 mod run;
 mod statement;
@@ -39,9 +41,13 @@ pub use self::{
     context::Context,
     error::{Error, Phase, Position},
     eval::equal as is_equal,
-    graph::{Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Schema, SchemaChange},
+    fragment::{Fragment, Scanned},
+    graph::{
+        Counted, Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Schema, SchemaChange,
+    },
     memory::MemoryGraph,
     plan::Description,
+    pool::Pool,
     procedures::{Procedure, Procedures},
     statement::{Cursor, Statement},
     summary::{Counters, Kind, Summary},
@@ -50,3 +56,5 @@ pub use self::{
         RelationshipId, Time, Value, Zone,
     },
 };
+#[cfg(feature = "node")]
+pub(crate) use self::{eval::Same, pool::Share, run::map_bytes};

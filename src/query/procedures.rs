@@ -1,6 +1,6 @@
 //! Procedures: what CALL finds by name.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::{
     error::Error,
@@ -33,6 +33,13 @@ pub struct Procedures(Vec<Arc<Procedure>>);
 impl Default for Procedures {
     /// Those that tools ask first.
     fn default() -> Self {
+        static BUILT_IN: LazyLock<Procedures> = LazyLock::new(Procedures::built_in);
+        BUILT_IN.clone()
+    }
+}
+
+impl Procedures {
+    fn built_in() -> Self {
         let report = |name: &str, columns: &[(&str, Kind)], body| {
             let columns = columns.iter().map(|(name, kind)| (Arc::from(*name), *kind)).collect();
             Arc::new(Procedure {
@@ -191,6 +198,11 @@ impl Procedure {
             return Err(wrong());
         }
         Ok(Self { name: name.trim().into(), arguments, columns, body: Body::Table(rows) })
+    }
+
+    /// Whether it tells what things in the graph are called.
+    pub(crate) fn lists_names(&self) -> bool {
+        matches!(&*self.name, "db.labels" | "db.relationshipTypes" | "db.propertyKeys")
     }
 
     /// Its rows for these arguments.

@@ -7,7 +7,7 @@ use super::{
     error::Error,
     graph::Graph,
     lower::{Lowered, lower},
-    plan::{Operator, Plan, describe, solve},
+    plan::{Operator, Plan, describe, narrow, push_down, solve},
     procedures::Procedures,
     run::{Pipeline, Run, Session},
     summary::{Kind, Summary},
@@ -76,10 +76,16 @@ impl Statement {
         }
         let schema = graph.schema().await?;
         let mut plan = self.lowered.plan.clone();
-        solve(&mut plan, &schema);
+        solve(&mut plan, &schema, &|counted| graph.estimate(counted));
+        if !self.is_read_only() {
+            graph.expect_changes();
+        } else if !plan.iter().any(Operator::writes) {
+            push_down(&mut plan, || graph.is_spread());
+        }
+        narrow(&mut plan);
         let operators = plan.iter().map(Operator::size).sum();
         let pipeline = Pipeline::new(&plan, 0, vec![Vec::new()]);
-        let session = Session { graph, run: Run::new(context, parameters, schema, operators) };
+        let session = Session { run: Run::new(context, parameters, schema, operators, graph.pool()), graph };
         Ok(Cursor {
             pipeline,
             session,

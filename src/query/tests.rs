@@ -470,3 +470,36 @@ fn nesting_is_bounded_everywhere() {
     };
     std::thread::Builder::new().stack_size(2 << 20).spawn(test).unwrap().join().unwrap();
 }
+
+#[test]
+fn searching_from_both_ends_finds_the_shortest_of_all_paths() {
+    let mut graph = MemoryGraph::new();
+    run(&mut graph, "UNWIND range(0, 11) AS i CREATE (:N {i: i})").unwrap();
+    run(&mut graph, "MATCH (a), (b) WHERE b.i IN [(a.i + 1) % 12, a.i * a.i % 11] CREATE (a)-[:R]->(b)")
+        .unwrap();
+    for way in ["(a)-[*..5]->(b)", "(a)<-[*..4]-(b)", "(a)-[*..3]-(b)"] {
+        let mut rows = |pattern: &str, result: &str| {
+            let text = format!(
+                "MATCH (a), (b) WHERE a <> b MATCH p = {pattern} WHERE none(n IN nodes(p) WHERE n.i = 7)
+                 WITH a, b, p ORDER BY p WITH a, b, collect(p) AS ps, min(length(p)) AS least
+                 RETURN a.i, b.i, {result} ORDER BY a.i, b.i"
+            );
+            run(&mut graph, &text).unwrap().0
+        };
+        let all = rows(way, "[p IN ps WHERE length(p) = least]");
+        assert!(all.len() > 40);
+        assert_eq!(rows(&format!("allShortestPaths({way})"), "ps"), all, "{way}");
+        assert_eq!(rows(&format!("shortestPath({way})"), "least, size(ps)"), rows(way, "least, 1"), "{way}");
+    }
+}
+
+#[test]
+fn a_hop_leaves_out_only_what_nobody_misses() {
+    check(&[
+        ("MATCH (:Person)--(b) RETURN count(DISTINCT b), min(b.age)", &["4 | 30"]),
+        ("MATCH (:Person)--(b) RETURN count(DISTINCT b), count(b)", &["4 | 7"]),
+        ("MATCH (a:Person)--(b) RETURN count(DISTINCT [a, b])", &["7"]),
+        ("MATCH (:Person)-[r]-(b) WHERE r.since = 2002 RETURN DISTINCT b.name", &["'Bob'", "'Cid'"]),
+        ("MATCH (:Old)--()--(b) RETURN DISTINCT b.name", &["'Ann'", "'Bob'", "'Rome'"]),
+    ]);
+}

@@ -664,6 +664,12 @@ pub struct SetRegisterResponse {}
 pub struct LookRequest {
     #[prost(message, repeated, tag = "1")]
     pub looks: ::prost::alloc::vec::Vec<PartitionLook>,
+    /// Only versions are compared: the blocks may be left out.
+    #[prost(bool, tag = "2")]
+    pub without_blocks: bool,
+    /// In place of looks, from feature level 4 on: one question for many partitions, which has one answer.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub errand: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionLook {

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use super::Driver;
 use crate::{
     level::FeatureLevel,
-    node::handle::{ReadUntil, RequestError},
+    node::handle::{Admission, ReadUntil, RequestError},
     raft::{GroupId, Index, ReadMode, Refusal, Term},
     txn::{Gate, Timestamp},
 };
@@ -45,7 +45,7 @@ impl<V: Send + 'static> Driver<V> {
         if group == GroupId::META {
             return;
         }
-        let Some(inherited) = self.node.replica(group).map(|replica| replica.status().last.index) else {
+        let Some(inherited) = self.node.replica(group).map(|replica| replica.last().index) else {
             return;
         };
         let Some(state) = self.groups.get_mut(&group) else { return };
@@ -94,9 +94,40 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
+    /// A reader wants to be let into partitions. Their leaderships are confirmed in one turn, so by one frame for each node.
+    pub(super) fn admit_all(&mut self, groups: &[GroupId], number: Timestamp) -> Vec<Admission> {
+        let admit = |&group| {
+            self.admit_alone(group, number).map(Admission::Now).unwrap_or_else(|| {
+                let (reader, admitted) = oneshot::channel();
+                self.admit(group, number, reader);
+                Admission::Later(admitted)
+            })
+        };
+        groups.iter().map(admit).collect()
+    }
+
+    /// The only voter has nobody to ask whether it still leads, and with its whole log applied nothing to wait for.
+    fn admit_alone(&mut self, group: GroupId, number: Timestamp) -> Option<Index> {
+        let replica = self.node.replica(group)?;
+        let members = replica.configuration();
+        if members.voters != [replica.id()] || !members.outgoing.is_empty() {
+            return None;
+        }
+        let state = self.groups.get_mut(&group).filter(|state| {
+            state.fault().is_none()
+                && state.level >= FeatureLevel::TRANSACTIONS
+                && state.applied >= replica.last().index
+        })?;
+        let gate = &mut state.led.as_mut()?.gate;
+        gate.takes_readers(state.applied).then(|| {
+            gate.admit(number);
+            state.applied
+        })
+    }
+
     /// A reader wants to be let in. Answered with an index once the state here includes it: what is locked behind it is
     /// written above the reader's number.
-    pub(super) fn admit(&mut self, group: GroupId, number: Timestamp, reader: Entry) {
+    fn admit(&mut self, group: GroupId, number: Timestamp, reader: Entry) {
         let refuse = |reader: Entry, why| drop(reader.send(Err(why)));
         let Some(state) = self.groups.get_mut(&group) else { return refuse(reader, RequestError::NotHere) };
         if let Some(fault) = state.fault() {
@@ -118,7 +149,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn let_in(&mut self, group: GroupId, number: Timestamp, reader: Entry) {
-        let Some(last) = self.node.replica(group).map(|replica| replica.status().last.index) else { return };
+        let Some(last) = self.node.replica(group).map(|replica| replica.last().index) else { return };
         if let Some(led) = self.groups.get_mut(&group).and_then(|state| state.led.as_mut()) {
             led.gate.admit(number);
         }

@@ -404,7 +404,7 @@ impl<V: Send + 'static> Driver<V> {
             Command::Propose { group, entry, responder } => self.gather_proposal(group, entry, responder),
             Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
-            Command::Admit { group, number, reply } => self.admit(group, number, reply),
+            Command::Admit { groups, number, reply } => drop(reply.send(self.admit_all(&groups, number))),
             Command::Number { group, term, number } => self.on_number(group, term, number),
             Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),
             Command::Frame { peer, frame } => self.on_frame(peer, frame),

@@ -60,9 +60,8 @@ pub(crate) enum Command {
     },
     /// Answered once the local state of a group includes `index`.
     WaitApplied { group: GroupId, index: Index, reply: oneshot::Sender<Result<Index, RequestError>> },
-    /// Let a reader of a transaction in, who sees what is below a number; answered with an index once the local state
-    /// includes it.
-    Admit { group: GroupId, number: Timestamp, reply: oneshot::Sender<Result<Index, RequestError>> },
+    /// Let a reader of a transaction into partitions, who sees what is below a number; answered at once, for each of them.
+    Admit { groups: Vec<GroupId>, number: Timestamp, reply: oneshot::Sender<Vec<Admission>> },
     /// The number that the leader of a partition wanted in this term; `None`: there was none to be had.
     Number { group: GroupId, term: Term, number: Option<Timestamp> },
     /// Hand leadership of a group over, to this replica or to the best one; answered when that has
@@ -84,6 +83,15 @@ pub(crate) enum Command {
     Status(oneshot::Sender<Vec<GroupStatus>>),
     /// Flush, persist and stop.
     Stop(oneshot::Sender<()>),
+}
+
+/// From which index on a partition's state answers a reader. The local state includes it.
+#[derive(Debug)]
+pub(crate) enum Admission {
+    /// Nothing had to be waited for.
+    Now(Index),
+    /// It will be told.
+    Later(oneshot::Receiver<Result<Index, RequestError>>),
 }
 
 /// When a read is answered.
@@ -347,11 +355,15 @@ impl NodeHandle {
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 
-    /// Lets a reader of a transaction into a partition that this node leads: see [`Command::Admit`].
-    pub(crate) async fn admit(&self, group: GroupId, number: Timestamp) -> Result<Index, RequestError> {
+    /// Lets a reader of a transaction into partitions that this node leads: see [`Command::Admit`].
+    pub(crate) async fn admit(
+        &self,
+        groups: Vec<GroupId>,
+        number: Timestamp,
+    ) -> Result<Vec<Admission>, RequestError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Command::Admit { group, number, reply }).await?;
-        answer.await.map_err(|_| RequestError::Stopping)?
+        self.send(Command::Admit { groups, number, reply }).await?;
+        answer.await.map_err(|_| RequestError::Stopping)
     }
 
     /// Appends one entry and waits until it is applied here.

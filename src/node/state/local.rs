@@ -9,11 +9,13 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid, Kind, Properties, Value,
-        look::{Look, Looked},
+        look::{Look, Looked, Question},
         read::{Page, PageOf},
         transaction::Left,
+        watch::News,
     },
     placement::PartitionId,
+    raft::Index,
 };
 
 /// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
@@ -61,7 +63,19 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         limit: usize,
     ) -> Result<LocalPage, ClusterError>;
     /// What a transaction sees.
-    fn look(&self, partition: PartitionId, look: &Look) -> Result<Looked, ClusterError>;
+    fn look(&self, partition: PartitionId, look: &Look<&Question>) -> Result<Looked, ClusterError>;
+    /// Whether it is known from memory that a look would find nothing, and meet nobody.
+    fn finds_nothing(&self, _partition: PartitionId, _question: &Question) -> bool {
+        false
+    }
+    /// What has changed behind an entry, where that can be told.
+    fn news(&self, _partition: PartitionId, _since: Index) -> Option<News> {
+        None
+    }
+    /// About how many nodes or edges have a label, where that can be told.
+    fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {
+        None
+    }
     /// What transactions have left.
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
     /// The partition's whole state as it is now.

@@ -8,14 +8,16 @@ use super::local::{Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, L
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
-        self, Cid, Generation,
-        look::{self, Look, Looked},
+        self, Cid, Generation, Kind,
+        look::{Look, Looked, Question},
         read::{self, Detail, EdgeEnds, EdgeRef, Page, PageOf, VersionRecord},
-        snapshot,
+        sample, snapshot,
         transaction::{Left, left_of},
+        watch::{News, Watched},
     },
     limits::ANSWER_BYTES_MAX,
     placement::PartitionId,
+    raft::Index,
     storage::graph_store::{GraphStore, ReadView, StoreError},
     types::Version,
 };
@@ -27,7 +29,7 @@ const READ_BYTES_MAX: usize = ANSWER_BYTES_MAX / 8 * 7;
 
 /// Reads from a graph store. A replica may leave this node at any moment: where its rows are gone nothing is
 /// "not found", but has to be asked of another node.
-pub(crate) struct StoredReads<S>(S);
+pub(crate) struct StoredReads<S>(Watched<S>);
 
 impl<S> fmt::Debug for StoredReads<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -37,7 +39,7 @@ impl<S> fmt::Debug for StoredReads<S> {
 
 impl<S: GraphStore> StoredReads<S> {
     /// Reads from the store that the applier writes to.
-    pub(crate) fn new(store: S) -> Self {
+    pub(crate) fn new(store: Watched<S>) -> Self {
         Self(store)
     }
 }
@@ -58,7 +60,7 @@ impl<S: GraphStore> StoredReads<S> {
     fn directly<T>(
         &self,
         partition: PartitionId,
-        read: impl FnOnce(&S) -> Result<T, StoreError>,
+        read: impl FnOnce(&Watched<S>) -> Result<T, StoreError>,
     ) -> Result<T, ClusterError> {
         read(&self.0).and_then(|found| whole(&self.0, partition).map(|()| found)).map_err(failed(partition))
     }
@@ -148,8 +150,21 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         })
     }
 
-    fn look(&self, partition: PartitionId, look: &Look) -> Result<Looked, ClusterError> {
-        self.at_once(partition, |view| look::look(view, partition.group(), look))
+    fn look(&self, partition: PartitionId, look: &Look<&Question>) -> Result<Looked, ClusterError> {
+        self.0.look(partition.group(), look).map_err(failed(partition))
+    }
+
+    fn finds_nothing(&self, partition: PartitionId, question: &Question) -> bool {
+        self.0.finds_nothing(partition.group(), question)
+    }
+
+    fn news(&self, partition: PartitionId, since: Index) -> Option<News> {
+        // Who has no news reads the store, and hears from there what is wrong with it.
+        self.0.news(partition.group(), since).ok()?
+    }
+
+    fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {
+        self.at_once(partition, |view| sample::estimate(view, partition.group(), kind, label)).ok()
     }
 
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {

@@ -69,20 +69,18 @@ impl Transaction {
 
     /// The lives in which nodes are that a new edge connects.
     async fn lives_of(&mut self, nodes: [NodeId; 2]) -> Result<[Generation; 2], ClusterError> {
-        let is_new = |changes: &super::Changes, node: &NodeId| {
-            changes.nodes.get(&node.0).is_some_and(|changed| changed.first.is_some())
-        };
         // That they live is a part of what the transaction rests on: it has read them, or does so now.
-        let is_known =
-            |this: &Self, node: &NodeId| is_new(&this.changes, node) || this.changes.base(&node.0).is_some();
+        let is_known = |this: &Self, node: &NodeId| {
+            this.changes.has_created(&node.0) || this.changes.base(&node.0).is_some()
+        };
         let unknown: BTreeSet<Identity> =
             nodes.iter().filter(|node| !is_known(self, node)).map(|node| node.0).collect();
         if !unknown.is_empty() {
-            self.living(unknown).await?;
+            self.living(unknown).await?.iter().for_each(|found| self.changes.rest_on(found));
         }
         let mut lives = [Generation::FIRST; 2];
         for (life, node) in lives.iter_mut().zip(nodes) {
-            if !is_new(&self.changes, &node) {
+            if !self.changes.has_created(&node.0) {
                 let base = self.changes.base(&node.0).filter(|base| !base.deleted).ok_or_else(|| {
                     let cid = Cid::from_digest(node.0);
                     ClusterError::new(
@@ -101,6 +99,7 @@ impl Transaction {
         if self.changes.is_empty() {
             return Ok(BTreeMap::new());
         }
+        self.settle().await?;
         self.read_bases().await?;
         let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
         for (identity, changed) in &self.changes.nodes {
@@ -134,10 +133,10 @@ impl Transaction {
         let edges = self.changes.edges.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
         let edges: BTreeSet<Identity> = edges.map(|(identity, _)| *identity).collect();
         if !nodes.is_empty() {
-            self.living(nodes).await?;
+            self.living(nodes).await?.iter().for_each(|found| self.changes.rest_on(found));
         }
         if !edges.is_empty() {
-            self.edges(edges).await?;
+            self.edges(edges).await?.iter().for_each(|found| self.changes.rest_on(found));
         }
         Ok(())
     }

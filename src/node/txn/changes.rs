@@ -2,18 +2,27 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{Hash as _, Hasher as _},
     sync::Arc,
 };
 
 use bytes::Bytes;
 
+use super::values::{self, node_bytes, relationship_bytes};
 use crate::{
     graph::look::{Found, Identity},
-    query::{Direction, Node, NodeId, Relationship, RelationshipId},
+    hashed::{Fixed, HashMap},
+    limits::TRANSACTION_MEMORY_BYTES_MAX,
+    query::{
+        Direction, Error, Failure, Node, NodeFilter, NodeId, Pool, Relationship, RelationshipId, Same, Share,
+        Value,
+    },
 };
 
-/// Entities whose versions are remembered, at most: the others are read again for the commit.
-const BASES_MAX: usize = 65_536;
+/// Entities whose versions are remembered in case that they are needed. Others are read again when they are.
+const BASES_MAX: usize = 200_000;
+/// Bytes of a change beside its entity, with the version that it follows.
+const CHANGE_BYTES: usize = 384;
 
 /// The version of an entity that a transaction has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,26 +52,90 @@ pub(super) struct Changed<T> {
 }
 
 /// All changes of a transaction.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Changes {
     pub(super) nodes: BTreeMap<Identity, Changed<Node>>,
     pub(super) edges: BTreeMap<Identity, Changed<Relationship>>,
     /// New edges by the nodes that they leave or enter.
     touching: BTreeMap<Identity, BTreeSet<Identity>>,
-    bases: BTreeMap<Identity, Base>,
+    /// Living nodes of the above by the hashes of their values, for the properties that nodes were sought by.
+    by_value: BTreeMap<Arc<str>, BTreeSet<(u64, Identity)>>,
+    bases: HashMap<Identity, Base>,
     /// Where edges lie that were read.
-    places: BTreeMap<Identity, (Identity, Arc<str>)>,
+    places: HashMap<Identity, (Identity, Arc<str>)>,
+    memory: Share,
+    /// Bytes that the share does not count yet.
+    grown: usize,
 }
 
 impl Changes {
-    /// Remembers a version that was read.
+    pub(super) fn new(pool: Pool) -> Self {
+        Self {
+            nodes: BTreeMap::new(),
+            edges: BTreeMap::new(),
+            touching: BTreeMap::new(),
+            by_value: BTreeMap::new(),
+            bases: HashMap::default(),
+            places: HashMap::default(),
+            memory: Share::new(pool, "a transaction", TRANSACTION_MEMORY_BYTES_MAX),
+            grown: 0,
+        }
+    }
+
+    /// Refuses what a clause has just changed, where there is no room for it.
+    pub(super) fn check(&mut self, clause: &str) -> Result<(), Failure> {
+        self.memory.hold(std::mem::take(&mut self.grown)).map_err(|more| Failure {
+            code: Error::MEMORY,
+            message: format!(
+                "{clause} needs {more}: commit less at a time, as CALL {{ }} IN TRANSACTIONS does"
+            ),
+        })
+    }
+
+    /// Remembers a version that was read, while there is room.
     pub(super) fn read(&mut self, found: &Found) {
         if self.bases.len() < BASES_MAX {
-            self.bases.insert(found.identity, found.into());
-            if let Some(edge) = &found.edge {
-                self.places.insert(found.identity, (edge.source, Arc::from(edge.label.as_str())));
+            self.rest_on(found);
+        }
+    }
+
+    /// Remembers a version that a change needs.
+    pub(super) fn rest_on(&mut self, found: &Found) {
+        self.bases.insert(found.identity, found.into());
+        if let Some(edge) = &found.edge {
+            let place = (edge.source, Arc::from(edge.label.as_str()));
+            if let Some(changed) = self.edges.get_mut(&found.identity) {
+                changed.place.get_or_insert_with(|| place.clone());
+            }
+            self.places.insert(found.identity, place);
+        }
+    }
+
+    /// Whether a node is one of the transaction's own.
+    pub(super) fn has_created(&self, node: &Identity) -> bool {
+        self.nodes.get(node).is_some_and(|changed| changed.first.is_some())
+    }
+
+    /// Nodes that the transaction has created or changed, and that pass a filter.
+    pub(super) fn nodes_like(&mut self, filter: &NodeFilter) -> Vec<Arc<Node>> {
+        if filter.equal.is_empty() || self.nodes.is_empty() {
+            return self.living_nodes().filter(|node| values::passes(node, filter)).cloned().collect();
+        }
+        for (name, _) in &filter.equal {
+            if !self.by_value.contains_key(name) {
+                let index = self.living_nodes().filter_map(|node| entry_of(node, name)).collect();
+                self.by_value.insert(Arc::clone(name), index);
             }
         }
+        let having = |(name, value): &(Arc<str>, Value)| {
+            let hash = hash_of(value);
+            self.by_value[name].range((hash, [0; 32])..=(hash, [u8::MAX; 32]))
+        };
+        // Side by side, so that finding the rarest value takes no longer than going through its nodes.
+        let mut ranges: Vec<_> = filter.equal.iter().map(having).collect();
+        let rarest = (0..ranges.len()).cycle().find(|place| ranges[*place].next().is_none()).unwrap_or(0);
+        let nodes = having(&filter.equal[rarest]).filter_map(|(_, node)| self.nodes.get(node)?.now.clone());
+        nodes.filter(|node| values::passes(node, filter)).collect()
     }
 
     /// The version that was read of an entity.
@@ -111,49 +184,143 @@ impl Changes {
     }
 
     pub(super) fn create_node(&mut self, node: &Arc<Node>, first: Bytes) {
-        let changed =
-            Changed { first: Some(first), is_first: true, now: Some(Arc::clone(node)), place: None };
-        self.nodes.insert(node.id.0, changed);
+        self.grown += first.len();
+        let changed = self.put_node(node.id, Some(Arc::clone(node)));
+        (changed.first, changed.is_first) = (Some(first), true);
     }
 
     pub(super) fn create_edge(&mut self, edge: &Arc<Relationship>, first: Bytes) {
         for end in [edge.start, edge.end] {
             self.touching.entry(end.0).or_default().insert(edge.id.0);
         }
-        let place = Some((edge.start.0, Arc::clone(&edge.kind)));
-        let changed = Changed { first: Some(first), is_first: true, now: Some(Arc::clone(edge)), place };
-        self.edges.insert(edge.id.0, changed);
+        self.grown += first.len();
+        let changed = self.put_edge(edge.id, Some(Arc::clone(edge)));
+        (changed.first, changed.is_first) = (Some(first), true);
     }
 
     pub(super) fn set_node(&mut self, node: Node) {
-        let identity = node.id.0;
-        let new = || Changed { first: None, is_first: false, now: None, place: None };
-        let changed = self.nodes.entry(identity).or_insert_with(new);
-        (changed.is_first, changed.now) = (false, Some(Arc::new(node)));
+        self.put_node(node.id, Some(Arc::new(node)));
     }
 
     pub(super) fn set_edge(&mut self, edge: Relationship) {
-        let place = Some((edge.start.0, Arc::clone(&edge.kind)));
-        let new = || Changed { first: None, is_first: false, now: None, place };
-        let changed = self.edges.entry(edge.id.0).or_insert_with(new);
-        (changed.is_first, changed.now) = (false, Some(Arc::new(edge)));
+        self.put_edge(edge.id, Some(Arc::new(edge)));
     }
 
     pub(super) fn delete_node(&mut self, node: NodeId) {
-        let new = || Changed { first: None, is_first: false, now: None, place: None };
-        let changed = self.nodes.entry(node.0).or_insert_with(new);
-        (changed.is_first, changed.now) = (false, None);
+        self.put_node(node, None);
     }
 
-    /// Deletes an edge that was read or created here. Returns false where it is not known.
-    pub(super) fn delete_edge(&mut self, edge: RelationshipId) -> bool {
-        let place = self.places.get(&edge.0).cloned();
-        if place.is_none() && !self.edges.contains_key(&edge.0) {
-            return false;
+    /// Where it lies may not be known until it is read for the commit.
+    pub(super) fn delete_edge(&mut self, edge: RelationshipId) {
+        self.put_edge(edge, None);
+    }
+
+    fn put_node(&mut self, id: NodeId, now: Option<Arc<Node>>) -> &mut Changed<Node> {
+        let bytes = |node: &Option<Arc<Node>>| CHANGE_BYTES + node.as_deref().map_or(0, node_bytes);
+        self.memory.release(self.nodes.get(&id.0).map_or(0, |changed| bytes(&changed.now)));
+        self.grown += bytes(&now);
+        let changed = self.nodes.entry(id.0).or_insert(Changed {
+            first: None,
+            is_first: false,
+            now: None,
+            place: None,
+        });
+        for (name, index) in &mut self.by_value {
+            if let Some(old) = changed.now.as_ref().and_then(|node| entry_of(node, name)) {
+                index.remove(&old);
+            }
+            index.extend(now.as_ref().and_then(|node| entry_of(node, name)));
         }
+        (changed.is_first, changed.now) = (false, now);
+        changed
+    }
+
+    fn put_edge(&mut self, id: RelationshipId, now: Option<Arc<Relationship>>) -> &mut Changed<Relationship> {
+        let bytes =
+            |edge: &Option<Arc<Relationship>>| CHANGE_BYTES + edge.as_deref().map_or(0, relationship_bytes);
+        self.memory.release(self.edges.get(&id.0).map_or(0, |changed| bytes(&changed.now)));
+        self.grown += bytes(&now);
+        let place = now.as_ref().map(|edge| (edge.start.0, Arc::clone(&edge.kind)));
+        let place = place.or_else(|| self.places.get(&id.0).cloned());
         let changed =
-            self.edges.entry(edge.0).or_insert(Changed { first: None, is_first: false, now: None, place });
-        (changed.is_first, changed.now) = (false, None);
-        true
+            self.edges.entry(id.0).or_insert(Changed { first: None, is_first: false, now: None, place });
+        (changed.is_first, changed.now) = (false, now);
+        changed
+    }
+}
+
+fn entry_of(node: &Node, name: &str) -> Option<(u64, Identity)> {
+    Some((hash_of(node.properties.get(name)?), node.id.0))
+}
+
+/// The same for values that are equal.
+fn hash_of(value: &Value) -> u64 {
+    let mut hasher = Fixed::default();
+    Same(value.clone()).hash(&mut hasher);
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::graph::look::Edge;
+
+    fn identity(number: usize) -> Identity {
+        let mut identity = [0; 32];
+        identity[..8].copy_from_slice(&(number as u64).to_be_bytes());
+        identity
+    }
+
+    fn node(number: usize, x: i64) -> Node {
+        let properties = [("all".into(), Value::Integer(0)), ("x".into(), Value::Integer(x))].into();
+        Node { id: NodeId(identity(number)), labels: BTreeSet::new(), properties }
+    }
+
+    #[test]
+    fn what_a_change_rests_on_is_remembered_however_much_was_read() {
+        let mut changes = Changes::new(Pool::new(usize::MAX));
+        let found = |number| Found {
+            of: 0,
+            identity: identity(number),
+            version: [7; 32],
+            generation: 1,
+            deleted: false,
+            edge: None,
+            block: Vec::new(),
+        };
+        (0..=BASES_MAX).for_each(|number| changes.read(&found(number)));
+        let last = identity(BASES_MAX);
+        assert_eq!(changes.base(&last), None);
+        changes.delete_edge(RelationshipId(last));
+        let edge = Edge { label: "L".to_owned(), source: [1; 32], target: [2; 32], target_generation: 1 };
+        changes.rest_on(&Found { edge: Some(edge), ..found(BASES_MAX) });
+        assert_eq!(changes.base(&last).map(|base| base.version), Some([7; 32]));
+        assert_eq!(changes.edges[&last].place, Some(([1; 32], "L".into())));
+    }
+
+    #[test]
+    fn changed_nodes_are_found_by_the_values_that_they_have_now() {
+        let mut changes = Changes::new(Pool::new(usize::MAX));
+        let equal = vec![("all".into(), Value::Integer(0)), ("x".into(), Value::Float(1.0))];
+        let filter = NodeFilter { labels: Vec::new(), equal };
+        [node(1, 1), node(2, 1), node(3, 2)].into_iter().for_each(|node| changes.set_node(node));
+        assert_eq!(changes.nodes_like(&filter), [node(1, 1), node(2, 1)].map(Arc::new));
+        [node(1, 2), node(3, 1)].into_iter().for_each(|node| changes.set_node(node));
+        changes.delete_node(NodeId(identity(2)));
+        assert_eq!(changes.nodes_like(&filter), [Arc::new(node(3, 1))]);
+        assert_eq!(changes.by_value["x"].len(), 2);
+    }
+
+    #[test]
+    fn changes_are_refused_by_what_they_hold_and_not_by_their_number() {
+        let mut changes = Changes::new(Pool::new(1 << 20));
+        let mut set = |number| {
+            changes.set_node(node(number, 1));
+            changes.check("SET")
+        };
+        assert_eq!((0..2000).try_for_each(|_| set(0)), Ok(()));
+        assert!(
+            (0..2000).try_for_each(set).is_err_and(|failure| failure.message.starts_with("SET needs more"))
+        );
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Whom a reader has met while it asks one question.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Encounters {
     begun: Instant,
     of: BTreeMap<Attempt, Encounter>,

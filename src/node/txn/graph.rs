@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{Transaction, blocks::check_names, values::to_properties};
 use crate::{
-    error::{ClusterError, statement_code},
+    error::{ClusterError, ErrorCode, statement_code},
     query::{
-        Expansion, Failure, Graph, Hop, Map, Node, NodeFilter, NodeId, Page, Relationship, RelationshipId,
-        Schema, SchemaChange,
+        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Node, NodeFilter, NodeId, Page, Pool,
+        Relationship, RelationshipId, Scanned, Schema, SchemaChange,
     },
 };
 
@@ -24,6 +24,58 @@ impl Graph for Transaction {
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Node>>, Failure> {
         self.nodes_like(filter, after).await.map_err(failure)
+    }
+
+    fn is_spread(&self) -> bool {
+        let shell = &self.shell;
+        shell.has_errands()
+            && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
+    }
+
+    async fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, Failure> {
+        self.nodes_through(labels, fragment, after).await.map_err(failure)
+    }
+
+    fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        self.shell.estimate(counted)
+    }
+
+    fn pool(&self) -> Pool {
+        self.shell.pool.clone()
+    }
+
+    fn expect_changes(&mut self) {
+        self.expects_changes = true;
+    }
+
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        if !self.is_of_one_statement {
+            return Err(Failure::no_batches());
+        }
+        // Something has to stand in its place meanwhile, and only what begins after the commit sees it.
+        let (age, empty) = (self.age(), self.shell.begin().await.map_err(failure)?);
+        let is_committed = match std::mem::replace(self, empty).commit().await {
+            Ok(()) => true,
+            Err(error) if error.code() == ErrorCode::Conflict => false,
+            Err(error) => return Err(failure(error)),
+        };
+        *self =
+            self.shell.begin_again((!is_committed).then_some(age)).await.map_err(
+                |error| match is_committed {
+                    true => Failure {
+                        code: Error::DATABASE,
+                        message: format!("The last batch is committed, and no other can begin: {error}"),
+                    },
+                    false => failure(error),
+                },
+            )?;
+        (self.is_of_one_statement, self.expects_changes) = (true, true);
+        Ok(is_committed)
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
@@ -58,7 +110,8 @@ impl Graph for Transaction {
         labels: BTreeSet<Arc<str>>,
         properties: Map,
     ) -> Result<Arc<Node>, Failure> {
-        self.new_node(labels, properties).map_err(failure)
+        let node = self.new_node(labels, properties).map_err(failure)?;
+        self.changes.check("CREATE").map(|()| node)
     }
 
     async fn create_relationship(
@@ -68,33 +121,30 @@ impl Graph for Transaction {
         end: NodeId,
         properties: Map,
     ) -> Result<Arc<Relationship>, Failure> {
-        self.new_edge(kind, start, end, properties).await.map_err(failure)
+        let edge = self.new_edge(kind, start, end, properties).await.map_err(failure)?;
+        self.changes.check("CREATE").map(|()| edge)
     }
 
     async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
         to_properties(&node.properties).and_then(|_| check_names(node.labels.iter())).map_err(failure)?;
         self.changes.set_node(node);
-        Ok(())
+        self.changes.check("SET")
     }
 
     async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
         to_properties(&relationship.properties).map_err(failure)?;
         self.changes.set_edge(relationship);
-        Ok(())
+        self.changes.check("SET")
     }
 
     async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
-        if !self.changes.delete_edge(id) {
-            // Reading it tells where it lies.
-            self.edges_named(&[id]).await.map_err(failure)?;
-            self.changes.delete_edge(id);
-        }
-        Ok(())
+        self.changes.delete_edge(id);
+        self.changes.check("DELETE")
     }
 
     async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
         self.changes.delete_node(id);
-        Ok(())
+        self.changes.check("DELETE")
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {

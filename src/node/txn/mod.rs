@@ -10,11 +10,18 @@ mod commit;
 mod contended;
 mod encounters;
 mod enter;
+mod errands;
 mod finding;
 pub(crate) mod graph;
+mod hops;
+mod looks;
 mod numbers;
+mod planning;
 mod reads;
 mod registers;
+mod remembered;
+mod scans;
+mod sent;
 pub(crate) mod session;
 pub(crate) mod statements;
 pub(crate) mod terms;
@@ -32,12 +39,17 @@ use std::{
 
 use tokio::{sync::mpsc, time::Instant};
 
-use self::{changes::Changes, contended::Contended, numbers::Asker, reads::Asked};
+use self::{
+    changes::Changes, contended::Contended, numbers::Asker, planning::Planning, reads::Asked,
+    remembered::Remembered,
+};
 use super::{routing::Coordinator, writes::OwnSession};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
+    limits::NODE_MEMORY_BYTES_MAX,
     placement::PartitionId,
+    query::Pool,
     raft::{GroupId, Index, Term},
     runtime::random,
     txn::{Attempt, Timestamp},
@@ -60,6 +72,10 @@ pub(crate) struct Transactions {
     own: u64,
     next: AtomicU64,
     contended: Contended,
+    planning: Planning,
+    remembered: Remembered,
+    /// The memory of all statements and transactions.
+    pool: Pool,
 }
 
 impl Transactions {
@@ -80,6 +96,9 @@ impl Transactions {
             own: u64::from_le_bytes(random_bytes()?),
             next: AtomicU64::new(0),
             contended: Contended::default(),
+            planning: Planning::default(),
+            remembered: Remembered::default(),
+            pool: Pool::new(NODE_MEMORY_BYTES_MAX),
         });
         tokio::spawn(numbers::provide(Arc::downgrade(&transactions), numbers_wanted));
         tokio::spawn(tidy::keep(Arc::downgrade(&transactions)));
@@ -112,9 +131,12 @@ impl Transactions {
             attempt,
             number,
             admitted: BTreeMap::new(),
-            asked: Asked::default(),
-            changes: Changes::default(),
+            asked: Asked::new(self.pool.clone()),
+            changes: Changes::new(self.pool.clone()),
             is_read_only: false,
+            expects_changes: false,
+            is_of_one_statement: false,
+            is_informed: None,
         })
     }
 
@@ -149,6 +171,12 @@ pub(crate) struct Transaction {
     changes: Changes,
     /// It will change nothing: what it reads need not be remembered.
     is_read_only: bool,
+    /// One of its statements may write.
+    expects_changes: bool,
+    /// Nobody has asked for it: its statement may commit in batches.
+    is_of_one_statement: bool,
+    /// Whether it has the news of all partitions, where it has asked for them.
+    is_informed: Option<bool>,
 }
 
 impl Transaction {

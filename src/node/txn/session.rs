@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     error::CONFLICT,
-    query::{Error, Failure, Kind, Map, Statement, Summary, Value},
+    query::{Error, Failure, Kind, Map, Summary, Value},
     txn::Timestamp,
 };
 
@@ -78,11 +78,12 @@ impl Session {
         text: &str,
         parameters: Map,
     ) -> Result<Vec<Arc<str>>, Error> {
-        let (statement, terms) = (Statement::parse(text)?, self.terms);
+        let terms = self.terms;
+        let transaction = terms.within(self.take_transaction()).await?;
+        let statement = transaction.shell.parse(text)?;
         terms.allow(&statement)?;
         self.sole = (!self.has_statements).then(|| (text.to_owned(), parameters.clone()));
         self.has_statements = true;
-        let transaction = terms.within(self.take_transaction()).await?;
         let cursor = terms.within(statement.run(transaction, parameters, context()?)).await?;
         Ok(self.keep(result, Running::Reading(Box::new(cursor))))
     }

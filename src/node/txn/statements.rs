@@ -9,7 +9,7 @@ use crate::{
     error::{CONFLICT, ClusterError, of_statement},
     graph::Cid,
     limits::STATEMENT_ROWS_BYTES_MAX,
-    query::{Context, Cursor, DateTime, Error, Failure, Map, Statement, Summary, Value, Zone, weight},
+    query::{Context, Cursor, DateTime, Error, Failure, Map, Summary, Value, Zone, weight},
     runtime::clock,
     txn::Timestamp,
     types::Table,
@@ -91,7 +91,7 @@ impl Transactions {
         text: &str,
         parameters: Map,
     ) -> Result<(Running, Timestamp), Error> {
-        let statement = Statement::parse(text)?;
+        let statement = self.parse(text)?;
         terms.allow(&statement)?;
         if statement.is_read_only() {
             let transaction = self.begin_on(Terms { only_reads: true, ..terms }, None).await?;
@@ -105,7 +105,8 @@ impl Transactions {
             if turn.is_none() && (age.is_some() || queue.is_crowded(text, &parameters)) {
                 turn = Some((terms.within(async { Ok(queue.turn().await) }).await?, Instant::now()));
             }
-            let transaction = self.begin_on(terms, age).await?;
+            let mut transaction = self.begin_on(terms, age).await?;
+            transaction.is_of_one_statement = true;
             let number = transaction.number;
             age = Some(transaction.age());
             let running = async {
@@ -152,7 +153,7 @@ impl Transactions {
 impl Transaction {
     /// Runs a statement as a part of the transaction.
     pub(crate) async fn run(&mut self, text: &str, parameters: Map) -> Result<Table, Error> {
-        let statement = Statement::parse(text)?;
+        let statement = self.shell.parse(text)?;
         let mut cursor = statement.run(&mut *self, parameters, context()?).await?;
         let mut rows = Vec::new();
         loop {

@@ -4,6 +4,7 @@
 //! tell people what they are, and the block says beside its properties which ones stand for what.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -14,8 +15,10 @@ use crate::{
         self, Block, Marks, Properties,
         look::{Brief, Filter, Found, brief},
     },
+    hashed::HashSet,
     query::{
-        DateTime, Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, Value, Zone, temporal,
+        DateTime, Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, Value, Zone, map_bytes,
+        temporal,
     },
 };
 
@@ -29,10 +32,30 @@ fn damaged() -> ClusterError {
     ClusterError::new(ErrorCode::DataDirDamaged, "a block of an entity cannot be read")
 }
 
+/// A label, type or property's name. All entities have the same few, and comparing them is fast only while they lie in the
+/// processor's cache.
+fn shared(name: &str) -> Arc<str> {
+    const NAMES_MAX: usize = 1024;
+    const NAME_BYTES_MAX: usize = 128;
+    thread_local! {
+        static NAMES: RefCell<HashSet<Arc<str>>> = RefCell::default();
+    }
+    NAMES.with_borrow_mut(|names| {
+        names.get(name).cloned().unwrap_or_else(|| {
+            if names.len() >= NAMES_MAX {
+                names.clear();
+            }
+            let name = Arc::<str>::from(name);
+            names.extend((name.len() <= NAME_BYTES_MAX).then(|| Arc::clone(&name)));
+            name
+        })
+    })
+}
+
 /// A node as it was found.
 pub(super) fn node(found: &Found) -> Result<Arc<Node>, ClusterError> {
     let (block, marks) = Block::decode_with_marks(&found.block).map_err(|_| damaged())?;
-    let labels = marks.labels.iter().map(|label| Arc::from(label.as_str())).collect();
+    let labels = marks.labels.iter().map(|label| shared(label)).collect();
     let properties = properties_of(block.into_properties(), &marks.types);
     Ok(Arc::new(Node { id: NodeId(found.identity), labels, properties }))
 }
@@ -43,7 +66,7 @@ pub(super) fn relationship(found: &Found) -> Result<Arc<Relationship>, ClusterEr
     let (block, marks) = Block::decode_with_marks(&found.block).map_err(|_| damaged())?;
     Ok(Arc::new(Relationship {
         id: RelationshipId(found.identity),
-        kind: Arc::from(edge.label.as_str()),
+        kind: shared(&edge.label),
         start: NodeId(edge.source),
         end: NodeId(edge.target),
         properties: properties_of(block.into_properties(), &marks.types),
@@ -53,7 +76,7 @@ pub(super) fn relationship(found: &Found) -> Result<Arc<Relationship>, ClusterEr
 fn properties_of(properties: Properties, types: &BTreeMap<String, String>) -> Map {
     let value = |(name, value): (String, graph::Value)| {
         let value = value_of(value, types.get(&name).map(String::as_str));
-        (Arc::from(name), value)
+        (shared(&name), value)
     };
     properties.into_iter().map(value).filter(|(_, value)| *value != Value::Null).collect()
 }
@@ -213,42 +236,23 @@ pub(super) fn filter(filter: &NodeFilter) -> Filter {
 }
 
 fn brief_of(name: &str, value: &Value) -> Option<Brief> {
-    // Two times may be equal and not have the same text.
-    if !matches!(value, Value::Boolean(_) | Value::Integer(_) | Value::Float(_) | Value::String(_)) {
-        return None;
-    }
+    // Equal times have one text: the same moment in two zones is two values.
     let (value, kind) = to_value(name, value).ok()?;
     brief(&value, kind)
 }
 
-/// Nodes that a transaction has changed, by values that filters ask for: there may be many of both.
-pub(super) struct ByValue<'n> {
-    all: Vec<&'n Arc<Node>>,
-    by_value: BTreeMap<(&'n str, Brief), Vec<&'n Arc<Node>>>,
+/// Bytes that a node keeps alive, about.
+pub(super) fn node_bytes(node: &Node) -> usize {
+    const SET: usize = 224;
+    size_of::<Node>()
+        + SET
+        + node.labels.iter().map(|label| 32 + label.len()).sum::<usize>()
+        + map_bytes(&node.properties)
 }
 
-impl<'n> ByValue<'n> {
-    pub(super) fn of(nodes: impl Iterator<Item = &'n Arc<Node>>, filters: &'n [NodeFilter]) -> Self {
-        let names: BTreeSet<&str> =
-            filters.iter().flat_map(|filter| &filter.equal).map(|(name, _)| &**name).collect();
-        let (all, mut by_value): (Vec<_>, BTreeMap<_, Vec<_>>) = (nodes.collect(), BTreeMap::new());
-        for node in &all {
-            for &name in &names {
-                let value = node.properties.get(name).and_then(|value| brief_of(name, value));
-                if let Some(value) = value {
-                    by_value.entry((name, value)).or_default().push(*node);
-                }
-            }
-        }
-        Self { all, by_value }
-    }
-
-    /// Those that may pass.
-    pub(super) fn like(&self, filter: &'n NodeFilter) -> impl Iterator<Item = &'n Arc<Node>> {
-        let key = filter.equal.iter().find_map(|(name, value)| Some((&**name, brief_of(name, value)?)));
-        let some = key.map_or(Some(&self.all), |key| self.by_value.get(&key));
-        some.into_iter().flatten().copied()
-    }
+/// The same of a relationship.
+pub(super) fn relationship_bytes(relationship: &Relationship) -> usize {
+    size_of::<Relationship>() + 48 + relationship.kind.len() + map_bytes(&relationship.properties)
 }
 
 /// Whether a node passes a filter.
@@ -257,4 +261,22 @@ pub(super) fn passes(node: &Node, filter: &NodeFilter) -> bool {
         && filter.equal.iter().all(|(name, wanted)| {
             node.properties.get(name).is_some_and(|value| crate::query::is_equal(value, wanted) == Some(true))
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_sought_under_what_the_index_has_for_them() {
+        for (kind, stored, sought) in [
+            ("date", "2020-01-03", "2020003"),
+            ("datetime", "2020-01-03T10:00Z", "2020-01-03T10:00:00.000+00:00"),
+            ("duration", "PT1H", "PT60M"),
+        ] {
+            let sought = value_of(graph::Value::from(sought), Some(kind));
+            let asked = filter(&NodeFilter { labels: vec!["L".into()], equal: vec![("x".into(), sought)] });
+            assert_eq!(asked.equal, [("x".to_owned(), brief(&stored.into(), Some(kind)).unwrap())]);
+        }
+    }
 }

@@ -18,7 +18,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         Cid, Command as GraphCommand, Generation, GraphOperation, Receipt,
-        look::{Look, Looked},
+        look::{Look, Looked, Question},
         read::{Page, PageOf},
         transaction::Left,
     },
@@ -96,7 +96,7 @@ impl LocalReads for Living {
     ) -> Result<LocalPage, ClusterError> {
         Ok(LocalPage { entities: Vec::new(), resume: None })
     }
-    fn look(&self, _: PartitionId, _: &Look) -> Result<Looked, ClusterError> {
+    fn look(&self, _: PartitionId, _: &Look<&Question>) -> Result<Looked, ClusterError> {
         Ok(Looked::default())
     }
 

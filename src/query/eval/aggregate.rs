@@ -1,13 +1,14 @@
 //! Functions over many rows.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     super::{error::Error, plan::Expr, syntax::ast::Arithmetic, value::Value},
-    Environment, Key, Values,
+    Environment, Same, Values,
     arithmetic::{apply, to_float},
     evaluate, lists, order, text,
 };
+use crate::hashed::HashSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AggregateKind {
@@ -33,6 +34,14 @@ pub(crate) struct Aggregate {
     pub(crate) arguments: Vec<Expr>,
 }
 
+impl Aggregate {
+    /// Whether it follows from a few figures of each portion of the rows.
+    pub(crate) fn has_parts(&self) -> bool {
+        use AggregateKind::{Average, Count, CountRows, Max, Min, Sum};
+        !self.is_distinct && matches!(self.kind, CountRows | Count | Sum | Average | Min | Max)
+    }
+}
+
 impl AggregateKind {
     /// The function with this name, which takes that many arguments.
     pub(crate) fn named(name: &str) -> Option<(Self, usize)> {
@@ -55,7 +64,7 @@ impl AggregateKind {
 /// An aggregation so far.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
-    seen: Option<BTreeSet<Key>>,
+    seen: Option<HashSet<Same>>,
     count: u64,
     /// The sum, the smallest or the largest.
     value: Value,
@@ -66,9 +75,8 @@ pub(crate) struct Accumulator {
 
 impl Accumulator {
     pub(crate) fn new(aggregate: &Aggregate) -> Self {
-        let value = if aggregate.kind == AggregateKind::Sum { Value::Integer(0) } else { Value::Null };
-        let seen = aggregate.is_distinct.then(BTreeSet::new);
-        Self { seen, count: 0, value, values: Vec::new(), fraction: None }
+        let seen = aggregate.is_distinct.then(HashSet::default);
+        Self { seen, count: 0, value: Value::Null, values: Vec::new(), fraction: None }
     }
 
     /// Takes a row. Returns the value that it now remembers, if any.
@@ -90,16 +98,15 @@ impl Accumulator {
             return Ok(None);
         }
         if let Some(seen) = &mut self.seen
-            && !seen.insert(Key(Arc::new([value.clone()])))
+            && !seen.insert(Same(value.clone()))
         {
             return Ok(None);
         }
         self.count += 1;
+        let seen = self.seen.is_some().then(|| value.clone());
         let is_better = |wanted| order(&value, &self.value) == wanted || self.value == Value::Null;
         match aggregate.kind {
-            AggregateKind::CountRows | AggregateKind::Count => {
-                return Ok(self.seen.is_some().then_some(value));
-            }
+            AggregateKind::CountRows | AggregateKind::Count => {}
             AggregateKind::Sum | AggregateKind::Average => {
                 let sum = std::mem::replace(&mut self.value, Value::Null);
                 self.value = if sum == Value::Null {
@@ -107,7 +114,6 @@ impl Accumulator {
                 } else {
                     apply(Arithmetic::Add, sum, number(value)?)?
                 };
-                return Ok(None);
             }
             AggregateKind::Min if is_better(std::cmp::Ordering::Less) => self.value = value,
             AggregateKind::Max if is_better(std::cmp::Ordering::Greater) => self.value = value,
@@ -122,13 +128,14 @@ impl Accumulator {
                 return Ok(Some(value));
             }
         }
-        Ok(None)
+        Ok(seen)
     }
 
     pub(crate) fn finish(mut self, aggregate: &Aggregate) -> Result<Value, Error> {
         let count = i64::try_from(self.count).unwrap_or(i64::MAX);
         match aggregate.kind {
             AggregateKind::CountRows | AggregateKind::Count => Ok(Value::Integer(count)),
+            AggregateKind::Sum if count == 0 => Ok(Value::Integer(0)),
             AggregateKind::Sum | AggregateKind::Min | AggregateKind::Max => Ok(self.value),
             AggregateKind::Average if count == 0 => Ok(Value::Null),
             AggregateKind::Average => apply(Arithmetic::Divide, self.value, Value::Float(to_float(count))),

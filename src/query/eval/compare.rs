@@ -1,6 +1,10 @@
 //! The three ways to compare: `=`, `<`, and the order of ORDER BY, which knows a place for everything.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{
+    cmp::Ordering,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 use super::super::{
     syntax::ast::Comparison,
@@ -204,6 +208,55 @@ impl PartialEq for Key {
 }
 
 impl Eq for Key {}
+
+/// A value as a key of a hash table: equal to what [`order`] takes for the same.
+#[derive(Clone, Debug)]
+pub(crate) struct Same(pub(crate) Value);
+
+impl PartialEq for Same {
+    fn eq(&self, other: &Self) -> bool {
+        order(&self.0, &other.0) == Ordering::Equal
+    }
+}
+
+impl Eq for Same {}
+
+impl Hash for Same {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        hash(&self.0, state);
+    }
+}
+
+fn hash(value: &Value, state: &mut impl Hasher) {
+    match value {
+        Value::Null => state.write_u64(0),
+        Value::Boolean(truth) => truth.hash(state),
+        Value::Integer(number) => number.hash(state),
+        Value::Float(number) if number.is_nan() => state.write_u64(0),
+        Value::Float(number) => match super::truncate(*number).filter(|_| number.fract() == 0.0) {
+            Some(whole) => whole.hash(state),
+            None => number.to_bits().hash(state),
+        },
+        Value::String(text) => state.write(text.as_bytes()),
+        Value::Bytes(bytes) => state.write(bytes),
+        Value::List(items) => items.iter().for_each(|item| hash(item, state)),
+        Value::Map(map) => map.values().for_each(|item| hash(item, state)),
+        Value::Date(date) => date.hash(state),
+        Value::LocalTime(time) => time.hash(state),
+        Value::Time(time) => time.hash(state),
+        Value::LocalDateTime(moment) => moment.hash(state),
+        Value::DateTime(moment) => moment.hash(state),
+        Value::Duration(duration) => duration.hash(state),
+        // Without the sign of zero, so that what `=` takes for the same has one hash, too.
+        Value::Point(point) => [point.x + 0.0, point.y + 0.0].map(f64::to_bits).hash(state),
+        Value::Node(node) => node.id.hash(state),
+        Value::Relationship(relationship) => relationship.id.hash(state),
+        Value::Path(path) => {
+            path.nodes.first().map(|node| node.id).hash(state);
+            path.relationships.iter().for_each(|relationship| relationship.id.hash(state));
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub use self::compare::equal;
 pub(crate) use self::{
     aggregate::{Accumulator, Aggregate, AggregateKind},
-    compare::{Key, order},
+    compare::{Key, Same, order},
     environment::{Environment, Gone, Memo},
     functions::{Function, Kind, function},
     lists::nest,
@@ -33,9 +33,11 @@ pub(crate) type Values = Vec<Value>;
 /// Puts a value into a slot, which may be behind the last one.
 pub(crate) fn put(row: &mut Values, slot: Slot, value: Value) {
     if slot >= row.len() {
-        row.resize(slot + 1, Value::Null);
+        row.resize_with(slot, || Value::Null);
+        row.push(value);
+    } else {
+        row[slot] = value;
     }
-    row[slot] = value;
 }
 
 /// The value of an expression. The row is only changed where the expression has variables of its own.

@@ -7,7 +7,8 @@ use super::{
         error::Error,
         plan::{Expr, Operator},
         procedures::Procedure,
-        syntax::ast::{Clause, ClauseKind, Imports, Name, ProcedureCall, Query, Yields},
+        syntax::ast::{Batches, Clause, ClauseKind, Imports, Name, ProcedureCall, Query, Yields},
+        value::Value,
     },
     Lowering, Type,
     patterns::already_bound,
@@ -146,6 +147,15 @@ impl Lowering<'_> {
         }
         let writes = inner.plan.iter().any(Operator::writes);
         self.plan.push(Operator::Call { plan: inner.plan, columns: slots, writes });
+        Ok(())
+    }
+
+    /// The subquery that was just lowered runs `IN TRANSACTIONS`.
+    pub(super) fn in_batches(&mut self, batches: &Batches) -> Result<(), Error> {
+        let plan = self.plan.pop().into_iter().collect();
+        let rows = self.count(batches.rows.as_deref(), "OF .. ROWS")?;
+        self.plan
+            .push(Operator::Batches { plan, rows: rows.unwrap_or(Expr::Constant(Value::Integer(1000))) });
         Ok(())
     }
 

@@ -87,7 +87,10 @@ impl Lowering<'_> {
             ClauseKind::Delete { detaches, entities } => self.delete(entities, *detaches),
             ClauseKind::Foreach { variable, list, body } => self.foreach(variable, list, body),
             ClauseKind::Call(call) => self.procedure(call, clause.at),
-            ClauseKind::Subquery { query, imports } => self.call_subquery(query, imports.as_ref()),
+            ClauseKind::Subquery { query, imports, batches } => {
+                self.call_subquery(query, imports.as_ref())?;
+                batches.as_ref().map_or(Ok(()), |batches| self.in_batches(batches))
+            }
         }
     }
 

@@ -44,6 +44,7 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
         Body::Query(query) => {
             let mut lowering = Lowering::new(procedures, Scope::default());
             let columns = lowering.query(query)?;
+            check_batches(&lowering.plan, query.at)?;
             // A call without parentheses takes its arguments from parameters that the statement does not name.
             if let Some(Operator::Procedure { arguments, .. }) = lowering.plan.first() {
                 parameters.extend(arguments.iter().filter_map(|argument| match argument {
@@ -63,6 +64,23 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
             Ok(Lowered { plan, columns: Vec::new(), parameters })
         }
     }
+}
+
+/// Other writes would be committed with a batch, or repeated with the statement after batches were.
+fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
+    fn is_batches(operator: &Operator) -> bool {
+        matches!(operator, Operator::Batches { .. })
+    }
+    fn holds_batches(operator: &Operator) -> bool {
+        operator.plans().iter().flatten().any(|inner| is_batches(inner) || holds_batches(inner))
+    }
+    let is_not_alone =
+        plan.iter().any(is_batches) && plan.iter().filter(|operator| operator.writes()).count() > 1;
+    if is_not_alone || plan.iter().any(holds_batches) {
+        let message = "CALL { } IN TRANSACTIONS is the only clause of its statement that writes, and in no subquery or UNION";
+        return Err(Error::syntax("InvalidClauseComposition", at, message));
+    }
+    Ok(())
 }
 
 struct Lowering<'a> {

@@ -232,7 +232,7 @@ impl Lowering<'_> {
     }
 
     /// How many rows SKIP or LIMIT means: the same for all rows.
-    fn count(&mut self, count: Option<&Expression>, clause: &str) -> Result<Option<Expr>, Error> {
+    pub(super) fn count(&mut self, count: Option<&Expression>, clause: &str) -> Result<Option<Expr>, Error> {
         let Some(count) = count else { return Ok(None) };
         let is_constant =
             !asks_graph(count) && !count.any(&|part| matches!(part.kind, ExpressionKind::Variable(_)));

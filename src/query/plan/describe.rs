@@ -58,6 +58,14 @@ fn words(operator: &Operator) -> (&'static str, String) {
                 Access::Unique(name) => ("NodeUniqueIndexSeek", format!("{details} by {name}")),
             }
         }
+        Operator::Gather(gather) => {
+            let details = format!("{} at the data: {}", node(&gather.labels, &[]), gather.fragment.text());
+            (
+                if gather.labels.is_empty() { "AllNodesScan" } else { "NodeByLabelScan" },
+                details.trim_start().to_owned(),
+            )
+        }
+        Operator::Batches { rows, .. } => ("TransactionApply", number(rows)),
         Operator::FindNodes { .. } => ("NodeByElementIdSeek", none()),
         Operator::ScanRelationships(expand) => ("RelationshipTypeScan", expand.kinds.join("|")),
         Operator::Expand(expand) if expand.into => ("Expand(Into)", expand.kinds.join("|")),

@@ -8,8 +8,11 @@
 
 mod describe;
 mod expression;
+mod narrow;
 mod pattern;
+mod push_down;
 mod solve;
+mod written;
 
 use std::sync::Arc;
 
@@ -17,11 +20,14 @@ pub use self::describe::Description;
 pub(crate) use self::{
     describe::describe,
     expression::{Expr, ProjectedEntry},
+    narrow::{Wanted, narrow},
     pattern::{Pattern, PatternNode, PatternPath, PatternRelationship, Segment},
+    push_down::push_down,
     solve::solve,
 };
 use super::{
     eval::Aggregate,
+    fragment::Fragment,
     graph::{Direction, Index, SchemaChange},
     procedures::Procedure,
     syntax::ast::{Length, Shortest},
@@ -48,6 +54,8 @@ pub(crate) enum Operator {
         equal: Properties,
         access: Access,
     },
+    /// What a fragment makes of the nodes with some labels. Only a statement begins with it.
+    Gather(Gather),
     /// For each row, the nodes with its values: equal to all of some, and to one of a list.
     SeekNodes {
         slot: Slot,
@@ -139,6 +147,11 @@ pub(crate) enum Operator {
         plan: Plan,
         list: Option<(Expr, Slot)>,
     },
+    /// Runs a plan for so many rows at a time, each time in a transaction of its own.
+    Batches {
+        plan: Plan,
+        rows: Expr,
+    },
     /// What any of the plans finds.
     Union(Vec<Plan>),
     Procedure {
@@ -160,6 +173,16 @@ pub(crate) enum Operator {
         change: SchemaChange,
         is_constraint: bool,
     },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Gather {
+    pub(crate) labels: Vec<Arc<str>>,
+    pub(crate) fragment: Fragment,
+    /// What the fragment's parameters are worth.
+    pub(crate) parameters: Properties,
+    /// Where its columns go.
+    pub(crate) slots: Vec<Slot>,
 }
 
 /// How nodes are found.
@@ -212,6 +235,8 @@ pub(crate) struct Expand {
     pub(crate) route: Option<Slot>,
     /// The pattern leads the other way.
     pub(crate) is_reversed: bool,
+    /// `None`: all rows, and all of each.
+    pub(crate) wanted: Option<Wanted>,
 }
 
 /// What a condition on a whole path, like `all(r IN relationships(p) WHERE r.open)`, says of its parts.
@@ -302,6 +327,7 @@ impl Operator {
             Self::Optional { plan, .. }
             | Self::Rollup { plan, .. }
             | Self::Call { plan, .. }
+            | Self::Batches { plan, .. }
             | Self::Perform { plan, .. } => std::slice::from_ref(plan),
             Self::Merge(merge) => std::slice::from_ref(&merge.plan),
             Self::Union(plans) => plans,
@@ -320,6 +346,7 @@ impl Operator {
             Self::Create(_)
             | Self::Merge(_)
             | Self::Set(_)
+            | Self::Batches { .. }
             | Self::Delete { .. }
             | Self::ChangeSchema { .. } => true,
             _ => self.plans().iter().flatten().any(Self::writes),

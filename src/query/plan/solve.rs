@@ -1,6 +1,6 @@
 //! Decides in which order the parts of a pattern are found.
 //!
-//! The cheapest node comes first: by its element id, by an index, by a label. From there on the pattern is followed from
+//! The cheapest node comes first: by its element id, by an index, by the rarest label. From there on it goes from
 //! node to node, where possible to one that little fits. What must hold is checked as soon as it can be, and the graph is
 //! told of it where it can help.
 
@@ -8,26 +8,30 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{
-        graph::{Direction, Schema},
+        graph::{Counted, Direction, Schema},
         syntax::ast::{Comparison, LabelExpression, Quantifier},
     },
     Access, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan, Properties,
     Segment, Slot, StepCondition,
 };
 
+/// About how many there are of something.
+type Estimate<'a> = &'a dyn Fn(Counted<'_>) -> Option<u64>;
+
 /// Replaces each pattern by operators that find it.
-pub(crate) fn solve(plan: &mut Plan, schema: &Schema) {
+pub(crate) fn solve(plan: &mut Plan, schema: &Schema, estimate: Estimate<'_>) {
     for operator in std::mem::take(plan) {
         match operator {
-            Operator::Match(pattern) => Solver::new(pattern, schema, plan).run(),
+            Operator::Match(pattern) => Solver::new(pattern, schema, estimate, plan).run(),
             mut other => {
                 match &mut other {
                     Operator::Optional { plan, .. }
                     | Operator::Rollup { plan, .. }
                     | Operator::Call { plan, .. }
-                    | Operator::Perform { plan, .. } => solve(plan, schema),
-                    Operator::Union(plans) => plans.iter_mut().for_each(|plan| solve(plan, schema)),
-                    Operator::Merge(merge) => solve(&mut merge.plan, schema),
+                    | Operator::Batches { plan, .. }
+                    | Operator::Perform { plan, .. } => solve(plan, schema, estimate),
+                    Operator::Union(plans) => plans.iter_mut().for_each(|plan| solve(plan, schema, estimate)),
+                    Operator::Merge(merge) => solve(&mut merge.plan, schema, estimate),
                     _ => {}
                 }
                 plan.push(other);
@@ -38,6 +42,7 @@ pub(crate) fn solve(plan: &mut Plan, schema: &Schema) {
 
 struct Solver<'a> {
     schema: &'a Schema,
+    estimate: Estimate<'a>,
     plan: &'a mut Plan,
     pattern: Pattern,
     /// Slots that the pattern fills, and has not filled yet.
@@ -48,13 +53,13 @@ struct Solver<'a> {
 }
 
 impl<'a> Solver<'a> {
-    fn new(pattern: Pattern, schema: &'a Schema, plan: &'a mut Plan) -> Self {
+    fn new(pattern: Pattern, schema: &'a Schema, estimate: Estimate<'a>, plan: &'a mut Plan) -> Self {
         let nodes = pattern.nodes.iter().filter(|node| !node.is_bound).map(|node| node.slot);
         let edges = pattern.relationships.iter().filter(|edge| !edge.is_bound).map(|edge| edge.slot);
         let routes = pattern.relationships.iter().filter_map(|edge| edge.route);
         let paths = pattern.paths.iter().map(|path| path.slot);
         let missing = nodes.chain(edges).chain(routes).chain(paths).collect();
-        Self { schema, plan, pattern, missing, found: BTreeSet::new(), others: Vec::new() }
+        Self { schema, estimate, plan, pattern, missing, found: BTreeSet::new(), others: Vec::new() }
     }
 
     fn run(mut self) {
@@ -142,7 +147,7 @@ impl<'a> Solver<'a> {
                 (_, false, false) => None,
             }
         });
-        ranked.min().map(|(_, place)| place)
+        best(ranked, |place| self.relationships_like(place))
     }
 
     fn is_known(&self, node: usize) -> bool {
@@ -152,7 +157,29 @@ impl<'a> Solver<'a> {
     /// The node to begin with.
     fn next_node(&self) -> Option<usize> {
         let nodes = (0..self.pattern.nodes.len()).filter(|node| !self.is_known(*node));
-        nodes.min_by_key(|node| (self.rank(*node), *node))
+        best(nodes.map(|node| (self.rank(node), node)), |node| {
+            let labels =
+                self.pattern.nodes[node].labels.iter().map(|label| self.count(Counted::Nodes(label)));
+            let edges = self.pattern.relationships.iter().enumerate();
+            let edges = edges.filter(|(_, edge)| edge.left == node || edge.right == node);
+            labels
+                .min()
+                .or_else(|| edges.map(|(place, _)| self.relationships_like(place)).min())
+                .unwrap_or(u64::MAX)
+        })
+    }
+
+    fn count(&self, counted: Counted<'_>) -> u64 {
+        (self.estimate)(counted).unwrap_or(u64::MAX)
+    }
+
+    /// How many relationships have the types of one of the pattern.
+    fn relationships_like(&self, place: usize) -> u64 {
+        let kinds = self.pattern.relationships[place].kinds.iter();
+        kinds
+            .map(|kind| self.count(Counted::Relationships(kind)))
+            .reduce(u64::saturating_add)
+            .unwrap_or(u64::MAX)
     }
 
     /// How many nodes are like this: the fewer, the smaller.
@@ -252,7 +279,9 @@ impl<'a> Solver<'a> {
         }
         let has_label = !self.pattern.nodes[node].labels.is_empty();
         let access = access.unwrap_or(if has_label { Access::Label } else { Access::All });
-        let (labels, equal) = self.take_filter(node, false);
+        let (mut labels, equal) = self.take_filter(node, false);
+        // The graph goes through the nodes of the first one.
+        labels.sort_by_key(|label| self.count(Counted::Nodes(label)));
         let is_constant = one_of.is_none() && equal.iter().all(|(_, value)| value.slots().is_empty());
         self.plan.push(if is_constant {
             Operator::ScanNodes { slot, labels, equal, access }
@@ -264,7 +293,7 @@ impl<'a> Solver<'a> {
 
     /// Where any node will do, relationships tell which have some.
     fn start_with_relationship(&mut self, node: usize) -> bool {
-        let edge = self.pattern.relationships.iter().enumerate().position(|(place, edge)| {
+        let edges = self.pattern.relationships.iter().enumerate().filter(|&(place, edge)| {
             let is_plain = edge.length.is_none() && !edge.is_bound && edge.left != edge.right;
             let other = if edge.left == node { edge.right } else { edge.left };
             !self.found.contains(&place)
@@ -273,6 +302,7 @@ impl<'a> Solver<'a> {
                 && !self.is_known(other)
                 && self.rank(other) == 6
         });
+        let edge = best(edges.map(|(place, _)| (0, place)), |place| self.relationships_like(place));
         let Some(place) = edge else { return false };
         let PatternRelationship { left, right, .. } = self.pattern.relationships[place];
         self.check_node(left);
@@ -339,6 +369,7 @@ impl<'a> Solver<'a> {
             each,
             route,
             is_reversed,
+            wanted: None,
         }
     }
 
@@ -398,6 +429,11 @@ impl<'a> Solver<'a> {
     }
 }
 
+/// The place with the lowest rank. Only between equal ones is it worth asking how many there are.
+fn best(ranked: impl Iterator<Item = (usize, usize)>, count: impl Fn(usize) -> u64) -> Option<usize> {
+    ranked.min_by(|a, b| a.0.cmp(&b.0).then_with(|| count(a.1).cmp(&count(b.1)))).map(|(_, place)| place)
+}
+
 /// A property that is in a list.
 struct OneOf {
     /// Which of the pattern's conditions says so.
@@ -433,6 +469,6 @@ fn node_condition(condition: &Expr) -> Option<(Slot, NodeCondition)> {
     }
 }
 
-fn is_equal(slot: Slot, name: Arc<str>, value: Expr) -> Expr {
+pub(super) fn is_equal(slot: Slot, name: Arc<str>, value: Expr) -> Expr {
     Expr::Comparison(Expr::Property(Expr::Slot(slot).into(), name).into(), vec![(Comparison::Equal, value)])
 }

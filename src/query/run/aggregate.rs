@@ -1,20 +1,20 @@
 //! Groups rows.
 
-use std::{collections::BTreeMap, sync::Arc};
-
 use super::{
     super::{
         error::Error,
-        eval::{Accumulator, Aggregate, Key, Values, all},
+        eval::{Accumulator, Aggregate, Key, Same, Values, evaluate},
         plan::Expr,
         value::Value,
     },
     BATCH, Output, Row, Run, Stage, State, memory,
+    rows::warm,
 };
+use crate::hashed::HashMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Grouping {
-    groups: BTreeMap<(usize, Key), Group>,
+    groups: HashMap<(usize, Vec<Same>), Group>,
 }
 
 #[derive(Debug)]
@@ -55,24 +55,41 @@ impl Stage {
             if keys.is_empty() {
                 // What counts nothing counts to 0.
                 for (origin, values) in arguments.iter().enumerate() {
-                    grouping.groups.entry((origin, Key(Arc::new([])))).or_insert_with(|| new(values));
+                    grouping.groups.entry((origin, Vec::new())).or_insert_with(|| new(values));
                 }
             }
-            let groups = std::mem::take(&mut grouping.groups);
+            let sortable = |key: Vec<Same>| Key(key.into_iter().map(|same| same.0).collect());
+            let mut groups: Vec<_> = grouping
+                .groups
+                .drain()
+                .map(|((origin, key), group)| ((origin, sortable(key)), group))
+                .collect();
+            groups.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
             let rows =
                 groups.into_iter().map(|((origin, key), group)| group.finish(origin, &key, keep, aggregates));
             self.state = State::Ready(rows.collect::<Result<_, _>>()?);
             return self.aggregate(keep, keys, aggregates, arguments, run);
         };
+        warm(&rows);
         let env = run.env();
         let mut held = 0;
+        let mut key = (0, Vec::with_capacity(keys.len()));
         for mut row in rows {
-            let key = Key(all(keys, &mut row.values, &env)?.into());
-            let entry = grouping.groups.entry((row.origin, key));
-            let group = entry.or_insert_with(|| {
-                held += memory::row_weight(&row);
-                new(&row.values)
-            });
+            key.0 = row.origin;
+            key.1.clear();
+            for part in keys {
+                key.1.push(Same(evaluate(part, &mut row.values, &env)?));
+            }
+            let group = match grouping.groups.get_mut(&key) {
+                Some(group) => group,
+                None => {
+                    let kept = key.1.iter().map(|same| &same.0).chain(row.values.iter().take(keep));
+                    held += kept.map(memory::weight).sum::<usize>()
+                        + size_of::<Group>()
+                        + aggregates.len() * size_of::<Accumulator>();
+                    grouping.groups.entry(key.clone()).or_insert(new(&row.values))
+                }
+            };
             for (accumulator, aggregate) in group.accumulators.iter_mut().zip(aggregates) {
                 let remembered = accumulator.add(aggregate, &mut row.values, &env)?;
                 held += remembered.as_ref().map_or(0, memory::weight);

@@ -1,6 +1,6 @@
 //! Follows relationships, for many rows with one question.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     super::{
@@ -13,6 +13,10 @@ use super::{
     BATCH, Output, Row, Session, Stage, State,
     scan::{no_relationship, node_filter, with},
 };
+use crate::hashed::HashMap;
+
+/// Nodes that a hop remembers to have reached. Others come again, which is only slower.
+const REACHED_MAX: usize = 100_000;
 
 /// Rows whose relationships come in pages.
 #[derive(Debug)]
@@ -104,7 +108,7 @@ fn is_or_has(value: &Value, relationship: &Relationship) -> bool {
 
 /// The nodes that rows begin at, each once, and the rows of each. Rows without a node are left out.
 pub(super) fn starts(rows: &[Row], slot: Slot) -> Result<(Vec<NodeId>, Vec<Vec<usize>>), Error> {
-    let mut known: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut known: HashMap<NodeId, usize> = HashMap::default();
     let (mut nodes, mut places): (Vec<_>, Vec<Vec<usize>>) = (Vec::new(), Vec::new());
     for (place, row) in rows.iter().enumerate() {
         let id = match row.values.get(slot) {
@@ -156,15 +160,21 @@ impl Stage {
         let matcher = Matcher::new(expand);
         let env = session.run.env();
         let mut found = Vec::new();
+        let is_once = expand.wanted.as_ref().is_some_and(|wanted| wanted.is_once);
         while found.len() < BATCH {
             let Some(hop) = expanding.hops.next() else { break };
+            if is_once && self.reached.contains(&hop.node.id) {
+                continue;
+            }
             for place in &expanding.places[hop.from] {
                 let row = &mut expanding.rows[*place];
                 let leads_there = !expand.into || is_node(row.values.get(expand.to), hop.node.id);
                 if leads_there && matcher.accepts(&hop.relationship, &mut row.values, &env)? {
-                    let relationship = Value::Relationship(Arc::clone(&hop.relationship));
-                    let node = Value::Node(Arc::clone(&hop.node));
-                    found.push(with(row, [(expand.relationship, relationship), (expand.to, node)]));
+                    found.push(stepped(row, &hop, expand));
+                    if is_once {
+                        self.reached.extend((self.reached.len() < REACHED_MAX).then_some(hop.node.id));
+                        break;
+                    }
                 }
             }
         }
@@ -249,6 +259,25 @@ impl Stage {
         }
         Ok(Output::Rows(rows))
     }
+}
+
+/// A row with a hop, as far as it is wanted.
+fn stepped(row: &Row, hop: &Hop, expand: &Expand) -> Row {
+    let relationship = || Value::Relationship(Arc::clone(&hop.relationship));
+    let node = || Value::Node(Arc::clone(&hop.node));
+    let Some(wanted) = &expand.wanted else {
+        return with(row, [(expand.relationship, relationship()), (expand.to, node())]);
+    };
+    let mut values = Vec::with_capacity(wanted.slots.last().map_or(0, |last| last + 1));
+    for &slot in &wanted.slots {
+        let value = match row.values.get(slot) {
+            _ if slot == expand.to => node(),
+            _ if slot == expand.relationship => relationship(),
+            value => value.cloned().unwrap_or(Value::Null),
+        };
+        put(&mut values, slot, value);
+    }
+    Row { origin: row.origin, values }
 }
 
 pub(super) fn is_node(value: Option<&Value>, id: NodeId) -> bool {

@@ -16,6 +16,9 @@ use super::{
     scan::node_filter,
 };
 
+/// What a hop takes, with the way that it becomes.
+const HOP_BYTES: usize = size_of::<Hop>() + size_of::<Way>();
+
 /// Ways from the nodes of some rows, all of the same length.
 #[derive(Debug)]
 pub(super) struct Walking {
@@ -120,7 +123,7 @@ impl Stage {
 }
 
 /// All hops from some nodes, which may be the same.
-pub(super) async fn ask<G: Graph>(
+async fn ask<G: Graph>(
     expand: &Expand,
     from: Vec<NodeId>,
     to: NodeFilter,
@@ -143,11 +146,14 @@ pub(super) async fn ask<G: Graph>(
     loop {
         let page = session.graph.expand(&expansion, resume.as_deref()).await?;
         session.run.count_hits(place, page.items.len() + expansion.from.len());
+        let count: usize = page.items.iter().map(|hop| rows[hop.from].len()).sum();
+        session.run.hold(count * HOP_BYTES, "A path of many steps")?;
         for hop in page.items {
             hops.extend(rows[hop.from].iter().map(|row| Hop { from: *row, ..hop.clone() }));
         }
         resume = page.resume;
         if resume.is_none() {
+            session.run.release(hops.len() * HOP_BYTES);
             return Ok(hops);
         }
     }

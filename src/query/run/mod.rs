@@ -8,10 +8,12 @@
 
 mod aggregate;
 mod apply;
+mod batches;
 mod create;
 mod delete;
 mod expand;
 mod expand_many;
+mod gather;
 pub(super) mod memory;
 mod merge;
 mod procedure;
@@ -31,14 +33,21 @@ use std::{
     task::Poll,
 };
 
+#[cfg(feature = "node")]
+pub(crate) use self::memory::map_bytes;
 use self::seek::Seek;
-pub(crate) use self::session::{Run, Session};
+pub(crate) use self::{
+    gather::run_over,
+    session::{Run, Session},
+};
 use super::{
     error::Error,
     eval::Values,
     graph::Graph,
     plan::{Operator, Plan},
+    value::NodeId,
 };
+use crate::hashed::HashSet;
 
 /// Rows that stages pass on at a time, and nodes that the graph is asked about at a time.
 const BATCH: usize = 1024;
@@ -98,6 +107,8 @@ enum State {
     #[default]
     New,
     Scan(scan::Scan),
+    Gather(gather::Gathering),
+    Seek(seek::Joining),
     Expand(expand::Expanding),
     ExpandMany(expand_many::Walking),
     Unwind(rows::Unwinding),
@@ -121,6 +132,8 @@ struct Stage {
     origins: usize,
     /// Bytes that it counts as its own.
     held: usize,
+    /// Nodes that a hop need not lead to again.
+    reached: HashSet<NodeId>,
 }
 
 #[derive(Debug)]
@@ -130,8 +143,10 @@ pub(crate) struct Pipeline {
     arguments: Vec<Values>,
 }
 
-/// Batches after which others may use the thread: a statement can work for minutes without waiting for anybody.
-const TURNS: u32 = 8;
+/// Rows after which others may use the thread: a statement can work for minutes without waiting for anybody.
+const TURN: usize = 4 * BATCH;
+/// What a stage's step counts beside the rows that wait for it.
+const STEP: usize = 64;
 
 /// Waits until whoever runs this comes back to it.
 async fn give_way() {
@@ -171,8 +186,9 @@ impl Pipeline {
             let Some(last) = self.stages.len().checked_sub(1) else { return Ok(None) };
             let mut at = last;
             loop {
-                session.run.turns = (session.run.turns + 1) % TURNS;
-                if session.run.turns == 0 {
+                session.run.work += STEP + self.stages[at].inbox.rows.len().min(BATCH);
+                if session.run.work >= TURN {
+                    session.run.work = 0;
                     give_way().await;
                 }
                 let stage = &mut self.stages[at];
@@ -231,6 +247,8 @@ impl Stage {
                 let seek = Seek { slot: *slot, labels, equal, one_of: one_of.as_ref() };
                 self.seek_nodes(&seek, access.is_direct(), session).await
             }
+            Operator::Gather(gather) => self.gather_rows(gather, session).await,
+            Operator::Batches { plan, rows } => self.batches(plan, rows, session).await,
             Operator::FindNodes { slot, ids } => self.find_nodes(*slot, ids, session).await,
             Operator::ScanRelationships(expand) => self.scan_relationships(expand, session).await,
             Operator::Expand(expand) => self.expand(expand, session).await,
@@ -241,10 +259,6 @@ impl Stage {
             Operator::Endpoints(expand) => self.endpoints(expand, session).await,
             Operator::FindEndpoint { relationship, slot, is_start } => {
                 self.find_endpoint(relationship, *slot, *is_start, session).await
-            }
-            Operator::Sort { keys, limit } => self.sort(keys, limit.as_ref(), &mut session.run),
-            Operator::Aggregate { keep, keys, aggregates } => {
-                self.aggregate(*keep, keys, aggregates, arguments, &mut session.run)
             }
             Operator::Optional { .. }
             | Operator::Rollup { .. }
@@ -261,7 +275,18 @@ impl Stage {
             Operator::ChangeSchema { change, is_constraint } => {
                 self.change_schema(change, *is_constraint, session).await
             }
-            _ => self.pass(operator, &mut session.run),
+            _ => self.work(operator, arguments, &mut session.run),
+        }
+    }
+
+    /// Advances an operator that needs no graph.
+    fn work(&mut self, operator: &Operator, arguments: &[Values], run: &mut Run) -> Result<Output, Error> {
+        match operator {
+            Operator::Sort { keys, limit } => self.sort(keys, limit.as_ref(), run),
+            Operator::Aggregate { keep, keys, aggregates } => {
+                self.aggregate(*keep, keys, aggregates, arguments, run)
+            }
+            _ => self.pass(operator, run),
         }
     }
 

@@ -22,7 +22,9 @@ impl Stage {
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.inbox.take(BATCH) else { return Ok(self.inbox.wait()) };
         // What the statement has written may have brought new labels.
-        session.run.schema = session.graph.contents().await?;
+        if procedure.lists_names() {
+            session.run.schema = session.graph.contents().await?;
+        }
         let mut found = Vec::new();
         for row in &mut rows {
             let env = session.run.env();

@@ -1,19 +1,17 @@
 //! Operators that work on rows alone.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     super::{
         error::Error,
-        eval::{Key, Values, all, evaluate, kind_name, put, truncate, truth},
+        eval::{Same, Values, all, evaluate, kind_name, put, truncate, truth},
         plan::{Expr, Operator, PatternPath, Segment, Slot},
         value::{Path, Value},
     },
     BATCH, Output, Row, Run, Stage, State, memory,
 };
+use crate::hashed::HashSet;
 
 /// A list that becomes rows.
 #[derive(Debug)]
@@ -25,7 +23,7 @@ pub(super) struct Unwinding {
 
 /// Rows that were there already.
 #[derive(Debug, Default)]
-pub(super) struct Seen(BTreeSet<(usize, Key)>);
+pub(super) struct Seen(HashSet<(usize, Vec<Same>)>);
 
 impl Stage {
     pub(super) fn pass(&mut self, operator: &Operator, run: &mut Run) -> Result<Output, Error> {
@@ -39,6 +37,7 @@ impl Stage {
         if let Operator::Distinct(slots) = operator {
             return self.distinct(slots, rows, run).map(Output::Rows);
         }
+        warm(&rows);
         let env = run.env();
         match operator {
             Operator::Filter(conditions) => {
@@ -84,7 +83,7 @@ impl Stage {
         let State::Distinct(seen) = &mut self.state else { return Ok(rows) };
         rows.retain(|row| {
             let key = slots.iter().map(|slot| row.values.get(*slot).cloned().unwrap_or(Value::Null));
-            seen.0.insert((row.origin, Key(key.collect())))
+            seen.0.insert((row.origin, key.map(Same).collect()))
         });
         self.hold(weight(&rows), "DISTINCT", run)?;
         Ok(rows)
@@ -204,4 +203,17 @@ fn build_path(path: &PatternPath, row: &Values) -> Option<Path> {
 /// Bytes of many rows.
 pub(super) fn weight(rows: &[Row]) -> usize {
     rows.iter().map(memory::row_weight).sum()
+}
+
+/// Brings the properties of each row's last node into the processor's cache. In a loop that does nothing else it fetches many at
+/// a time; between evaluations it waits for each.
+pub(super) fn warm(rows: &[Row]) {
+    for row in rows {
+        if let Some(Value::Node(node)) = row.values.iter().rfind(|value| matches!(value, Value::Node(_))) {
+            let ends = [node.properties.first_key_value(), node.properties.last_key_value()];
+            std::hint::black_box(
+                ends.map(|end| end.map(|(name, value)| (name.len(), matches!(value, Value::Null)))),
+            );
+        }
+    }
 }

@@ -146,7 +146,10 @@ fn begin<'s>(state: &'s mut State, inbox: &mut Inbox) -> Option<&'s mut Scan> {
 
 /// A row with more values.
 pub(super) fn with<const N: usize>(row: &Row, values: [(Slot, Value); N]) -> Row {
-    let mut row = row.clone();
+    let width = values.iter().map(|(slot, _)| slot + 1).fold(row.values.len(), usize::max);
+    let mut wider = Vec::with_capacity(width);
+    wider.extend_from_slice(&row.values);
+    let mut row = Row { origin: row.origin, values: wider };
     for (slot, value) in values {
         put(&mut row.values, slot, value);
     }

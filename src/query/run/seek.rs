@@ -1,7 +1,7 @@
 //! Finds nodes by values that differ from row to row.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -13,10 +13,13 @@ use super::{
         plan::{Expr, Slot},
         value::{Node, NodeId, Value},
     },
-    BATCH, Output, Row, Session, Stage,
+    BATCH, Output, Row, Session, Stage, State,
     expand::matches_node,
+    memory,
     scan::{node_filter, with},
 };
+
+const NAME: &str = "A look-up by values";
 
 /// Rows that one look through all nodes is for.
 const SCAN_BATCH: usize = 16 * BATCH;
@@ -35,6 +38,31 @@ pub(super) struct Seek<'a> {
 
 /// The rows that want nodes with the same values.
 type Wanted = BTreeMap<Key, (NodeFilter, Vec<usize>)>;
+
+/// Nodes that were found, and the rows that want them: their pairs may be many more than both.
+#[derive(Debug)]
+pub(super) struct Joining {
+    rows: Vec<Row>,
+    /// The rows that want the same, and the nodes that they have not got yet.
+    matches: VecDeque<(Vec<usize>, VecDeque<Arc<Node>>)>,
+}
+
+impl Joining {
+    fn next(&mut self, slot: Slot) -> Vec<Row> {
+        let mut found = Vec::new();
+        while let Some((places, nodes)) = self.matches.front_mut().filter(|_| found.len() < BATCH) {
+            match nodes.pop_front() {
+                Some(node) => {
+                    let joined =
+                        |place: &usize| with(&self.rows[*place], [(slot, Value::Node(Arc::clone(&node)))]);
+                    found.extend(places.iter().map(joined));
+                }
+                None => drop(self.matches.pop_front()),
+            }
+        }
+        found
+    }
+}
 
 impl Seek<'_> {
     /// What one row seeks.
@@ -71,6 +99,14 @@ impl Stage {
         by_index: bool,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
+        if let State::Seek(joining) = &mut self.state {
+            let found = joining.next(seek.slot);
+            if joining.matches.is_empty() {
+                self.state = State::New;
+                self.release(&mut session.run);
+            }
+            return Ok(Output::Rows(found));
+        }
         let max = if by_index { BATCH } else { SCAN_BATCH };
         let Some(mut rows) = self.inbox.take_many(max) else { return Ok(self.inbox.wait()) };
         let mut wanted = Wanted::new();
@@ -83,38 +119,46 @@ impl Stage {
                 }
             }
         }
-        let mut found = Vec::new();
-        let mut join = |node: &Arc<Node>, places: &[usize]| {
-            let node = || Value::Node(Arc::clone(node));
-            found.extend(places.iter().map(|place| with(&rows[*place], [(seek.slot, node())])));
+        let (keys, (filters, places)): (Vec<_>, (Vec<_>, Vec<_>)) = wanted.into_iter().unzip();
+        let nodes = if by_index || filters.len() <= QUESTIONS_MAX {
+            let nodes = session.graph.find_nodes(&filters).await?;
+            session.run.count_hits(self.place, nodes.len() + nodes.iter().map(Vec::len).sum::<usize>());
+            self.hold(nodes.iter().flatten().map(memory::node_weight).sum(), NAME, &mut session.run)?;
+            nodes
+        } else {
+            self.look_through(seek, &keys, &filters, session).await?
         };
-        if by_index || wanted.len() <= QUESTIONS_MAX {
-            let (filters, places): (Vec<_>, Vec<_>) = wanted.into_values().unzip();
-            let answers = session.graph.find_nodes(&filters).await?;
-            session.run.count_hits(self.place, answers.len() + answers.iter().map(Vec::len).sum::<usize>());
-            for (nodes, places) in answers.iter().zip(places) {
-                nodes.iter().for_each(|node| join(node, &places));
-            }
-            return Ok(Output::Rows(found));
-        }
+        let matches = places.into_iter().zip(nodes.into_iter().map(VecDeque::from)).collect();
+        self.state = State::Seek(Joining { rows, matches });
+        Ok(Output::Rows(Vec::new()))
+    }
+
+    /// The nodes for each filter, by one scan. Their keys are sorted.
+    async fn look_through<G: Graph>(
+        &mut self,
+        seek: &Seek<'_>,
+        keys: &[Key],
+        filters: &[NodeFilter],
+        session: &mut Session<G>,
+    ) -> Result<Vec<Vec<Arc<Node>>>, Error> {
         let filter = NodeFilter { labels: seek.labels.to_vec(), equal: Vec::new() };
-        let mut resume = None;
-        while !wanted.is_empty() {
+        let (mut found, mut resume) = (vec![Vec::new(); keys.len()], None);
+        loop {
             let page = session.graph.scan_nodes(&filter, resume.as_deref()).await?;
             session.run.count_hits(self.place, page.items.len() + 1);
-            for node in &page.items {
-                let places = seek.key(node).and_then(|key| wanted.get(&key));
+            for node in page.items {
+                let place = seek.key(&node).and_then(|key| keys.binary_search(&key).ok());
                 // Sorting takes NaN for itself, but it equals nothing.
-                if let Some((_, places)) = places.filter(|(filter, _)| matches_node(node, filter)) {
-                    join(node, places);
+                if let Some(place) = place.filter(|place| matches_node(&node, &filters[*place])) {
+                    self.hold(memory::node_weight(&node), NAME, &mut session.run)?;
+                    found[place].push(node);
                 }
             }
             resume = page.resume;
             if resume.is_none() {
-                break;
+                return Ok(found);
             }
         }
-        Ok(Output::Rows(found))
     }
 
     pub(super) async fn find_nodes<G: Graph>(

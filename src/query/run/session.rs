@@ -7,6 +7,7 @@ use super::super::{
     error::Error,
     eval::{Environment, Gone, Memo},
     graph::{Graph, Schema},
+    pool::{Pool, Share},
     summary::Counters,
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
@@ -23,13 +24,13 @@ pub(crate) struct Run {
     pub(crate) context: Context,
     pub(crate) parameters: Map,
     pub(crate) schema: Schema,
-    /// Batches since others were let go first.
-    pub(crate) turns: u32,
+    /// Rows since others were let go first.
+    pub(crate) work: usize,
     pub(crate) counters: Counters,
     pub(crate) gone: Gone,
     pub(crate) changes: Changes,
     memo: Memo,
-    memory_bytes: usize,
+    memory: Share,
     /// Rows and questions to the graph, for each operator of the plan's description.
     pub(crate) profile: Vec<(u64, u64)>,
 }
@@ -42,17 +43,23 @@ pub(crate) struct Changes {
 }
 
 impl Run {
-    pub(crate) fn new(context: Context, parameters: Map, schema: Schema, operators: usize) -> Self {
+    pub(crate) fn new(
+        context: Context,
+        parameters: Map,
+        schema: Schema,
+        operators: usize,
+        pool: Pool,
+    ) -> Self {
         Self {
+            memory: Share::new(pool, "a statement", context.memory_bytes_max),
             context,
             parameters,
             schema,
-            turns: 0,
+            work: 0,
             counters: Counters::default(),
             gone: Gone::default(),
             changes: Changes::default(),
             memo: Memo::default(),
-            memory_bytes: 0,
             profile: vec![(0, 0); operators],
         }
     }
@@ -67,20 +74,17 @@ impl Run {
     }
 
     pub(super) fn hold(&mut self, bytes: usize, operator: &str) -> Result<(), Error> {
-        self.memory_bytes += bytes;
-        let max = self.context.memory_bytes_max;
-        if self.memory_bytes <= max {
-            return Ok(());
-        }
-        let message = format!(
-            "{operator} needs more than the {} MiB that a statement may take: read less at a time, or filter earlier",
-            max >> 20
-        );
-        Err(Error::run(Error::MEMORY, "", message))
+        self.memory.hold(bytes).map_err(|more| {
+            Error::run(
+                Error::MEMORY,
+                "",
+                format!("{operator} needs {more}: read less at a time, or filter earlier"),
+            )
+        })
     }
 
     pub(super) fn release(&mut self, bytes: usize) {
-        self.memory_bytes = self.memory_bytes.saturating_sub(bytes);
+        self.memory.release(bytes);
     }
 
     pub(super) fn count_rows(&mut self, operator: usize, rows: usize) {

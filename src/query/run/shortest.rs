@@ -1,35 +1,62 @@
-//! The shortest paths between two nodes: breadth first, all searches of a batch at the same pace.
+//! The shortest paths between two nodes: breadth first from both ends, all searches of a batch at the same pace.
+//!
+//! One end goes a whole step at a time. So when the two first meet, every node where they do lies on a shortest path, and every
+//! shortest path leads through exactly one of them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     super::{
         error::Error,
-        graph::{Graph, NodeFilter},
+        eval::Environment,
+        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
         plan::Expand,
         syntax::ast::{Length, Shortest},
         value::{Node, NodeId, Relationship, Value},
     },
-    BATCH, Output, Row, Session, Stage,
+    BATCH, Output, Row, Run, Session, Stage,
     expand::Matcher,
-    expand_many::{ask, put_way},
+    expand_many::put_way,
+    give_way, memory,
 };
+use crate::hashed::HashMap;
+
+const NAME: &str = "shortestPath()";
+/// Searches that share their questions.
+const SEARCHES: usize = 128;
+/// What a search keeps for a step.
+const STEP_BYTES: usize = 128;
 
 /// A relationship, and the node behind it.
 type Step = (Arc<Relationship>, Arc<Node>);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    From,
+    To,
+}
+
 /// One row's search.
 struct Search {
     row: Row,
-    from: Arc<Node>,
-    to: Arc<Node>,
-    /// Each node that was reached, and the last steps of the shortest ways there, with the node before.
-    reached: BTreeMap<NodeId, Vec<(Step, NodeId)>>,
+    kind: Shortest,
+    /// By [`End`].
+    sides: [Side; 2],
+    met: Vec<NodeId>,
+}
+
+/// What was reached from one end.
+struct Side {
+    reached: HashMap<NodeId, Reached>,
     frontier: Vec<NodeId>,
-    is_done: bool,
+    depth: u64,
+}
+
+struct Reached {
+    node: Arc<Node>,
+    depth: u64,
+    /// The first steps of the shortest ways back to the end.
+    back: Vec<Step>,
 }
 
 impl Stage {
@@ -40,101 +67,166 @@ impl Stage {
         kind: Shortest,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
-        let mut found = Vec::new();
+        let Some(rows) = self.inbox.take_many(SEARCHES) else { return Ok(self.inbox.wait()) };
         let mut searches = Vec::new();
         for row in rows {
-            let (Some(Value::Node(from)), Some(Value::Node(to))) =
-                (row.values.get(expand.from).cloned(), row.values.get(expand.to).cloned())
-            else {
-                continue;
-            };
-            if from.id == to.id {
-                if length.min == 0 {
-                    let mut row = row;
-                    put_way(expand, from, Vec::new(), &mut row.values);
-                    found.push(row);
-                }
-                continue;
+            if let (Some(Value::Node(from)), Some(Value::Node(to))) =
+                (row.values.get(expand.from), row.values.get(expand.to))
+                && (from.id != to.id || length.min == 0)
+            {
+                let met = if from.id == to.id { vec![to.id] } else { Vec::new() };
+                searches.push(Search { sides: [from, to].map(Side::new), row, kind, met });
             }
-            let reached = BTreeMap::from([(from.id, Vec::new())]);
-            searches.push(Search { row, frontier: vec![from.id], from, to, reached, is_done: false });
         }
         let mut steps = 0;
-        while length.max.is_none_or(|max| steps < max) && searches.iter().any(|search| !search.is_done) {
+        while length.max.is_none_or(|max| steps < max) && searches.iter().any(Search::is_open) {
             steps += 1;
-            let added = self.search_on(&mut searches, expand, session).await?;
-            self.hold(added * 128, "shortestPath()", &mut session.run)?;
+            self.search_on(&mut searches, expand, session).await?;
         }
-        for search in searches.iter().filter(|search| search.reached.contains_key(&search.to.id)) {
-            for steps in search.paths(kind) {
-                let mut row = search.row.clone();
-                put_way(expand, Arc::clone(&search.from), steps, &mut row.values);
-                found.push(row);
+        let mut found = Vec::new();
+        for search in &searches {
+            for middle in search.met.iter().take(if kind == Shortest::One { 1 } else { usize::MAX }) {
+                self.paths_through(search, *middle, expand, &mut found, &mut session.run)?;
             }
         }
         self.release(&mut session.run);
         Ok(Output::Rows(found))
     }
 
-    /// Takes all searches one step further. Returns how many steps are new.
+    /// Takes all searches one step further, from the end where fewer nodes wait.
     async fn search_on<G: Graph>(
         &mut self,
         searches: &mut [Search],
         expand: &Expand,
         session: &mut Session<G>,
-    ) -> Result<usize, Error> {
-        let from: BTreeSet<NodeId> = searches.iter().flat_map(|search| &search.frontier).copied().collect();
-        let from: Vec<_> = from.into_iter().collect();
-        let mut hops: BTreeMap<NodeId, Vec<Step>> = BTreeMap::new();
-        for part in from.chunks(BATCH) {
-            for hop in ask(expand, part.to_vec(), NodeFilter::default(), self.place, session).await? {
-                hops.entry(part[hop.from]).or_default().push((hop.relationship, hop.node));
-            }
+    ) -> Result<(), Error> {
+        let mut open: Vec<_> = searches.iter_mut().filter(|search| search.is_open()).collect();
+        let waiting =
+            |end: End| open.iter().map(|search| search.sides[end as usize].frontier.len()).sum::<usize>();
+        let end = if waiting(End::From) <= waiting(End::To) { End::From } else { End::To };
+        let direction = match (end, expand.direction) {
+            (End::To, Direction::Out) => Direction::In,
+            (End::To, Direction::In) => Direction::Out,
+            (_, direction) => direction,
+        };
+        let mut frontier: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+        for (place, search) in open.iter_mut().enumerate() {
+            let side = &mut search.sides[end as usize];
+            side.depth += 1;
+            side.frontier.drain(..).for_each(|node| frontier.entry(node).or_default().push(place));
         }
-        let matcher = Matcher::new(expand);
-        let env = session.run.env();
-        let mut added = 0;
-        for search in searches.iter_mut().filter(|search| !search.is_done) {
-            let mut next: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-            for before in std::mem::take(&mut search.frontier) {
-                for (relationship, node) in hops.get(&before).into_iter().flatten() {
-                    if !search.reached.contains_key(&node.id)
-                        && matcher.accepts_step(relationship, node, &mut search.row.values, &env)?
-                    {
-                        let step = ((Arc::clone(relationship), Arc::clone(node)), before);
-                        next.entry(node.id).or_default().push(step);
+        for part in Vec::from_iter(frontier).chunks(BATCH) {
+            let from = part.iter().map(|(node, _)| *node).collect();
+            let expansion =
+                Expansion { from, direction, kinds: expand.kinds.clone(), to: NodeFilter::default() };
+            let mut resume = None;
+            loop {
+                let page = session.graph.expand(&expansion, resume.as_deref()).await?;
+                session.run.count_hits(self.place, page.items.len() + part.len());
+                let mut kept = 0;
+                for hop in &page.items {
+                    let (near, places) = &part[hop.from];
+                    for place in places {
+                        kept +=
+                            usize::from(open[*place].step(end, *near, hop, expand, &session.run.env())?);
                     }
                 }
+                self.hold(kept * STEP_BYTES, NAME, &mut session.run)?;
+                if page.items.len() >= BATCH {
+                    give_way().await;
+                }
+                resume = page.resume;
+                if resume.is_none() {
+                    break;
+                }
             }
-            added += next.values().map(Vec::len).sum::<usize>();
-            search.frontier = next.keys().copied().collect();
-            search.is_done = next.is_empty() || next.contains_key(&search.to.id);
-            search.reached.extend(next);
         }
-        Ok(added)
+        Ok(())
+    }
+
+    /// Adds a row for each path through a node where the two sides met.
+    fn paths_through(
+        &mut self,
+        search: &Search,
+        middle: NodeId,
+        expand: &Expand,
+        found: &mut Vec<Row>,
+        run: &mut Run,
+    ) -> Result<(), Error> {
+        let [from, to] = &search.sides;
+        for back in from.ways_back(middle) {
+            let (mut start, mut there) = (Arc::clone(&from.reached[&middle].node), Vec::new());
+            for (relationship, node) in back {
+                there.push((relationship, std::mem::replace(&mut start, node)));
+            }
+            there.reverse();
+            for on in to.ways_back(middle) {
+                let mut row = search.row.clone();
+                put_way(expand, Arc::clone(&start), [&there[..], &on].concat(), &mut row.values);
+                self.hold(memory::row_weight(&row), NAME, run)?;
+                found.push(row);
+            }
+        }
+        Ok(())
     }
 }
 
 impl Search {
-    /// The ways that were found, followed back from their end.
-    fn paths(&self, kind: Shortest) -> Vec<Vec<Step>> {
-        let mut complete = Vec::new();
-        let mut open: Vec<(NodeId, Vec<Step>)> = vec![(self.to.id, Vec::new())];
-        while let Some((at, steps)) = open.pop() {
-            if at == self.from.id {
-                complete.push(steps.into_iter().rev().collect());
-                if kind == Shortest::One {
-                    break;
-                }
-                continue;
-            }
-            for (step, before) in self.reached.get(&at).into_iter().flatten() {
-                let mut steps = steps.clone();
-                steps.push(step.clone());
-                open.push((*before, steps));
-            }
+    fn is_open(&self) -> bool {
+        self.met.is_empty() && self.sides.iter().all(|side| !side.frontier.is_empty())
+    }
+
+    /// Follows a hop from the frontier of one end. Returns whether it is kept.
+    fn step(
+        &mut self,
+        end: End,
+        near: NodeId,
+        hop: &Hop,
+        expand: &Expand,
+        env: &Environment<'_>,
+    ) -> Result<bool, Error> {
+        let wants_one = self.kind == Shortest::One;
+        let [from, to] = &mut self.sides;
+        let (side, other) = if end == End::From { (from, to) } else { (to, from) };
+        let (far, depth) = (hop.node.id, side.depth);
+        if (wants_one && !self.met.is_empty())
+            || side.reached.get(&far).is_some_and(|known| wants_one || known.depth < depth)
+        {
+            return Ok(false);
         }
-        complete
+        let near = Arc::clone(&side.reached[&near].node);
+        let entered = if end == End::From { &hop.node } else { &near };
+        if !Matcher::new(expand).accepts_step(&hop.relationship, entered, &mut self.row.values, env)? {
+            return Ok(false);
+        }
+        let reached = side.reached.entry(far).or_insert_with(|| {
+            side.frontier.push(far);
+            self.met.extend(other.reached.contains_key(&far).then_some(far));
+            Reached { node: Arc::clone(&hop.node), depth, back: Vec::with_capacity(1) }
+        });
+        reached.back.push((Arc::clone(&hop.relationship), near));
+        Ok(true)
+    }
+}
+
+impl Side {
+    fn new(end: &Arc<Node>) -> Self {
+        let reached = Reached { node: Arc::clone(end), depth: 0, back: Vec::new() };
+        Self { reached: [(end.id, reached)].into_iter().collect(), frontier: vec![end.id], depth: 0 }
+    }
+
+    /// The ways from a node to this side's end, one at a time: they may be more than there is room for.
+    fn ways_back(&self, from: NodeId) -> impl Iterator<Item = Vec<Step>> {
+        let mut open: Vec<Vec<Step>> = vec![Vec::new()];
+        std::iter::from_fn(move || {
+            loop {
+                let mut way = open.pop()?;
+                let at = way.last().map_or(from, |(_, node)| node.id);
+                let Some((first, others)) = self.reached[&at].back.split_first() else { return Some(way) };
+                open.extend(others.iter().map(|step| [&way[..], std::slice::from_ref(step)].concat()));
+                way.push(first.clone());
+                open.push(way);
+            }
+        })
     }
 }

@@ -68,7 +68,13 @@ pub(crate) enum ClauseKind {
     Delete { detaches: bool, entities: Vec<Expression> },
     Foreach { variable: Name, list: Expression, body: Vec<Clause> },
     Call(ProcedureCall),
-    Subquery { query: Query, imports: Option<Imports> },
+    Subquery { query: Query, imports: Option<Imports>, batches: Option<Batches> },
+}
+
+/// `IN TRANSACTIONS OF 100 ROWS`
+#[derive(Clone, Debug)]
+pub(crate) struct Batches {
+    pub(crate) rows: Option<Box<Expression>>,
 }
 
 /// `CALL (a, b) { .. }` or `CALL (*) { .. }`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     super::error::Error,
     ast::{
-        Clause, ClauseKind, Expression, ExpressionKind, Imports, Pattern, ProcedureCall, Projection,
+        Batches, Clause, ClauseKind, Expression, ExpressionKind, Imports, Pattern, ProcedureCall, Projection,
         ProjectionItem, Query, RemoveItem, SetItem, SortItem, SubqueryKind, Yields,
     },
     cursor::Cursor,
@@ -290,11 +290,17 @@ impl Cursor<'_> {
         self.expect("{")?;
         let query = self.inner_clauses(Self::query)?;
         self.expect("}")?;
-        if self.is_word("IN") {
-            let message = "CALL { } IN TRANSACTIONS is not supported: send one statement for each batch";
-            return Err(Error::syntax("UnexpectedSyntax", self.offset(), message));
+        let batches = self.eat_word("IN").then(|| self.batches()).transpose()?;
+        Ok(ClauseKind::Subquery { query, imports, batches })
+    }
+
+    fn batches(&mut self) -> Result<Batches, Error> {
+        self.expect_word("TRANSACTIONS")?;
+        let rows = self.eat_word("OF").then(|| self.expression().map(Box::new)).transpose()?;
+        if rows.is_some() && !self.eat_word("ROW") {
+            self.expect_word("ROWS")?;
         }
-        Ok(ClauseKind::Subquery { query, imports })
+        Ok(Batches { rows })
     }
 
     /// `EXISTS { .. }`, which may hold a query, or just patterns and a condition.

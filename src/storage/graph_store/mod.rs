@@ -190,6 +190,11 @@ impl Batch {
         self.changes.is_empty()
     }
 
+    #[cfg(feature = "node")]
+    pub(crate) fn changes(&self) -> &[Change] {
+        &self.changes
+    }
+
     pub(crate) fn into_changes(self) -> Vec<Change> {
         self.changes
     }

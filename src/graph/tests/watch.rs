@@ -1,0 +1,179 @@
+//! A watched store beside plain looks at its rows, through random histories.
+
+use super::*;
+use crate::{
+    graph::{
+        look::{Ends, Filter, Found, Look, Looked, Question, brief, look},
+        transaction::{Entry, Place, Write, entry_bytes},
+        watch::{Topic, Watched},
+    },
+    txn::{Attempt, Holder, Timestamp},
+};
+
+const NODES: u8 = 3;
+
+struct History {
+    store: Watched<MemoryStore>,
+    machine: GraphMachine,
+    locked: Vec<Attempt>,
+}
+
+fn marks(label: u8) -> Marks {
+    Marks { labels: ["L".to_owned(), format!("L{label}")].into(), ..Marks::default() }
+}
+
+fn first(node: u8) -> Bytes {
+    NodeBlock { key: Some(node.to_string()), properties: Properties::new() }.encode_with(&marks(0)).unwrap()
+}
+
+fn having(x: u8) -> Question {
+    let equal = vec![("x".to_owned(), brief(&Value::Int(x.into()), None).unwrap())];
+    Question::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal }])
+}
+
+/// Questions, and the topics that their answers depend on.
+fn questions() -> Vec<(Question, Vec<Topic>)> {
+    let nodes: Vec<_> = (0..NODES).map(|node| *Cid::of(&first(node)).digest()).collect();
+    let lives: Vec<_> = nodes.iter().map(Topic::life).collect();
+    let edges = nodes.iter().map(Topic::leaving).chain(lives.clone()).collect();
+    let mut all = vec![
+        (Question::Names { of_edges: false }, vec![Topic::nodes(GROUP)]),
+        (Question::Names { of_edges: true }, edges),
+    ];
+    for (x, node) in (0..).zip(&nodes) {
+        let ends = Ends { nodes: vec![*node], labels: Vec::new() };
+        all.extend([
+            (having(x), vec![Topic::nodes(GROUP)]),
+            (Question::Nodes(vec![*node]), vec![Topic::node(node)]),
+            (Question::Out(ends.clone()), vec![Topic::leaving(node), Topic::life(node)]),
+            (Question::In(ends), [&lives[..], &[Topic::entering(node)]].concat()),
+        ]);
+    }
+    all
+}
+
+impl History {
+    fn new() -> Self {
+        let Bench { store, machine, .. } = Bench::at_level(FeatureLevel::TRANSACTIONS);
+        Self { store: Watched::new(store), machine, locked: Vec::new() }
+    }
+
+    fn asking(&self, question: &Question, number: u64) -> Look {
+        let (number, admitted) = (Timestamp(number), self.machine.applied().index);
+        Look {
+            number,
+            admitted,
+            question: question.clone(),
+            after: None,
+            until: None,
+            limit: 100,
+            ignored: Vec::new(),
+        }
+    }
+
+    fn plain(&self, question: &Question, number: u64) -> Looked {
+        look(&self.store.view(), GROUP, &self.asking(question, number)).unwrap()
+    }
+
+    /// Creates, changes, deletes or revives node `a`, or its edge to `b`.
+    fn write(&self, is_edge: bool, a: u8, b: u8, x: u8) -> Write {
+        let [source, target] = [a, b].map(|node| Cid::of(&first(node)));
+        let (label, life) = (format!("E{b}"), Generation::FIRST);
+        let edge = EdgeBlock {
+            label,
+            source,
+            target,
+            source_generation: life,
+            target_generation: life,
+            properties: Properties::new(),
+        };
+        let is_edge = is_edge && read::entity(&self.store, GROUP, source).unwrap().is_some();
+        let block = if is_edge { edge.encode().unwrap() } else { first(a) };
+        let identity = Cid::of(&block);
+        let (place, question) = match is_edge {
+            true => (Place::edge(source, &edge.label, identity), Question::Edges(vec![*identity.digest()])),
+            false => (Place::node(identity), Question::Nodes(vec![*identity.digest()])),
+        };
+        let next = |now: Found| {
+            let deleted = x == NODES;
+            let properties = (!deleted).then(|| ("x".to_owned(), Value::Int(x.into()))).into_iter().collect();
+            let (previous, generation) =
+                (Cid::from_digest(now.version), Generation(now.generation + u64::from(now.deleted)));
+            let marks = if is_edge || deleted { Marks::default() } else { marks(x) };
+            VersionBlock { identity, previous, generation, deleted, properties }.encode_with(&marks).unwrap()
+        };
+        Write {
+            place,
+            block: self.plain(&question, u64::MAX).found.pop().map_or(block, next).to_vec(),
+            then: None,
+        }
+    }
+
+    fn step(&mut self, number: u64, what: u8, write: Write) {
+        let at = Timestamp(number);
+        let entry = match (what, self.locked.first().copied()) {
+            (0, _) => {
+                let attempt = Attempt { age: at, coordinator: 1, number };
+                self.locked.push(attempt);
+                Entry::Lock { holder: Holder { attempt, home: GroupId(8) }, writes: vec![write] }
+            }
+            (1 | 2, Some(attempt)) => {
+                Entry::Finish { attempt: self.locked.remove(0), decision: (what == 1).then_some(attempt.age) }
+            }
+            _ => Entry::Write { write, after: at },
+        };
+        let payload = entry_bytes("coordinator", RequestId(number), RequestId(0), &entry);
+        self.machine
+            .apply_batch(&self.store, &[(self.machine.applied().index.next(), Term(1), &payload)])
+            .unwrap();
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn a_watch_changes_no_answer_and_tells_of_all_that_change(
+        steps in proptest::collection::vec((0..5_u8, any::<bool>(), 0..NODES, 0..NODES, 0..=NODES), 30),
+        unwatched in 0..15_u64,
+    ) {
+        let (mut history, questions) = (History::new(), questions());
+        for (number, (what, is_edge, a, b, x)) in (1..).zip(steps) {
+            let before: Vec<_> = questions.iter().map(|(question, _)| history.plain(question, number)).collect();
+            let since = history.machine.applied().index;
+            history.step(number, what, history.write(is_edge, a, b, x));
+            if number <= unwatched {
+                continue;
+            }
+            let news = history.store.news(GROUP, since).unwrap().unwrap();
+            prop_assert_eq!((news.clock, news.changed.is_some()), (history.machine.clock(), number > unwatched + 1));
+            for ((question, topics), before) in questions.iter().zip(before) {
+                for reader in [number + 1, number / 2] {
+                    let plain = history.plain(question, reader);
+                    prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == Looked::default());
+                    prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed()).unwrap(), plain);
+                }
+                let names = |told: &Vec<Topic>| topics.iter().any(|topic| told.contains(topic));
+                let now = history.plain(question, number + 1);
+                if !now.met.is_empty() {
+                    prop_assert!(names(&news.locked), "{question:?}");
+                } else if before.met.is_empty() && now != before {
+                    prop_assert!(news.changed.as_ref().is_none_or(names), "{question:?}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
+    let mut history = History::new();
+    let lacks = |history: &History| [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x)));
+    history.store.look(GROUP, &history.asking(&having(0), 1).borrowed()).unwrap();
+    assert_eq!(lacks(&history), [true, true]);
+    (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
+    assert_eq!(lacks(&history), [false, true]);
+    history.store.end_group(GROUP).unwrap();
+    assert_eq!(lacks(&history), [false, false]);
+    assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed()).is_err());
+}

@@ -1,0 +1,174 @@
+//! What labels, types and properties are called, without reading everything each time.
+//!
+//! A census has every name that entities have had since it was taken, with two that had it. A reader looks at those: if each
+//! name is still borne at its number, these are exactly the names that there are.
+
+use std::collections::BTreeMap;
+
+use super::{read_some, shorter};
+use crate::{
+    graph::{
+        Block, Cid,
+        look::Names,
+        moment::Moment,
+        rows::{self, HISTORY, Head, KEY_PREFIX, NODE, OUT},
+        stored::Stored,
+    },
+    raft::GroupId,
+    storage::graph_store::{KeyRange, ReadView, StoreError},
+    txn::Timestamp,
+};
+
+/// Nodes, and edges, that one reader adds to a census.
+const ROWS_AT_ONCE: usize = 65_536;
+/// Names of one partition. A census that has come to so many is not used.
+const NAMES_MAX: usize = 2048;
+
+#[derive(Clone, Debug)]
+pub(super) struct Census {
+    /// The keys of the first and the last entity that was seen with a name: one outlives the other in most graphs.
+    bearers: BTreeMap<Name, [Vec<u8>; 2]>,
+    /// Of nodes, and of edges.
+    unread: [Option<KeyRange>; 2],
+    /// Readers up to this number may see versions that were gone before it was taken.
+    clock: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Name {
+    of_edges: bool,
+    is_label: bool,
+    text: String,
+}
+
+impl Census {
+    /// Begins one. No batch may be under way.
+    pub(super) fn new(group: GroupId) -> Self {
+        let unread = [NODE, OUT].map(|table| Some(KeyRange::prefix(&rows::key(group, table, &[]))));
+        Self { bearers: BTreeMap::new(), unread, clock: Timestamp::ZERO }
+    }
+
+    /// A row is written.
+    pub(super) fn note(&mut self, key: &[u8], row: &[u8]) -> Result<(), StoreError> {
+        match rows::table_of(key) {
+            Some(NODE | OUT) => self.add(key, Head::split(row)?.1),
+            // It may have come and gone within one batch.
+            Some(HISTORY) => {
+                let place = key.get(KEY_PREFIX..key.len().saturating_sub(8)).unwrap_or_default();
+                self.add(&[&key[..KEY_PREFIX - 1], place].concat(), rows::split_history_row(row)?.1)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn add(&mut self, key: &[u8], block: &[u8]) -> Result<(), StoreError> {
+        if self.bearers.len() < NAMES_MAX {
+            for name in names_of(key, block)? {
+                let [_, last] = self.bearers.entry(name).or_insert_with(|| [key.to_vec(), Vec::new()]);
+                key.clone_into(last);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads on, in a view that is no older than the census and has at most this clock. Returns whether something was left.
+    pub(super) fn read_on(
+        &mut self,
+        view: &impl ReadView,
+        group: GroupId,
+        clock: Timestamp,
+    ) -> Result<bool, StoreError> {
+        let was_left = self.unread != [None, None];
+        for table in 0..self.unread.len() {
+            let Some(range) = self.unread[table].take() else { continue };
+            let mut failure = None;
+            self.unread[table] = read_some(view, &range, ROWS_AT_ONCE, |key, row| {
+                if let Err(error) = self.count(view, group, key, row) {
+                    failure = Some(error);
+                }
+            })?;
+            failure.map_or(Ok(()), Err)?;
+            self.clock = self.clock.max(clock);
+        }
+        Ok(was_left)
+    }
+
+    fn count(
+        &mut self,
+        view: &impl ReadView,
+        group: GroupId,
+        key: &[u8],
+        row: &[u8],
+    ) -> Result<(), StoreError> {
+        let (head, block) = Head::split(row)?;
+        if let Some(ends) = head.target {
+            // The edges of a life that has ended stay in the store, and bear nothing.
+            let (source, ..) = rows::parse_edge_key(key)?;
+            if !crate::graph::read::lives(view, group, source, ends.source_generation)? {
+                return Ok(());
+            }
+        }
+        self.add(key, block)
+    }
+
+    /// Takes what a reader has added to its copy.
+    pub(super) fn take(&mut self, copy: &Self) {
+        for (name, bearers) in &copy.bearers {
+            self.bearers.entry(name.clone()).or_insert_with(|| bearers.clone());
+        }
+        for (own, other) in self.unread.iter_mut().zip(&copy.unread) {
+            *own = shorter(own.as_ref(), other.as_ref());
+        }
+        self.clock = self.clock.max(copy.clock);
+    }
+
+    /// Whether it has every name that a reader at this number can see.
+    pub(super) fn covers(&self, number: Timestamp) -> bool {
+        self.unread == [None, None] && self.clock < number && self.bearers.len() < NAMES_MAX
+    }
+
+    /// The names at a number that it covers. `None`: for one of them no bearer is known.
+    pub(super) fn names(
+        &self,
+        view: &impl ReadView,
+        group: GroupId,
+        number: Timestamp,
+        of_edges: bool,
+    ) -> Result<Option<Names>, StoreError> {
+        let moment = Moment::new(view, group, number)?;
+        let bears = |key: &Vec<u8>, name: &Name| -> Result<bool, StoreError> {
+            let identity = key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?;
+            let now = Stored::edge_at(Cid::from_digest(*identity), key.clone(), |key| view.get(key))?;
+            let Some(seen) = now.map_or(Ok(None), |now| moment.seen(now))? else { return Ok(false) };
+            if let Some(ends) = seen.head.target {
+                let source = moment.node(rows::parse_edge_key(key)?.0)?;
+                if source.and_then(|source| source.head.living()) != Some(ends.source_generation) {
+                    return Ok(false);
+                }
+            }
+            Ok(names_of(key, &seen.block)?.contains(name))
+        };
+        let mut names = Names::default();
+        for (name, [first, last]) in self.bearers.iter().filter(|(name, _)| name.of_edges == of_edges) {
+            if !bears(first, name)? && !bears(last, name)? {
+                return Ok(None);
+            }
+            let sort = if name.is_label { &mut names.labels } else { &mut names.properties };
+            sort.insert(name.text.clone());
+        }
+        Ok(Some(names))
+    }
+}
+
+/// The names in a version of the entity whose row has this key.
+fn names_of(key: &[u8], block: &[u8]) -> Result<Vec<Name>, StoreError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+    if matches!(&block, Block::Version(version) if version.deleted) {
+        return Ok(Vec::new());
+    }
+    let of_edges = rows::table_of(key) == Some(OUT);
+    let kind = if of_edges { Some(rows::parse_edge_key(key)?.1.to_owned()) } else { None };
+    let labels = marks.labels.into_iter().chain(kind).map(|text| Name { of_edges, is_label: true, text });
+    let properties = block.into_properties().into_keys().map(|text| Name { of_edges, is_label: false, text });
+    Ok(labels.chain(properties).collect())
+}

@@ -1,0 +1,323 @@
+//! What a node knows of its partitions from memory, because it sees every batch on its way into the store.
+//!
+//! A range scan looks into every table of the store, also where it finds nothing, and most scans of a transaction find nothing:
+//! no later clock, no locked row, no node with that value in this partition. A *watch* spares them. It begins when a transaction
+//! first reads a partition, so clusters without transactions pay nothing, and nothing of it is ever stored.
+//!
+//! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
+
+mod census;
+mod news;
+mod sieves;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use bytes::Bytes;
+
+pub(crate) use self::news::{News, Topic};
+use self::{census::Census, news::Journal, sieves::Sieves};
+use super::{
+    Applied, applied,
+    look::{Hints, Look, Looked, Question, Until, look_with},
+    rows::{self, APPLIED, CLOCK, IMPORTING, INTENT},
+    transaction::clock_of,
+};
+use crate::{
+    raft::{GroupId, Index},
+    storage::graph_store::{
+        Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
+    },
+    txn::Timestamp,
+};
+
+/// Locked rows that are read one by one. More are found faster by a scan.
+const LOCKED_MAX: usize = 256;
+
+/// A store whose batches are watched. Nobody may write to the one within.
+#[derive(Clone, Debug)]
+pub(crate) struct Watched<S> {
+    store: S,
+    posts: Arc<Mutex<BTreeMap<GroupId, Arc<Mutex<Post>>>>>,
+}
+
+/// Where a group's batches pass.
+#[derive(Debug, Default)]
+struct Post {
+    /// Batches that have passed, and may not be in the store yet. Whatever began to watch now would miss them.
+    under_way: u32,
+    /// How many watches have begun here.
+    begun: u64,
+    watch: Option<Watch>,
+}
+
+#[derive(Debug)]
+struct Watch {
+    /// No version has a larger number.
+    clock: Timestamp,
+    /// The keys of all intents.
+    locked: BTreeSet<Vec<u8>>,
+    journal: Journal,
+    sieves: Sieves,
+    census: Option<Census>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder of this lock panics")
+}
+
+impl<S: GraphStore> Watched<S> {
+    pub(crate) fn new(store: S) -> Self {
+        Self { store, posts: Arc::default() }
+    }
+
+    /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
+    pub(crate) fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
+        let post = self.post(group);
+        let post = lock(&post);
+        post.watch.as_ref().is_some_and(|watch| watch.locked.is_empty() && watch.sieves.lack_all(question))
+    }
+
+    /// Answers a reader who was let in, like [`look`](super::look::look).
+    pub(crate) fn look(&self, group: GroupId, look: &Look<&Question>) -> Result<Looked, StoreError> {
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let view = self.store.group_view(group);
+        held.begin(&view, group)?;
+        let (is_still, begun) = (held.under_way == 0, held.begun);
+        let Some(watch) = &mut held.watch else {
+            drop(held);
+            applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+            return look_with(&view, group, look, &Hints::default());
+        };
+        let wants_names = matches!(look.question, Question::Names { .. });
+        if is_still {
+            watch.sieves.begin_for(group, look.question);
+            if wants_names {
+                watch.census.get_or_insert_with(|| Census::new(group));
+            }
+        }
+        let mut hints = Hints {
+            sees_all: watch.clock < look.number,
+            locked: (watch.locked.len() <= LOCKED_MAX).then(|| watch.locked.iter().cloned().collect()),
+            lacking: watch.sieves.lacking(look.question),
+            names: None,
+        };
+        let unsifted = watch.sieves.unread_for(look.question);
+        let (census, clock) = (watch.census.as_ref().filter(|_| wants_names).cloned(), watch.clock);
+        // Batches do not wait for the disk that a reader needs.
+        drop(held);
+        let learn = |learn: &dyn Fn(&mut Watch)| {
+            let mut post = lock(&post);
+            let is_same = post.begun == begun;
+            post.watch.iter_mut().filter(|_| is_same).for_each(learn);
+        };
+        if let Some(unsifted) = unsifted {
+            let sifted = unsifted.read(&view)?;
+            learn(&|watch| watch.sieves.take(&sifted));
+        }
+        if let (Some(mut census), Question::Names { of_edges }) = (census, look.question) {
+            if census.read_on(&view, group, clock)? {
+                learn(&|watch| watch.census.iter_mut().for_each(|known| known.take(&census)));
+            }
+            let wants_all = look.after.is_none() && !matches!(look.until, Some(Until::Place(_)));
+            if wants_all && census.covers(look.number) {
+                hints.names = census.names(&view, group, look.number, *of_edges)?;
+                if hints.names.is_none() && hints.sees_all {
+                    // A name may be gone. Readers who are still counting must not add to the next census.
+                    let mut post = lock(&post);
+                    post.begun += 1;
+                    post.watch.iter_mut().for_each(|watch| watch.census = None);
+                }
+            }
+        }
+        look_with(&view, group, look, &hints)
+    }
+
+    /// What has changed behind an entry, or is about to, for a reader who was let in. `None`: that cannot be told now.
+    pub(crate) fn news(&self, group: GroupId, since: Index) -> Result<Option<News>, StoreError> {
+        let post = self.post(group);
+        let mut post = lock(&post);
+        if post.watch.is_none() {
+            post.begin(&self.store.group_view(group), group)?;
+        }
+        let Some(watch) = post.watch.as_ref().filter(|watch| watch.locked.len() <= LOCKED_MAX) else {
+            return Ok(None);
+        };
+        let mut news = watch.journal.news(since, watch.clock);
+        if !watch.locked.is_empty() {
+            // An intent that this view lacks was locked after the reader came, or the journal has what became of it.
+            let (view, locked) = (self.store.group_view(group), watch.locked.clone());
+            drop(post);
+            for key in &locked {
+                news::of_intent(&view, group, key, &mut news.locked)?;
+            }
+        }
+        Ok(Some(news))
+    }
+
+    fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
+        Arc::clone(lock(&self.posts).entry(group).or_default())
+    }
+}
+
+impl Post {
+    /// Begins to watch, where that is possible now. The view was taken under the post's lock.
+    fn begin(&mut self, view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
+        if self.watch.is_some() || self.under_way > 0 {
+            return Ok(());
+        }
+        let index = applied(view, group)?.ok_or(StoreError::NoState(group.0))?.position.index;
+        let mut locked = BTreeSet::new();
+        view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |key, _| {
+            locked.insert(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        let (clock, journal) = (clock_of(view, group)?, Journal::new(index));
+        self.watch = Some(Watch { clock, locked, journal, sieves: Sieves::default(), census: None });
+        self.begun += 1;
+        Ok(())
+    }
+
+    /// Notes a batch. Returns the intents that it removes.
+    fn pass(&mut self, group: GroupId, changes: &[Change]) -> BTreeSet<Vec<u8>> {
+        self.under_way += 1;
+        let unlocked = self.watch.as_mut().and_then(|watch| watch.note(group, changes));
+        if unlocked.is_none() {
+            self.watch = None;
+        }
+        unlocked.unwrap_or_default()
+    }
+}
+
+impl Watch {
+    /// `None`: the batch is not that of the log's next entries, and the watch is worth nothing any more.
+    fn note(&mut self, group: GroupId, changes: &[Change]) -> Option<BTreeSet<Vec<u8>>> {
+        let applied = changes.iter().rfind(|change| rows::table_of(&change.key) == Some(APPLIED))?;
+        self.journal.advance(Applied::decode(applied.value.as_ref()?).ok()?.position.index)?;
+        let mut unlocked = BTreeSet::new();
+        for Change { key, value, .. } in changes {
+            match (rows::table_of(key)?, value) {
+                (IMPORTING, _) => return None,
+                (CLOCK, Some(row)) => {
+                    self.clock = self.clock.max(Timestamp(u64::from_le_bytes(row[..].try_into().ok()?)));
+                }
+                (INTENT, Some(_)) => {
+                    unlocked.remove(key);
+                    self.locked.insert(key.clone());
+                }
+                (INTENT, None) => drop(unlocked.insert(key.clone())),
+                (_, Some(row)) => {
+                    self.journal.note(group, key, row)?;
+                    self.sieves.note(key);
+                    self.census.as_mut().map_or(Ok(()), |census| census.note(key, row)).ok()?;
+                }
+                (_, None) if rows::is_of_graph(key) => return None,
+                (_, None) => {}
+            }
+        }
+        Some(unlocked)
+    }
+}
+
+impl<S: GraphStore> ReadView for Watched<S> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.store.get(key)
+    }
+
+    fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+        self.store.scan(range, order, visit)
+    }
+}
+
+impl<S: GraphStore> GraphStore for Watched<S> {
+    type View = S::View;
+
+    fn view(&self) -> S::View {
+        self.store.view()
+    }
+
+    fn group_view(&self, group: GroupId) -> S::View {
+        self.store.group_view(group)
+    }
+
+    fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        let group_of =
+            |change: &Change| change.key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
+        let mut passed = Vec::new();
+        for changes in batch.changes().chunk_by(|a, b| group_of(a) == group_of(b)) {
+            let Some(group) = group_of(&changes[0]) else { continue };
+            let post = self.post(group);
+            let unlocked = lock(&post).pass(group, changes);
+            passed.push((post, unlocked));
+        }
+        let committed = self.store.commit(batch);
+        for (post, unlocked) in passed {
+            let mut post = lock(&post);
+            post.under_way -= 1;
+            match &mut post.watch {
+                Some(watch) if committed.is_ok() => {
+                    unlocked.iter().for_each(|key| _ = watch.locked.remove(key));
+                }
+                watch => *watch = None,
+            }
+        }
+        committed
+    }
+
+    fn persist(&self) -> Result<(), StoreError> {
+        self.store.persist()
+    }
+
+    fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
+        let post = self.post(group);
+        {
+            let mut post = lock(&post);
+            post.under_way += 1;
+            post.watch = None;
+        }
+        let ended = self.store.end_group(group);
+        lock(&post).under_way -= 1;
+        ended
+    }
+
+    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+        self.store.begin_persist(all)
+    }
+
+    fn is_full(&self) -> bool {
+        self.store.is_full()
+    }
+
+    fn figures(&self) -> StoreFigures {
+        self.store.figures()
+    }
+}
+
+/// Shows the first rows of a range. Returns the rest of it, where there is one.
+fn read_some(
+    view: &impl ReadView,
+    range: &KeyRange,
+    mut rows: usize,
+    mut show: impl FnMut(&[u8], &[u8]),
+) -> Result<Option<KeyRange>, StoreError> {
+    let mut rest = None;
+    view.scan(range, Order::Ascending, &mut |key, row| {
+        if rows == 0 {
+            rest = Some(KeyRange { start: key.to_vec(), end: range.end.clone() });
+            return ControlFlow::Break(());
+        }
+        rows -= 1;
+        show(key, row);
+        ControlFlow::Continue(())
+    })?;
+    Ok(rest)
+}
+
+/// What is left to read, where two have read from the same beginning. `None`: nothing.
+fn shorter(one: Option<&KeyRange>, other: Option<&KeyRange>) -> Option<KeyRange> {
+    one.zip(other).map(|(one, other)| if one.start > other.start { one } else { other }).cloned()
+}

@@ -1,0 +1,181 @@
+//! What a partition does not hold: values of the properties that nodes are sought by, and nodes that its edges enter.
+//!
+//! Every partition is asked for these, and nearly all have nothing. A sieve keeps four bytes of each hash that there are index
+//! rows for. Readers fill it, a stretch of rows each, while batches add theirs; it is used once all rows were read.
+
+use super::{read_some, shorter};
+use crate::{
+    graph::{
+        look::{Filter, Question},
+        rows::{self, IN, KEY_PREFIX, VALUED, label_part},
+    },
+    hashed::HashSet,
+    limits::{LABEL_BYTES_MAX, SIFTED_VALUES_MAX},
+    raft::GroupId,
+    storage::graph_store::{KeyRange, ReadView, StoreError},
+};
+
+/// Sieves of one partition.
+const SIEVES_MAX: usize = 64;
+/// Rows that one reader adds to a sieve.
+const ROWS_AT_ONCE: usize = 2048;
+
+#[derive(Debug, Default)]
+pub(super) struct Sieves(Vec<Sieve>);
+
+#[derive(Debug)]
+struct Sieve {
+    /// What the keys of its rows begin with. A hash follows.
+    prefix: Vec<u8>,
+    /// `None`: they were too many.
+    prints: Option<HashSet<u32>>,
+    unread: Option<KeyRange>,
+}
+
+/// Rows that a sieve lacks.
+#[derive(Debug)]
+pub(super) struct Unsifted {
+    sieve: usize,
+    prefix_bytes: usize,
+    range: KeyRange,
+}
+
+/// The first of them.
+#[derive(Debug)]
+pub(super) struct Sifted {
+    sieve: usize,
+    prints: Vec<u32>,
+    unread: Option<KeyRange>,
+}
+
+/// What a sieve is of.
+#[derive(Clone, Copy)]
+enum Subject<'q> {
+    Targets,
+    Property(&'q str),
+}
+
+fn print(hash: &[u8]) -> u32 {
+    hash.first_chunk().map_or(0, |print| u32::from_le_bytes(*print))
+}
+
+/// The values of a filter that there are index rows for.
+fn values(filter: &Filter) -> impl Iterator<Item = (Subject<'_>, u32)> {
+    let indexed =
+        filter.equal.iter().filter(|(name, _)| !filter.labels.is_empty() && name.len() <= LABEL_BYTES_MAX);
+    indexed.map(|(name, value)| (Subject::Property(name), print(value)))
+}
+
+/// The sieves that would help with a question. Its filters are alike, nearly always.
+fn subjects(question: &Question) -> Vec<Subject<'_>> {
+    match question {
+        Question::In(_) => vec![Subject::Targets],
+        Question::NodesLike(filters) => filters
+            .first()
+            .into_iter()
+            .chain(filters.last())
+            .flat_map(values)
+            .map(|(subject, _)| subject)
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+impl Sieves {
+    /// Begins those that would help. No batch may be under way.
+    pub(super) fn begin_for(&mut self, group: GroupId, question: &Question) {
+        for subject in subjects(question) {
+            if self.place(subject).is_none() && self.0.len() < SIEVES_MAX {
+                let prefix = match subject {
+                    Subject::Targets => rows::key(group, IN, &[]),
+                    Subject::Property(name) => rows::key(group, VALUED, &[&label_part(name)]),
+                };
+                let unread = Some(KeyRange::prefix(&prefix));
+                self.0.push(Sieve { prefix, prints: Some(HashSet::default()), unread });
+            }
+        }
+    }
+
+    /// For each filter or node of a question, whether there is nothing for sure.
+    pub(super) fn lacking(&self, question: &Question) -> Vec<bool> {
+        match question {
+            Question::In(ends) => {
+                ends.nodes.iter().map(|node| self.lack(Subject::Targets, print(node))).collect()
+            }
+            Question::NodesLike(filters) => filters.iter().map(|filter| self.lack_like(filter)).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether that is so for all.
+    pub(super) fn lack_all(&self, question: &Question) -> bool {
+        match question {
+            Question::In(ends) => ends.nodes.iter().all(|node| self.lack(Subject::Targets, print(node))),
+            Question::NodesLike(filters) => filters.iter().all(|filter| self.lack_like(filter)),
+            _ => false,
+        }
+    }
+
+    /// What to read next, so that questions like this one are helped.
+    pub(super) fn unread_for(&self, question: &Question) -> Option<Unsifted> {
+        subjects(question).into_iter().find_map(|subject| {
+            let sieve = self.place(subject)?;
+            let Sieve { prefix, unread, .. } = &self.0[sieve];
+            Some(Unsifted { sieve, prefix_bytes: prefix.len(), range: unread.clone()? })
+        })
+    }
+
+    pub(super) fn take(&mut self, sifted: &Sifted) {
+        let sieve = &mut self.0[sifted.sieve];
+        sieve.unread = shorter(sieve.unread.as_ref(), sifted.unread.as_ref());
+        self.add(sifted.sieve, &sifted.prints);
+    }
+
+    /// A row is written.
+    pub(super) fn note(&mut self, key: &[u8]) {
+        if matches!(rows::table_of(key), Some(IN | VALUED))
+            && let Some(sieve) = self.0.iter().position(|sieve| key.starts_with(&sieve.prefix))
+        {
+            self.add(sieve, &[print(&key[self.0[sieve].prefix.len()..])]);
+        }
+    }
+
+    fn add(&mut self, sieve: usize, new: &[u32]) {
+        let held: usize = self.0.iter().filter_map(|sieve| sieve.prints.as_ref()).map(HashSet::len).sum();
+        let sieve = &mut self.0[sieve];
+        match &mut sieve.prints {
+            Some(prints) if held + new.len() <= SIFTED_VALUES_MAX => {
+                new.iter().for_each(|print| _ = prints.insert(*print));
+            }
+            _ => (sieve.prints, sieve.unread) = (None, None),
+        }
+    }
+
+    fn lack_like(&self, filter: &Filter) -> bool {
+        values(filter).any(|(subject, print)| self.lack(subject, print))
+    }
+
+    fn lack(&self, subject: Subject<'_>, print: u32) -> bool {
+        let whole = self.place(subject).map(|place| &self.0[place]).filter(|sieve| sieve.unread.is_none());
+        whole.and_then(|sieve| sieve.prints.as_ref()).is_some_and(|prints| !prints.contains(&print))
+    }
+
+    fn place(&self, subject: Subject<'_>) -> Option<usize> {
+        self.0.iter().position(|sieve| match (subject, &sieve.prefix[KEY_PREFIX - 1..]) {
+            (Subject::Targets, [IN]) => true,
+            (Subject::Property(name), [VALUED, _, _, own @ ..]) => own == name.as_bytes(),
+            _ => false,
+        })
+    }
+}
+
+impl Unsifted {
+    /// Reads on, in a view that is no older than the sieve.
+    pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
+        let mut prints = Vec::new();
+        let unread = read_some(view, &self.range, ROWS_AT_ONCE, |key, _| {
+            prints.push(print(&key[self.prefix_bytes..]));
+        })?;
+        Ok(Sifted { sieve: self.sieve, prints, unread })
+    }
+}

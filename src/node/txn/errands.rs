@@ -1,0 +1,218 @@
+//! What a node asks another about many partitions at once, from feature level 4 on.
+//!
+//! Errands only save work. Where one fails, for whatever reason, the reader asks the partitions plain questions.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use kotoba_db_cluster_proto::v1;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    Transaction, Transactions,
+    looks::ADMISSION,
+    reads::View,
+    scans::{Part, Scan},
+    sent::Sent,
+    statements::{context, to_cluster_error},
+};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::watch::News,
+    level::FeatureLevel,
+    placement::PartitionId,
+    query::{Fragment, Value},
+    raft::{Index, PeerId},
+    runtime::tasks,
+    txn::Timestamp,
+    wire::errors,
+};
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Errand {
+    /// Answered with a list of [`Told`].
+    News { number: Timestamp, partitions: Vec<Since> },
+    /// Answered with [`Applied`].
+    Apply(Apply),
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Since {
+    partition: u32,
+    /// 0: the reader has to be let in.
+    admitted: Index,
+    heard: Index,
+}
+
+/// Where the reader was let in, and the news, as far as there are any.
+type Told = Option<(Index, Option<News>)>;
+
+/// Applies a fragment to one page of each part.
+#[derive(Debug, Serialize, Deserialize)]
+struct Apply {
+    number: Timestamp,
+    scan: Scan,
+    parts: Vec<(Part, Index)>,
+    text: String,
+    parameters: Sent,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Applied {
+    rows: Vec<Sent>,
+    /// For each part, where the reader was let in and where the next page begins.
+    parts: Vec<(Index, Option<Vec<u8>>)>,
+}
+
+/// What came of a fragment at another node.
+pub(super) struct Outcome {
+    pub(super) rows: Vec<Vec<Value>>,
+    pub(super) parts: Vec<(Index, Option<Vec<u8>>)>,
+}
+
+impl Transaction {
+    /// Whether the transaction may use what this node remembers. One that writes would have to ask for all of it anyway.
+    pub(super) fn recalls(&self) -> bool {
+        self.is_informed == Some(true) && !self.may_write()
+    }
+
+    pub(super) fn may_write(&self) -> bool {
+        self.expects_changes || !self.changes.is_empty()
+    }
+
+    /// Gets the news of all partitions, once.
+    pub(super) async fn inform(&mut self) {
+        if self.is_informed.is_none() && !self.may_write() {
+            let mut view = View { number: self.number, committing: None, admitted: &mut self.admitted };
+            self.is_informed = Some(self.shell.inform(self.shell.partitions().collect(), &mut view).await);
+        }
+    }
+}
+
+impl Transactions {
+    pub(super) fn has_errands(&self) -> bool {
+        self.coordinator.handle.shared.level() >= FeatureLevel::CATALOGUE
+    }
+
+    /// Lets a reader into partitions, and enters their news. Returns whether all had some.
+    pub(super) async fn inform(&self, partitions: Vec<PartitionId>, view: &mut View<'_>) -> bool {
+        let mut routes: BTreeMap<PeerId, Vec<Since>> = BTreeMap::new();
+        {
+            let memory = self.remembered.read();
+            for partition in partitions {
+                let Some(leader) = self.leader_of(partition, 0) else { return false };
+                let admitted = view.admitted.get(&partition).copied().unwrap_or(Index::ZERO);
+                routes.entry(leader).or_default().push(Since {
+                    partition: partition.0,
+                    admitted,
+                    heard: memory.heard(partition),
+                });
+            }
+        }
+        let number = view.number;
+        let asking = routes.iter().map(|(&peer, partitions)| async move {
+            if peer == self.peer() {
+                return self.news_here(number, partitions).await;
+            }
+            let errand = Errand::News { number, partitions: partitions.clone() };
+            self.send(peer, &errand, ADMISSION * 2).await.unwrap_or_default()
+        });
+        let told = join_all(asking).await;
+        let (mut memory, mut heard) = (self.remembered.write(), 0);
+        for (since, told) in routes.values().zip(told).flat_map(|(asked, told)| asked.iter().zip(told)) {
+            let Some((admitted, news)) = told else { continue };
+            view.admitted.insert(PartitionId(since.partition), admitted);
+            if let Some(news) = news {
+                memory.hear(PartitionId(since.partition), &news, number);
+                heard += 1;
+            }
+        }
+        heard == routes.values().map(Vec::len).sum::<usize>()
+    }
+
+    async fn news_here(&self, number: Timestamp, asked: &[Since]) -> Vec<Told> {
+        let partitions: Vec<_> =
+            asked.iter().map(|since| (PartitionId(since.partition), since.admitted)).collect();
+        let told = |(since, admitted): (&Since, Result<Index, _>)| {
+            Some((admitted.ok()?, self.coordinator.reads.news(PartitionId(since.partition), since.heard)))
+        };
+        asked.iter().zip(self.admit(&partitions, number).await).map(told).collect()
+    }
+
+    /// Has another node apply a fragment to one page of each part.
+    pub(super) async fn apply_at(
+        &self,
+        peer: PeerId,
+        number: Timestamp,
+        scan: &Scan,
+        parts: Vec<(Part, Index)>,
+        fragment: &Fragment,
+    ) -> Option<Outcome> {
+        let (count, parameters) =
+            (parts.len(), Sent::of(&[Value::Map(Arc::new(fragment.parameters().clone()))])?);
+        let apply = Apply { number, scan: scan.clone(), parts, text: fragment.text().to_owned(), parameters };
+        let Applied { rows, parts } =
+            self.send(peer, &Errand::Apply(apply), self.coordinator.deadline).await?;
+        let rows = rows.into_iter().map(Sent::into_values).collect::<Option<_>>()?;
+        (parts.len() == count).then_some(Outcome { rows, parts })
+    }
+
+    async fn apply_here(
+        &self,
+        Apply { number, scan, parts, text, parameters }: Apply,
+    ) -> Result<Applied, ClusterError> {
+        let Some(Value::Map(parameters)) = parameters.into_values().and_then(|mut values| values.pop())
+        else {
+            return Err(unreadable());
+        };
+        let fragment = Fragment::parse(&text, Arc::unwrap_or_clone(parameters)).map_err(to_cluster_error)?;
+        let mut admitted = BTreeMap::new();
+        for (part, index) in &parts {
+            admitted.insert(self.coordinator.checked_partition(part.partition)?, *index);
+        }
+        let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
+        let view = View { number, committing: None, admitted: &mut admitted };
+        let (mut nodes, mut ends) = (Vec::new(), Vec::new());
+        for (part, page) in parts.iter().zip(self.pages(&scan, &parts, view, None).await?) {
+            nodes.extend(page.items);
+            ends.push((admitted[&PartitionId(part.partition)], page.resume));
+        }
+        let (context, pool) = (context().map_err(to_cluster_error)?, self.pool.clone());
+        let rows = tasks::blocking(move || fragment.apply(nodes, context, pool)).await;
+        let rows = rows.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))?;
+        let rows: Option<_> = rows.map_err(to_cluster_error)?.iter().map(|row| Sent::of(row)).collect();
+        Ok(Applied { rows: rows.ok_or_else(|| errors::malformed("a row cannot be sent"))?, parts: ends })
+    }
+
+    async fn send<T: DeserializeOwned>(&self, peer: PeerId, errand: &Errand, within: Duration) -> Option<T> {
+        if !self.has_errands() {
+            return None;
+        }
+        let request = v1::LookRequest { errand: encoded(errand).into(), ..v1::LookRequest::default() };
+        let answers = self.request(peer, request, within).await;
+        let answers =
+            answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "an errand failed")).ok()?;
+        postcard::from_bytes(&answers.first()?.looked).ok()
+    }
+
+    /// Does what another node asks.
+    pub(super) async fn run_errand(&self, errand: &[u8]) -> Result<Vec<u8>, ClusterError> {
+        match postcard::from_bytes(errand).map_err(|_| unreadable())? {
+            Errand::News { number, partitions } => {
+                for since in &partitions {
+                    self.coordinator.checked_partition(since.partition)?;
+                }
+                Ok(encoded(&self.news_here(number, &partitions).await))
+            }
+            Errand::Apply(apply) => Ok(encoded(&self.apply_here(apply).await?)),
+        }
+    }
+}
+
+fn encoded(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).expect("plain data always encodes")
+}
+
+fn unreadable() -> ClusterError {
+    errors::malformed("an errand of a transaction cannot be read")
+}

@@ -1,0 +1,368 @@
+//! Brings questions to the nodes that lead their partitions, one request a node, and answers them there.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use kotoba_db_cluster_proto::v1;
+use tokio::time::{Instant, timeout};
+
+use super::{Transactions, reads::Ask};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::look::{Look, Looked, Question},
+    limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
+    net,
+    node::{
+        handle::{Admission, RequestError, of_request},
+        routing::Route,
+        state::local::LocalReads,
+    },
+    placement::PartitionId,
+    raft::{Index, PeerId},
+    runtime::{left, tasks},
+    txn::{Attempt, Timestamp},
+    wire::errors,
+};
+
+/// How long a leader may take to let a reader in. Then it may not be one any more.
+pub(super) const ADMISSION: Duration = Duration::from_secs(1);
+/// Rows that are read without going to another thread, about.
+const ROWS_IN_PLACE: usize = 128;
+/// What a short range counts for among them.
+const RANGE_ROWS: usize = 16;
+/// Threads that one request keeps busy.
+const THREADS: usize = 4;
+
+/// What all questions of a request have in common.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reading {
+    pub(super) number: Timestamp,
+    /// Who compares versions does not.
+    pub(super) wants_blocks: bool,
+}
+
+/// A question, and what the reader knows of its partition.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Visit {
+    pub(super) ask: Ask,
+    /// 0: the reader has to be let in.
+    pub(super) admitted: Index,
+    pub(super) ignored: Vec<Attempt>,
+}
+
+/// An answer, and from which index on the partition's state gives it.
+type Answer = Result<(Index, Looked), ClusterError>;
+
+/// Writes and reads the [`Look`]s of a request. Most have the question of the one before, which may be large.
+#[derive(Default)]
+struct Codec {
+    last: Option<(Arc<Question>, Vec<u8>)>,
+}
+
+impl Codec {
+    fn write(&mut self, visit: Visit, number: Timestamp) -> postcard::Result<Vec<u8>> {
+        let Visit { ask: Ask { question, after, until, limit, .. }, admitted, ignored } = visit;
+        let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &question));
+        let bytes = known.map_or_else(|| postcard::to_allocvec(&*question), |(_, bytes)| Ok(bytes))?;
+        let mut look = postcard::to_extend(&(number, admitted), Vec::with_capacity(bytes.len() + 32))?;
+        look.extend_from_slice(&bytes);
+        self.last = Some((question, bytes));
+        postcard::to_extend(&(after, until, limit, ignored), look)
+    }
+
+    fn read(&mut self, partition: PartitionId, look: &[u8]) -> postcard::Result<(Timestamp, Visit)> {
+        let ((number, admitted), rest) = postcard::take_from_bytes(look)?;
+        let (question, bytes) = match self.last.take().filter(|(_, bytes)| rest.starts_with(bytes)) {
+            Some(known) => known,
+            None => {
+                let (question, behind) = postcard::take_from_bytes(rest)?;
+                (Arc::new(question), rest[..rest.len() - behind.len()].to_vec())
+            }
+        };
+        let (after, until, limit, ignored) = postcard::from_bytes(&rest[bytes.len()..])?;
+        self.last = Some((Arc::clone(&question), bytes));
+        Ok((number, Visit { ask: Ask { partition, question, after, until, limit }, admitted, ignored }))
+    }
+}
+
+impl Visit {
+    /// How many rows it will read, about.
+    fn rows(&self) -> usize {
+        match &*self.ask.question {
+            Question::Record(_) => 1,
+            Question::Nodes(named) | Question::Edges(named) => named.len(),
+            Question::NodesLike(filters)
+                if filters.iter().all(|filter| !filter.labels.is_empty() && !filter.equal.is_empty()) =>
+            {
+                filters.len() * RANGE_ROWS
+            }
+            Question::Out(ends) => ends.nodes.len() * RANGE_ROWS * 4,
+            _ => ROWS_IN_PLACE + 1,
+        }
+    }
+
+    fn answer(self, reads: &dyn LocalReads, reading: Reading) -> Answer {
+        let Self { ask: Ask { partition, question, after, until, limit }, admitted, ignored } = self;
+        let look =
+            Look { number: reading.number, admitted, question: &*question, after, until, limit, ignored };
+        let mut looked = reads.look(partition, &look)?;
+        if !reading.wants_blocks {
+            looked.found.iter_mut().for_each(|found| found.block = Vec::new());
+        }
+        Ok((admitted, looked))
+    }
+}
+
+impl Transactions {
+    /// The node to ask about a partition, which may be this one.
+    pub(super) fn leader_of(&self, partition: PartitionId, attempt: u32) -> Option<PeerId> {
+        match self.coordinator.routing.route(partition.group(), attempt) {
+            Route::Here => Some(self.peer()),
+            Route::Peer(peer) => Some(peer),
+            Route::Nobody => None,
+        }
+    }
+
+    pub(super) fn peer(&self) -> PeerId {
+        self.coordinator.handle.shared.peer
+    }
+
+    /// Looks at partitions, each at the node that leads it.
+    pub(super) async fn look_all(&self, visits: Vec<Visit>, reading: Reading, attempt: u32) -> Vec<Answer> {
+        let leaders: Vec<_> =
+            visits.iter().map(|visit| self.leader_of(visit.ask.partition, attempt)).collect();
+        if leaders.iter().all(|leader| *leader == Some(self.peer())) {
+            return self.look_here(visits, reading).await;
+        }
+        let mut routes: BTreeMap<PeerId, Vec<Visit>> = BTreeMap::new();
+        for (visit, leader) in visits.into_iter().zip(&leaders) {
+            if let Some(leader) = leader {
+                routes.entry(*leader).or_default().push(visit);
+            }
+        }
+        let asking = routes.into_iter().map(|(peer, visits)| async move {
+            let answers = match peer == self.peer() {
+                true => self.look_here(visits, reading).await,
+                false => self.look_at(peer, visits, reading).await,
+            };
+            (Some(peer), answers.into_iter())
+        });
+        let mut answers: BTreeMap<_, _> = join_all(asking).await.into_iter().collect();
+        let answer =
+            |leader| answers.get_mut(leader).and_then(Iterator::next).unwrap_or(Err(ClusterError::NoLeader));
+        leaders.iter().map(answer).collect()
+    }
+
+    /// Lets a reader into partitions that this node leads, with one message to the driver. Where it has an index, it was let in
+    /// before. Tells from which index on each state answers, once it does.
+    pub(super) async fn admit(
+        &self,
+        partitions: &[(PartitionId, Index)],
+        number: Timestamp,
+    ) -> Vec<Result<Index, ClusterError>> {
+        let (handle, until) = (&self.coordinator.handle, Instant::now() + ADMISSION);
+        let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
+        let new: Vec<_> = new.map(|(partition, _)| partition.group()).collect();
+        let admissions = match new.is_empty() {
+            true => None,
+            false => timeout(ADMISSION, handle.admit(new, number)).await.ok().and_then(Result::ok),
+        };
+        let (mut admissions, mut indexes) =
+            (admissions.unwrap_or_default().into_iter(), Vec::with_capacity(partitions.len()));
+        for &(partition, admitted) in partitions {
+            let index = if admitted == Index::ZERO {
+                match admissions.next() {
+                    Some(Admission::Now(index)) => Some(Ok(index)),
+                    // Most are confirmed together with the first.
+                    Some(Admission::Later(mut told)) if !told.is_empty() => told.try_recv().ok(),
+                    Some(Admission::Later(told)) => timeout(left(until), told)
+                        .await
+                        .ok()
+                        .map(|told| told.unwrap_or(Err(RequestError::Stopping))),
+                    None => None,
+                }
+            } else {
+                match handle.hint(partition.group()).filter(|hint| hint.leads() && hint.fault().is_none()) {
+                    Some(hint) if hint.applied() >= admitted => Some(Ok(admitted)),
+                    Some(_) => {
+                        let applied =
+                            timeout(left(until), handle.wait_applied(partition.group(), admitted)).await;
+                        applied.ok().map(|applied| applied.map(|_| admitted))
+                    }
+                    None => None,
+                }
+            };
+            indexes.push(match index {
+                Some(Ok(index)) => Ok(index),
+                // Another node may answer.
+                None | Some(Err(RequestError::NotHere | RequestError::Faulted(_))) => {
+                    Err(ClusterError::NoLeader)
+                }
+                Some(Err(error)) => Err(of_request(error, partition)),
+            });
+        }
+        indexes
+    }
+
+    /// Looks at partitions that this node leads.
+    async fn look_here(&self, visits: Vec<Visit>, reading: Reading) -> Vec<Answer> {
+        let reads = &self.coordinator.reads;
+        let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
+        let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
+        for (visit, admitted) in visits.into_iter().zip(self.admit(&partitions, reading.number).await) {
+            answers.push(admitted.and_then(|admitted| {
+                if reads.finds_nothing(visit.ask.partition, &visit.ask.question) {
+                    return Ok((admitted, Looked::default()));
+                }
+                open.push((answers.len(), Visit { admitted, ..visit }));
+                Err(ClusterError::NoLeader)
+            }));
+        }
+        if open.iter().map(|(_, visit)| visit.rows()).sum::<usize>() <= ROWS_IN_PLACE {
+            open.into_iter().for_each(|(place, visit)| answers[place] = visit.answer(&**reads, reading));
+            return answers;
+        }
+        let shares = open.chunks(open.len().div_ceil(THREADS).max(8));
+        let working = shares.clone().map(|share| {
+            let (share, reads) = (share.to_vec(), Arc::clone(reads));
+            tasks::blocking(move || {
+                share.into_iter().map(|(_, visit)| visit.answer(&*reads, reading)).collect()
+            })
+        });
+        for (share, looked) in shares.zip(join_all(working).await) {
+            let looked: Vec<Answer> = looked.unwrap_or_else(|panicked| {
+                vec![Err(ClusterError::new(ErrorCode::Internal, panicked.to_string())); share.len()]
+            });
+            share.iter().zip(looked).for_each(|((place, _), answer)| answers[*place] = answer);
+        }
+        answers
+    }
+
+    async fn look_at(&self, peer: PeerId, visits: Vec<Visit>, reading: Reading) -> Vec<Answer> {
+        let (mut looked, mut visits) = (Vec::with_capacity(visits.len()), visits.into_iter());
+        let mut codec = Codec::default();
+        while visits.len() > 0 {
+            let mut request =
+                v1::LookRequest { without_blocks: !reading.wants_blocks, ..v1::LookRequest::default() };
+            let mut bytes = 0;
+            while bytes < GRPC_MESSAGE_BYTES_MAX / 4
+                && let Some(visit) = visits.next()
+            {
+                let partition = visit.ask.partition.0;
+                let look = codec.write(visit, reading.number).expect("plain data always encodes");
+                bytes += look.len();
+                request.looks.push(v1::PartitionLook { partition, look: look.into() });
+            }
+            let count = request.looks.len();
+            match self.request(peer, request, self.coordinator.deadline).await {
+                Ok(answers) if answers.len() == count => looked.extend(answers.iter().map(read_answer)),
+                Ok(_) => {
+                    looked.extend(vec![
+                        Err(ClusterError::new(ErrorCode::Internal, "a node left out answers"));
+                        count
+                    ]);
+                }
+                Err(error) => looked.extend(vec![Err(error); count]),
+            }
+        }
+        looked
+    }
+
+    pub(super) async fn request(
+        &self,
+        peer: PeerId,
+        request: v1::LookRequest,
+        within: Duration,
+    ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
+        let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
+        let mut client = self.coordinator.channels.transactions(&address)?;
+        let call = |request| async move { client.look(request).await };
+        let answer = net::within(within, request, call).await;
+        Ok(answer.map_err(|status| errors::of_status(&status))?.into_inner().answers)
+    }
+
+    /// Answers another node.
+    pub(crate) async fn answer(&self, request: v1::LookRequest) -> Result<v1::LookResponse, ClusterError> {
+        if !request.errand.is_empty() {
+            let looked = self.run_errand(&request.errand).await?.into();
+            return Ok(v1::LookResponse {
+                answers: vec![v1::LookAnswer { looked, ..v1::LookAnswer::default() }],
+            });
+        }
+        let (mut visits, mut number) = (Vec::with_capacity(request.looks.len()), None);
+        let mut codec = Codec::default();
+        for look in request.looks {
+            let read = codec.read(self.coordinator.checked_partition(look.partition)?, &look.look).ok();
+            let read = read.filter(|(own, _)| number.get_or_insert(*own) == own);
+            visits
+                .push(read.ok_or_else(|| errors::malformed("a question of a transaction cannot be read"))?.1);
+        }
+        let reading =
+            Reading { number: number.unwrap_or(Timestamp::ZERO), wants_blocks: !request.without_blocks };
+        let mut bytes = 0;
+        let answers = self.look_here(visits, reading).await.into_iter().map(|looked| {
+            // What does not fit is asked for again.
+            let answer = write_answer(match bytes < ANSWER_MESSAGE_BYTES_MAX / 2 {
+                true => looked,
+                false => Err(ClusterError::new(
+                    ErrorCode::Unavailable,
+                    "the answers are too large for one message",
+                )),
+            });
+            bytes += answer.looked.len();
+            answer
+        });
+        Ok(v1::LookResponse { answers: answers.collect() })
+    }
+}
+
+fn write_answer(looked: Answer) -> v1::LookAnswer {
+    match looked {
+        Ok((index, looked)) => v1::LookAnswer {
+            looked: postcard::to_allocvec(&(index.0, looked)).expect("plain data always encodes").into(),
+            ..v1::LookAnswer::default()
+        },
+        Err(error) => v1::LookAnswer {
+            error_code: error.code().to_string(),
+            error_message: error.to_string(),
+            ..v1::LookAnswer::default()
+        },
+    }
+}
+
+fn read_answer(answer: &v1::LookAnswer) -> Answer {
+    if !answer.error_code.is_empty() {
+        return Err(ClusterError::from_wire(&answer.error_code, &answer.error_message));
+    }
+    let (index, looked) = postcard::from_bytes(&answer.looked)
+        .map_err(|_| ClusterError::new(ErrorCode::Internal, "an answer to a transaction cannot be read"))?;
+    Ok((Index(index), looked))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::graph::look::Until;
+
+    #[test]
+    fn visits_travel_as_looks() {
+        let [a, b] = [1, 2].map(|byte| Arc::new(Question::Nodes(vec![[byte; 32]])));
+        let (mut writer, mut reader) = (Codec::default(), Codec::default());
+        for (limit, question) in (1..).zip([&a, &a, &b]) {
+            let (number, admitted, after, until) =
+                (Timestamp(300), Index(4), Some(vec![5]), Some(Until::End));
+            let ignored = vec![Attempt { age: number, coordinator: 6, number: 7 }];
+            let ask = Ask {
+                after: after.clone(),
+                until: until.clone(),
+                limit,
+                ..Ask::new(PartitionId(0), Arc::clone(question))
+            };
+            let visit = Visit { ask, admitted, ignored: ignored.clone() };
+            let look = Look { number, admitted, question: &**question, after, until, limit, ignored };
+            let bytes = writer.write(visit.clone(), number).unwrap();
+            assert_eq!(bytes, postcard::to_allocvec(&look).unwrap());
+            assert_eq!(reader.read(PartitionId(0), &bytes), Ok((number, visit)));
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! What transactions of this node have read, decoded, for later ones.
+//!
+//! What was read at R holds at S if R ≤ S and nothing that it depends on has a version from R up to S. So each
+//! [`Topic`] has a *stamp* that none of its known versions is above, and what is remembered counts while its topics' stamps are
+//! below R. A reader may use it once it is *informed*: let into the partitions, so that nothing more is written below S, and their
+//! [`News`] entered here. A locked row may yet get any number below S, and is stamped S: its readers go to the partition, and
+//! meet the lock there.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard},
+};
+
+use super::values::{node_bytes, relationship_bytes};
+use crate::{
+    graph::{
+        look::Identity,
+        watch::{News, Topic},
+    },
+    hashed::HashMap,
+    limits::REMEMBERED_BYTES_MAX,
+    placement::PartitionId,
+    query::{Node, Relationship},
+    raft::Index,
+    txn::Timestamp,
+};
+
+/// Topics share so many stamps.
+const STAMPS: usize = 1 << 18;
+/// Where there is no room, one of so many shelves is cleared: that keeps nobody waiting for long.
+const SHELVES: usize = 256;
+/// Bytes of an entry beside what it holds.
+const ENTRY_BYTES: usize = 192;
+
+/// A node that lives, and in which life.
+#[derive(Clone, Debug)]
+pub(super) struct Living {
+    pub(super) node: Arc<Node>,
+    pub(super) generation: u64,
+}
+
+/// A relationship whose source lives. It counts while its target is in this life.
+#[derive(Clone, Debug)]
+pub(super) struct Link {
+    pub(super) relationship: Arc<Relationship>,
+    pub(super) target_generation: u64,
+    /// The end that it is not seen from. It stands here, too, since a relationship is far away in memory.
+    pub(super) far: Identity,
+}
+
+/// Names the relationships of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct LinksOf {
+    pub(super) node: Identity,
+    pub(super) is_incoming: bool,
+    pub(super) kinds: Arc<[String]>,
+}
+
+/// Names a page of the nodes with some labels.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct PageOf {
+    pub(super) partition: PartitionId,
+    pub(super) labels: Arc<[String]>,
+    pub(super) after: Option<Vec<u8>>,
+}
+
+pub(super) type NodePage = crate::query::Page<Arc<Node>>;
+
+#[derive(Default)]
+pub(super) struct Remembered(RwLock<Memory>);
+
+impl fmt::Debug for Remembered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Remembered")
+    }
+}
+
+impl Remembered {
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, Memory> {
+        self.0.read().expect("no holder of this lock panics")
+    }
+
+    pub(super) fn write(&self) -> RwLockWriteGuard<'_, Memory> {
+        self.0.write().expect("no holder of this lock panics")
+    }
+}
+
+pub(super) struct Memory {
+    /// Up to where the changes of each partition are in the stamps.
+    heard: BTreeMap<PartitionId, Index>,
+    stamps: Vec<u64>,
+    /// The stamp of everything, and the largest of all.
+    floor: Timestamp,
+    latest: Timestamp,
+    shelves: Vec<Shelf>,
+    /// The one that was cleared last.
+    cleared: usize,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+#[derive(Default)]
+struct Shelf {
+    nodes: HashMap<Identity, Entry<Option<Living>>>,
+    links: HashMap<LinksOf, Entry<Vec<Link>>>,
+    pages: HashMap<PageOf, Entry<NodePage>>,
+    bytes: usize,
+}
+
+struct Entry<T> {
+    read_at: Timestamp,
+    bytes: usize,
+    value: T,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self {
+            heard: BTreeMap::new(),
+            stamps: vec![0; STAMPS],
+            floor: Timestamp::ZERO,
+            latest: Timestamp::ZERO,
+            shelves: std::iter::repeat_with(Shelf::default).take(SHELVES).collect(),
+            cleared: 0,
+            bytes: 0,
+            bytes_max: REMEMBERED_BYTES_MAX,
+        }
+    }
+}
+
+impl Memory {
+    /// Behind which entry a partition's news begin.
+    pub(super) fn heard(&self, partition: PartitionId) -> Index {
+        self.heard.get(&partition).copied().unwrap_or(Index::ZERO)
+    }
+
+    /// Enters what a reader at a number was told.
+    pub(super) fn hear(&mut self, partition: PartitionId, news: &News, number: Timestamp) {
+        if news.changed.is_none() {
+            self.floor = self.floor.max(news.clock);
+            self.latest = self.latest.max(news.clock);
+        }
+        let changed = news.changed.iter().flatten().map(|topic| (topic, news.clock));
+        for (topic, at) in changed.chain(news.locked.iter().map(|topic| (topic, number))) {
+            let stamp = &mut self.stamps[topic.0 as usize % STAMPS];
+            *stamp = at.0.max(*stamp);
+            self.latest = self.latest.max(at);
+        }
+        let heard = self.heard.entry(partition).or_insert(Index::ZERO);
+        *heard = Index(news.index).max(*heard);
+    }
+
+    /// A node for an informed reader: `Some(None)` where it does not live.
+    pub(super) fn node(&self, node: &Identity, number: Timestamp) -> Option<&Option<Living>> {
+        self.valid(self.shelves[shelf_of(node)].nodes.get(node)?, number, [Topic::node(node)])
+    }
+
+    pub(super) fn links(&self, of: &LinksOf, number: Timestamp) -> Option<&Vec<Link>> {
+        let entry = self.shelves[shelf_of(&of.node)].links.get(of)?;
+        if !of.is_incoming {
+            return self.valid(entry, number, [Topic::leaving(&of.node), Topic::life(&of.node)]);
+        }
+        let sources = entry.value.iter().map(|link| Topic::life(&link.far));
+        self.valid(entry, number, sources.chain([Topic::entering(&of.node)]))
+    }
+
+    pub(super) fn page(&self, of: &PageOf, number: Timestamp) -> Option<&NodePage> {
+        let entry = self.shelves[of.partition.0 as usize % SHELVES].pages.get(of)?;
+        self.valid(entry, number, [Topic::nodes(of.partition.group())])
+    }
+
+    fn valid<'e, T>(
+        &self,
+        entry: &'e Entry<T>,
+        number: Timestamp,
+        topics: impl IntoIterator<Item = Topic>,
+    ) -> Option<&'e T> {
+        let at = entry.read_at;
+        let is_unchanged = || {
+            self.latest < at
+                || (self.floor < at
+                    && topics.into_iter().all(|topic| self.stamps[topic.0 as usize % STAMPS] < at.0))
+        };
+        (at == number || (at < number && is_unchanged())).then_some(&entry.value)
+    }
+
+    pub(super) fn keep_node(&mut self, node: Identity, value: Option<Living>, read_at: Timestamp) {
+        let bytes = ENTRY_BYTES + value.as_ref().map_or(0, |living| node_bytes(&living.node));
+        self.keep(shelf_of(&node), Entry { read_at, bytes, value }, |shelf, entry| {
+            shelf.nodes.insert(node, entry)
+        });
+    }
+
+    pub(super) fn keep_links(&mut self, of: LinksOf, value: Vec<Link>, read_at: Timestamp) {
+        let links = value.iter().map(|link| size_of::<Link>() + relationship_bytes(&link.relationship));
+        let bytes = ENTRY_BYTES + of.kinds.iter().map(String::len).chain(links).sum::<usize>();
+        self.keep(shelf_of(&of.node), Entry { read_at, bytes, value }, |shelf, entry| {
+            shelf.links.insert(of, entry)
+        });
+    }
+
+    pub(super) fn keep_page(&mut self, of: PageOf, value: NodePage, read_at: Timestamp) {
+        let nodes = value.items.iter().map(|node| node_bytes(node));
+        let bytes = ENTRY_BYTES + of.labels.iter().map(String::len).chain(nodes).sum::<usize>();
+        self.keep(of.partition.0 as usize % SHELVES, Entry { read_at, bytes, value }, |shelf, entry| {
+            shelf.pages.insert(of, entry)
+        });
+    }
+
+    fn keep<T>(
+        &mut self,
+        shelf: usize,
+        entry: Entry<T>,
+        put: impl FnOnce(&mut Shelf, Entry<T>) -> Option<Entry<T>>,
+    ) {
+        let (shelf, added) = (&mut self.shelves[shelf], entry.bytes);
+        if added > self.bytes_max / 16 {
+            return;
+        }
+        let replaced = put(shelf, entry).map_or(0, |old| old.bytes);
+        shelf.bytes = shelf.bytes + added - replaced;
+        self.bytes = self.bytes + added - replaced;
+        while self.bytes > self.bytes_max {
+            self.cleared = (self.cleared + 1) % SHELVES;
+            self.bytes -= std::mem::take(&mut self.shelves[self.cleared]).bytes;
+        }
+    }
+}
+
+fn shelf_of(node: &Identity) -> usize {
+    usize::from(node[31]) % SHELVES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_read_holds_from_then_until_it_may_have_changed() {
+        let (node, other) = ([1; 32], [2; 32]);
+        let [own, other] = [node, other].map(|node| vec![Topic::node(&node)]);
+        for (clock, changed, locked, holds) in [
+            (6, Some(other.clone()), other, true),
+            (4, Some(own.clone()), vec![], true),
+            (5, Some(own.clone()), vec![], false),
+            (4, Some(vec![]), own, false),
+            (4, None, vec![], true),
+            (5, None, vec![], false),
+        ] {
+            let mut memory = Memory::default();
+            memory.keep_node(node, None, Timestamp(5));
+            let news = News { index: 1, clock: Timestamp(clock), changed, locked };
+            memory.hear(PartitionId(0), &news, Timestamp(7));
+            let known = [4, 5, 7].map(|number| memory.node(&node, Timestamp(number)).is_some());
+            assert_eq!(known, [false, true, holds], "{news:?}");
+        }
+    }
+
+    #[test]
+    fn no_more_is_kept_than_there_is_room_for() {
+        let mut memory = Memory { bytes_max: 100 * ENTRY_BYTES, ..Memory::default() };
+        (0..=u8::MAX).for_each(|byte| memory.keep_node([byte; 32], None, Timestamp(1)));
+        assert_eq!((0..=u8::MAX).filter_map(|byte| memory.node(&[byte; 32], Timestamp(1))).count(), 100);
+    }
+}

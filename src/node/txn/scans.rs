@@ -1,0 +1,296 @@
+//! Reading through all partitions, a page at a time.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    Transaction, Transactions,
+    reads::{Ask, Owed, View},
+    remembered::{NodePage, PageOf},
+    values,
+};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::look::{Filter, Looked, Question, Until},
+    placement::PartitionId,
+    query::{Fragment, Node, NodeFilter, Page, Relationship, Scanned},
+    raft::{Index, PeerId},
+};
+
+/// Entities of a partition's first page, and of its later ones.
+const FIRST_PAGE: u32 = 256;
+const PAGE: u32 = 1024;
+/// Entities that a scan asks for at first, since that may be enough, and at a time from then on.
+const FIRST_ROUND: u32 = 4 * FIRST_PAGE;
+const ROUND: u32 = 64 * FIRST_PAGE;
+/// Rounds whose nodes are remembered: a long scan must not push out everything else.
+const ROUNDS_KEPT: u32 = 3;
+
+/// What is left of a partition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Part {
+    pub(super) partition: u32,
+    pub(super) after: Option<Vec<u8>>,
+}
+
+impl Part {
+    pub(super) fn whole(partition: PartitionId) -> Self {
+        Self { partition: partition.0, after: None }
+    }
+
+    fn limit(&self) -> u32 {
+        if self.after.is_none() { FIRST_PAGE } else { PAGE }
+    }
+
+    pub(super) fn ask(&self, question: &Arc<Question>) -> Ask {
+        Ask {
+            after: self.after.clone(),
+            limit: self.limit(),
+            ..Ask::new(PartitionId(self.partition), Arc::clone(question))
+        }
+    }
+}
+
+/// A round of a scan by labels.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Scan {
+    labels: Vec<String>,
+    is_kept: bool,
+}
+
+impl Scan {
+    fn question(&self) -> Arc<Question> {
+        Arc::new(Question::NodesLike(vec![Filter { labels: self.labels.clone(), equal: Vec::new() }]))
+    }
+}
+
+/// Where a scan goes on.
+#[derive(Debug, Serialize, Deserialize)]
+struct Rest {
+    rounds: u32,
+    parts: Vec<Part>,
+}
+
+/// A part, and where the page ends that was read of it.
+type Read = (Part, Option<Vec<u8>>);
+
+impl Rest {
+    /// The parts of the next round.
+    fn take(&mut self, first_round: u32) -> Vec<Part> {
+        let (most, mut asked) = (if self.rounds == 0 { first_round } else { ROUND }, 0);
+        let fits = |part: &&Part| {
+            asked += part.limit();
+            asked <= most
+        };
+        let count = self.parts.iter().take_while(fits).count();
+        self.rounds = self.rounds.saturating_add(1);
+        self.parts.drain(..count).collect()
+    }
+
+    fn scan(&self, labels: &[Arc<str>]) -> Scan {
+        Scan { labels: labels.iter().map(ToString::to_string).collect(), is_kept: self.rounds <= ROUNDS_KEPT }
+    }
+
+    fn into_resume(mut self, read: impl IntoIterator<Item = Read>) -> Option<Vec<u8>> {
+        let left = read.into_iter().map(|(part, after)| Part { after, ..part });
+        self.parts.extend(left.filter(|part| part.after.is_some()));
+        (!self.parts.is_empty()).then(|| postcard::to_allocvec(&self).expect("plain data always encodes"))
+    }
+}
+
+/// Reads where a page has ended.
+pub(super) fn resumed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClusterError> {
+    postcard::from_bytes(bytes)
+        .map_err(|_| ClusterError::new(ErrorCode::Internal, "a page's end is malformed"))
+}
+
+fn page_of(answer: Looked) -> Result<NodePage, ClusterError> {
+    Ok(Page {
+        items: answer.found.iter().map(values::node).collect::<Result<_, _>>()?,
+        resume: answer.resume,
+    })
+}
+
+/// The nodes of some pages, and where each ends.
+fn together(parts: Vec<Part>, pages: Vec<NodePage>) -> (Vec<Arc<Node>>, Vec<Read>) {
+    let (mut nodes, mut read) = (Vec::new(), Vec::with_capacity(parts.len()));
+    for (part, page) in parts.into_iter().zip(pages) {
+        nodes.extend(page.items);
+        read.push((part, page.resume));
+    }
+    (nodes, read)
+}
+
+impl Transaction {
+    fn rest(&self, after: Option<&[u8]>) -> Result<Rest, ClusterError> {
+        after.map_or_else(
+            || Ok(Rest { rounds: 0, parts: self.shell.partitions().map(Part::whole).collect() }),
+            resumed,
+        )
+    }
+
+    pub(super) async fn nodes_like(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+    ) -> Result<NodePage, ClusterError> {
+        let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
+        // An index answers at once, wherever the nodes are.
+        let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
+        let parts = rest.take(if is_indexed { u32::MAX } else { FIRST_ROUND });
+        let (mut items, read) = if asked.equal.is_empty() && !self.may_write() {
+            self.inform().await;
+            let scan = rest.scan(&filter.labels);
+            let view = View { number: self.number, committing: None, admitted: &mut self.admitted };
+            let pages = self.shell.pages(&scan, &parts, view, self.is_informed).await?;
+            let (nodes, read) = together(parts, pages);
+            self.owe_pages(&scan, &read);
+            (nodes, read)
+        } else {
+            let question = Arc::new(Question::NodesLike(vec![asked]));
+            let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+            together(parts, answers.into_iter().map(page_of).collect::<Result<_, _>>()?)
+        };
+        // The partitions have looked at the labels.
+        items.retain(|node| {
+            !self.changes.nodes.contains_key(&node.id.0)
+                && (filter.equal.is_empty() || values::passes(node, filter))
+        });
+        let resume = rest.into_resume(read);
+        if resume.is_none() {
+            items.extend(self.changes.nodes_like(filter));
+        }
+        Ok(Page { items, resume })
+    }
+
+    /// Sends a fragment to the other nodes. Of this node's partitions, and where that fails, the nodes themselves come.
+    pub(super) async fn nodes_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, ClusterError> {
+        if self.may_write() {
+            let page =
+                self.nodes_like(&NodeFilter { labels: labels.to_vec(), equal: Vec::new() }, after).await?;
+            return Ok(Scanned { rows: Vec::new(), nodes: page.items, resume: page.resume });
+        }
+        let mut rest = self.rest(after)?;
+        let (shell, number) = (&*self.shell, self.number);
+        let (mut own, mut routes) = (Vec::new(), BTreeMap::<PeerId, Vec<(Part, Index)>>::new());
+        for part in rest.take(if fragment.may_end_early() { FIRST_ROUND } else { ROUND }) {
+            let partition = PartitionId(part.partition);
+            match shell.leader_of(partition, 0).filter(|leader| *leader != shell.peer()) {
+                Some(leader) => routes
+                    .entry(leader)
+                    .or_default()
+                    .push((part, self.admitted.get(&partition).copied().unwrap_or(Index::ZERO))),
+                None => own.push(part),
+            }
+        }
+        let scan = rest.scan(labels);
+        let there =
+            routes.iter().map(|(peer, parts)| shell.apply_at(*peer, number, &scan, parts.clone(), fragment));
+        let view = View { number, committing: None, admitted: &mut self.admitted };
+        let (outcomes, pages) = join(join_all(there), shell.pages(&scan, &own, view, self.is_informed)).await;
+        let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
+        for (parts, outcome) in routes.into_values().zip(outcomes) {
+            let parts = parts.into_iter().map(|(part, _)| part);
+            let Some(outcome) = outcome else {
+                own.extend(parts);
+                continue;
+            };
+            rows.extend(outcome.rows);
+            for (part, (admitted, resume)) in parts.zip(outcome.parts) {
+                self.admitted.insert(PartitionId(part.partition), admitted);
+                applied.push((part, resume));
+            }
+        }
+        let view = View { number, committing: None, admitted: &mut self.admitted };
+        pages.extend(shell.pages(&scan, &own[pages.len()..], view, Some(false)).await?);
+        let (nodes, mut read) = together(own, pages);
+        read.extend(applied);
+        self.owe_pages(&scan, &read);
+        Ok(Scanned { rows, nodes, resume: rest.into_resume(read) })
+    }
+
+    fn owe_pages(&mut self, scan: &Scan, read: &[Read]) {
+        self.owe(|| {
+            let question = scan.question();
+            let ask = |(part, end): &Read| Ask {
+                until: Some(end.clone().map_or(Until::End, Until::Place)),
+                ..part.ask(&question)
+            };
+            Owed::Pages(read.iter().map(ask).collect())
+        });
+    }
+
+    pub(super) async fn find_edges(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, ClusterError> {
+        self.inform().await;
+        let mut rest = self.rest(after)?;
+        let parts = rest.take(FIRST_ROUND);
+        let question = Arc::new(Question::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
+        let mut answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+        let resume =
+            rest.into_resume(parts.into_iter().zip(answers.iter_mut().map(|answer| answer.resume.take())));
+        let mut items = Vec::new();
+        for found in self.with_living_targets(answers).await? {
+            items.extend(self.changes.edge(values::relationship(&found)?));
+        }
+        if resume.is_none() {
+            let is_wanted = |edge: &&Arc<Relationship>| kinds.is_empty() || kinds.contains(&edge.kind);
+            items.extend(self.changes.new_edges().filter(is_wanted).cloned());
+        }
+        Ok(Page { items, resume })
+    }
+}
+
+impl Transactions {
+    /// The next page of each part, from memory where the reader is informed. `None`: it has not tried to be.
+    pub(super) async fn pages(
+        &self,
+        scan: &Scan,
+        parts: &[Part],
+        mut view: View<'_>,
+        is_informed: Option<bool>,
+    ) -> Result<Vec<NodePage>, ClusterError> {
+        let recalls = scan.is_kept
+            && match is_informed {
+                Some(is_informed) => is_informed,
+                None => {
+                    self.inform(parts.iter().map(|part| PartitionId(part.partition)).collect(), &mut view)
+                        .await
+                }
+            };
+        let (number, labels, question) =
+            (view.number, Arc::<[String]>::from(&scan.labels[..]), scan.question());
+        let name = |part: &Part| PageOf {
+            partition: PartitionId(part.partition),
+            labels: Arc::clone(&labels),
+            after: part.after.clone(),
+        };
+        let recall =
+            |part| recalls.then(|| self.remembered.read().page(&name(part), number).cloned()).flatten();
+        let mut pages: Vec<_> = parts.iter().map(recall).collect();
+        let missed: Vec<usize> = (0..parts.len()).filter(|place| pages[*place].is_none()).collect();
+        let asks: Vec<_> = missed.iter().map(|place| parts[*place].ask(&question)).collect();
+        for (place, answer) in missed.into_iter().zip(self.ask(&asks, view).await?) {
+            let page = page_of(answer)?;
+            if recalls {
+                self.remembered.write().keep_page(name(&parts[place]), page.clone(), number);
+            }
+            if page.items.len() >= FIRST_PAGE as usize {
+                // The driver may need this thread.
+                tokio::task::yield_now().await;
+            }
+            pages[place] = Some(page);
+        }
+        Ok(pages.into_iter().flatten().collect())
+    }
+}

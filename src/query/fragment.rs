@@ -1,0 +1,110 @@
+//! The beginning of a statement, which can run where the nodes are.
+
+use std::sync::Arc;
+
+use super::{
+    context::Context,
+    error::Error,
+    lower::lower,
+    plan::{Operator, Plan},
+    pool::Pool,
+    procedures::Procedures,
+    run::{Run, run_over},
+    syntax,
+    value::{Map, Node, Value},
+};
+
+/// What is to be made of nodes, without asking the graph: filters, projections, a limit, partial aggregates. It may be applied to
+/// the nodes of a scan in any portions; the statement makes its result of all their rows.
+///
+/// It is written in Cypher, so that programs of different versions mean the same by it.
+#[derive(Clone, Debug)]
+pub struct Fragment {
+    text: Arc<str>,
+    plan: Arc<Plan>,
+    columns: usize,
+    pub(crate) parameters: Map,
+}
+
+/// A page of a scan through a [`Fragment`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Scanned {
+    /// What the fragment has made of some nodes.
+    pub rows: Vec<Vec<Value>>,
+    /// The others, which it has not seen.
+    pub nodes: Vec<Arc<Node>>,
+    /// Where the next page begins. `None`: this is the last one.
+    pub resume: Option<Vec<u8>>,
+}
+
+impl Fragment {
+    /// Reads clauses that work on nodes `n`.
+    ///
+    /// # Errors
+    ///
+    /// Where they are no Cypher, need the graph, or could make more rows than they get.
+    pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
+        let lowered = lower(&syntax::parse(&format!("UNWIND $nodes AS n {text}"))?, &Procedures::default())?;
+        let is_allowed = |operator: &Operator| {
+            matches!(
+                operator,
+                Operator::Filter(_)
+                    | Operator::Extend(_)
+                    | Operator::Project { .. }
+                    | Operator::Distinct(_)
+                    | Operator::Aggregate { .. }
+                    | Operator::Sort { .. }
+                    | Operator::Limit { .. }
+            )
+        };
+        match &lowered.plan[..] {
+            [Operator::Unwind { slot: 0, .. }, plan @ ..] if plan.iter().all(is_allowed) => Ok(Self {
+                text: text.into(),
+                plan: Arc::new(plan.to_vec()),
+                columns: lowered.columns.len(),
+                parameters,
+            }),
+            _ => Err(Error::run(
+                Error::SEMANTIC,
+                "",
+                "A fragment only filters, projects, sorts and aggregates",
+            )),
+        }
+    }
+
+    /// Its clauses.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// What their `$names` stand for.
+    #[must_use]
+    pub fn parameters(&self) -> &Map {
+        &self.parameters
+    }
+
+    /// Whether the first nodes may be enough for the statement.
+    #[must_use]
+    pub fn may_end_early(&self) -> bool {
+        self.plan.iter().any(|operator| matches!(operator, Operator::Limit { .. }))
+            && !self.plan.iter().any(|operator| matches!(operator, Operator::Sort { .. }))
+    }
+
+    /// Its rows for some nodes.
+    ///
+    /// # Errors
+    ///
+    /// Where an expression fails, or the rows take too much memory.
+    pub fn apply(
+        &self,
+        nodes: Vec<Arc<Node>>,
+        context: Context,
+        pool: Pool,
+    ) -> Result<Vec<Vec<Value>>, Error> {
+        let mut run = Run::new(context, self.parameters.clone(), super::Schema::default(), 0, pool);
+        let mut rows = run_over(&self.plan, nodes, &mut run)?;
+        rows.iter_mut().for_each(|row| row.resize(self.columns, Value::Null));
+        Ok(rows)
+    }
+}
