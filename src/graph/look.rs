@@ -323,6 +323,11 @@ impl<V: ReadView> Looking<'_, V> {
 
     fn node_like(&mut self, of: u32, filter: &Filter, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
         let found = match rows::table_of(key) {
+            Some(LABELLED) if !row.is_empty() => {
+                let node =
+                    Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?);
+                self.moment.seen(Stored::of_row(node, rows::node_key(self.group, node), row)?)?
+            }
             Some(LABELLED | VALUED) => {
                 let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
                 self.moment.node(Cid::from_digest(*identity))?
@@ -495,6 +500,9 @@ impl<V: ReadView> Looking<'_, V> {
                 if page.len() < ROWS_AT_ONCE { Flow::Continue(()) } else { Flow::Break(()) }
             })?;
             let is_last = page.len() < ROWS_AT_ONCE;
+            if rows::table_of(prefix) == Some(LABELLED) {
+                self.fetch_nodes(&mut page)?;
+            }
             for (key, row) in &page {
                 if let Some(Until::Place(until)) = &self.look.until
                     && place(key) > *until
@@ -513,6 +521,28 @@ impl<V: ReadView> Looking<'_, V> {
                 _ => return Ok(Flow::Continue(())),
             }
         }
+    }
+
+    /// Puts the rows of nodes in the place of their label's, which are empty. Both lie in the same order, and passing a row costs
+    /// a tenth of seeking one: so this goes on while enough of the nodes have the label.
+    fn fetch_nodes(&self, page: &mut [(Vec<u8>, Bytes)]) -> Result<(), StoreError> {
+        const PASSED_MAX: usize = 8;
+        let first = page.first().and_then(|(key, _)| key.last_chunk()).filter(|_| page.len() > PASSED_MAX);
+        let Some(first) = first.map(|node| rows::node_key(self.group, Cid::from_digest(*node))) else {
+            return Ok(());
+        };
+        let range = KeyRange { start: first, ..KeyRange::prefix(&rows::key(self.group, NODE, &[])) };
+        let (mut fetched, mut passed, mut bytes) = (0, 0, 0);
+        self.view.scan(&range, Order::Ascending, &mut |key, row| {
+            if page[fetched].0.last_chunk::<32>() == key.last_chunk() {
+                page[fetched].1 = Bytes::copy_from_slice(row);
+                fetched += 1;
+            }
+            (passed, bytes) = (passed + 1, bytes + row.len());
+            let goes_on =
+                fetched < page.len() && passed <= PASSED_MAX * (fetched + 2) && bytes < ANSWER_BYTES_MAX;
+            if goes_on { Flow::Continue(()) } else { Flow::Break(()) }
+        })
     }
 
     /// All intents, with the places of their entities.

@@ -503,3 +503,12 @@ fn a_hop_leaves_out_only_what_nobody_misses() {
         ("MATCH (:Old)--()--(b) RETURN DISTINCT b.name", &["'Ann'", "'Bob'", "'Rome'"]),
     ]);
 }
+
+#[test]
+fn rows_that_share_a_subquery_see_what_those_before_have_written() {
+    check(&[
+        ("UNWIND [1, 1, 2] AS i CALL (i) { MERGE (m:M {i: i}) ON CREATE SET m.c = 1 ON MATCH SET m.c = m.c + 1 }
+          WITH count(*) AS all MATCH (m:M) RETURN all, m.c", &["3 | 2", "3 | 1"]),
+        ("MATCH (n:Person)--() CALL { WITH n DETACH DELETE n } WITH count(*) AS all MATCH (m) RETURN all, m.name", &["7 | 'Rome'"]),
+    ]);
+}

@@ -177,10 +177,17 @@ impl Stage {
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.gather("CALL", &mut session.run)? else { return Ok(self.inbox.wait()) };
-        for row in &mut rows {
+        let is_at_once = list.is_none() && keeps_order(plan);
+        if is_at_once {
+            rows.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
+            for rows in rows.chunks(BATCH) {
+                self.run_out(plan, arguments(rows), session).await?;
+            }
+        }
+        for row in rows.iter_mut().filter(|_| !is_at_once) {
             session.run.changes.refresh(&mut row.values);
             let Some((list, slot)) = list else {
-                self.run_out(plan, row.values.clone(), session).await?;
+                self.run_out(plan, vec![row.values.clone()], session).await?;
                 continue;
             };
             let items = match evaluate(list, &mut row.values, &session.run.env())? {
@@ -195,7 +202,7 @@ impl Stage {
                 let mut values = row.values.clone();
                 put(&mut values, *slot, item.clone());
                 session.run.changes.refresh(&mut values);
-                self.run_out(plan, values, session).await?;
+                self.run_out(plan, vec![values], session).await?;
             }
         }
         rows.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
@@ -206,10 +213,10 @@ impl Stage {
     async fn run_out<G: Graph>(
         &self,
         plan: &Plan,
-        row: Values,
+        rows: Vec<Values>,
         session: &mut Session<G>,
     ) -> Result<(), Error> {
-        let mut pipeline = Pipeline::new(plan, self.place + 1, vec![row]);
+        let mut pipeline = Pipeline::new(plan, self.place + 1, rows);
         while pipeline.next(plan, session).await?.is_some() {}
         pipeline.close(&mut session.run);
         Ok(())
@@ -239,6 +246,12 @@ impl Stage {
         self.state = State::Count(BTreeMap::new());
         Ok(Output::Rows(rows))
     }
+}
+
+/// Whether a plan does for many rows at once what it does for one after the other: then they share its questions to the graph.
+fn keeps_order(plan: &Plan) -> bool {
+    let only_imports = |operator: &Operator| matches!(operator, Operator::Project { items, .. } if items.iter().all(|item| matches!(item, Expr::Slot(_))));
+    matches!(&plan[..], [before @ .., Operator::Merge(_) | Operator::Delete { detaches: true, .. }] if before.iter().all(only_imports))
 }
 
 /// An outer row with the columns of an inner one.
