@@ -327,6 +327,20 @@ impl KotobaCluster {
         self.shared.execute(operation, partition).await
     }
 
+    /// The same with labels, types of properties or an edge's key. Also tells whether the entity was created, changed or
+    /// there already, which a cluster below feature level 4 may not know.
+    ///
+    /// # Errors
+    /// See [`ClusterError`].
+    pub async fn execute_marked(
+        &self,
+        operation: Operation,
+        details: OperationDetails,
+        marks: crate::graph::Marks,
+    ) -> Result<(Receipt, Option<crate::graph::Change>), ClusterError> {
+        self.shared.execute_marked(convert::canonical(operation, details)?, marks).await
+    }
+
     /// The same as one request of a client that outlives this call: `(client_id, request_id)` names it for
     /// ever. Repeating it, here or at another node, also after the application itself has crashed, takes
     /// effect at most once and gives the first outcome, as long as the partition remembers it

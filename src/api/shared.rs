@@ -14,7 +14,7 @@ use tokio::{
 use super::members::Members;
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::GraphOperation,
+    graph::{Change, GraphOperation, Marks, single::Extras},
     limits::EVENTS_MAX,
     node::{
         service::{Services, Serving},
@@ -27,7 +27,7 @@ use crate::{
         cluster::{ClusterEvent, NodeId, ReplicationHealth},
         config::{ClusterConfig, MembershipConfig, ReplicationConfig, Tuning},
     },
-    wire::entities::receipt_from_wire,
+    wire::entities::{change_from_wire, receipt_from_wire},
 };
 
 /// How often the heartbeats are looked at, at least.
@@ -104,6 +104,23 @@ impl Shared {
         receipt_from_wire(response)
     }
 
+    /// The same with marks.
+    pub(super) async fn execute_marked(
+        &self,
+        operation: GraphOperation,
+        marks: Marks,
+    ) -> Result<(Receipt, Option<Change>), ClusterError> {
+        let extras = Extras { marks, ..Extras::default() };
+        crate::wire::marks::check(&extras, &operation)?;
+        let services = self.services()?;
+        let serving = self.opened(&services).await?;
+        let turn = serving.own_session.turn().await?;
+        let write = Write { session: turn.session(), operation, hint: None, extras };
+        let response = serving.coordinator.execute_write(write).await;
+        let change = change_from_wire(response.change());
+        Ok((receipt_from_wire(response)?, change))
+    }
+
     /// Carries out an operation under a name of the caller's.
     pub(super) async fn execute_as(
         &self,
@@ -114,7 +131,7 @@ impl Shared {
         session.check()?;
         let services = self.services()?;
         let serving = self.opened(&services).await?;
-        let write = Write { session, operation, hint: partition };
+        let write = Write::new(session, operation, partition);
         receipt_from_wire(serving.coordinator.execute_write(write).await)
     }
 

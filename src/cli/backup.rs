@@ -21,7 +21,7 @@ use crate::{
     client::{Client, routes::address_of, v1},
     error::{ClusterError, ErrorCode},
     node::backup::{MANIFEST, Manifest, SavedPartition, Unfinished, file_name, inspect, unwritable},
-    placement::PartitionId,
+    placement::{PartitionId, Registers},
     runtime::tasks,
 };
 
@@ -38,27 +38,49 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let began = Instant::now();
     let cluster = client.refresh().await?;
     let unfinished = Unfinished::begin(&args.directory)?;
-    let progress = Progress::new("backup", u64::from(cluster.partition_count));
-    let partitions = (0..cluster.partition_count).map(PartitionId);
-    let (client, dir, progress) = (&client, unfinished.path(), &progress);
-    let saving = partitions.map(|partition| async move {
-        let saved = save(client, partition, dir).await?;
-        progress.one_more();
-        Ok::<_, ClusterError>(saved)
-    });
-    let saved: Vec<_> = stream::iter(saving).buffered(TOGETHER).try_collect().await?;
+    let (dir, mut begun) = (unfinished.path(), client.begin_backup().await?);
+    let mut saved = save_all(&client, cluster.partition_count, dir).await?;
+    if begun.number == 0 {
+        begun = client.begin_backup().await?;
+        if begun.number > 0 {
+            output::message("the cluster's first transaction has come between: the backup begins again");
+            saved = save_all(&client, cluster.partition_count, dir).await?;
+        }
+    }
+    let number = Some(begun.number).filter(|number| *number > 0);
+    let registers = if begun.registers.is_empty() {
+        Some(Registers::default())
+    } else {
+        Registers::decode(&begun.registers)
+    };
+    let later = || {
+        ClusterError::new(ErrorCode::ProtocolVersion, "the cluster runs a later version than this program")
+    };
+    let registers = registers.ok_or_else(later)?;
 
     let count = saved.len();
     let bytes: u64 = saved.iter().map(|partition| partition.bytes).sum();
-    Manifest::new(cluster.cluster_id, cluster.replication_factor, saved).write(dir)?;
+    Manifest::new(cluster.cluster_id, cluster.replication_factor, saved)
+        .with(number, &registers)
+        .write(dir)?;
     unfinished.finish(None, MANIFEST)?;
 
     let seconds = began.elapsed().as_secs_f64();
-    let summary = json!({ "partitions": count, "bytes": bytes, "seconds": seconds });
+    let summary = json!({ "partitions": count, "bytes": bytes, "seconds": seconds, "number": number });
     output::print(args.output.output, &summary, || {
         format!("{count} partitions, {bytes} bytes in {}, read back and verified", args.directory.display())
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn save_all(client: &Client, partitions: u32, dir: &Path) -> Result<Vec<SavedPartition>, ClusterError> {
+    let progress = &Progress::new("backup", u64::from(partitions));
+    let saving = (0..partitions).map(PartitionId).map(|partition| async move {
+        let saved = save(client, partition, dir).await?;
+        progress.one_more();
+        Ok::<_, ClusterError>(saved)
+    });
+    stream::iter(saving).buffered(TOGETHER).try_collect().await
 }
 
 /// Saves one partition, from whichever node that holds it has it to give.

@@ -6,7 +6,7 @@ use std::{
     future::Future,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -24,13 +24,17 @@ use super::{
 };
 use crate::{
     error::{ClusterError, Effect, ErrorCode},
+    graph::{Change, Marks},
     limits::CLIENT_ID_BYTES_MAX,
     net::{
         credentials::{Caller, Credentials, Signature},
         failure::{Reach, how_far},
     },
     placement::PartitionId,
-    wire::convert,
+    wire::{
+        convert,
+        entities::{change_from_wire, marks_to_wire},
+    },
 };
 
 /// What a write came to. Prints as the entity's CID.
@@ -78,6 +82,11 @@ pub(super) fn outcome_of(response: v1::ClientResponse) -> Result<Receipt, Cluste
     })
 }
 
+pub(crate) fn no_marks() -> ClusterError {
+    let what = "labels, types and equal edges need feature level 4: a member runs an earlier version, is away, or holds the level down";
+    ClusterError::new(ErrorCode::ProtocolVersion, what)
+}
+
 /// A connection to a cluster. Cheap to clone; the clones are one session.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -90,6 +99,8 @@ pub struct Client {
 struct Session {
     client_id: String,
     ids: Mutex<RequestIds>,
+    /// The largest number that an answer has named.
+    after: AtomicU64,
 }
 
 impl Session {
@@ -102,7 +113,7 @@ impl Session {
             Some(id) => id,
             None => random_client_id()?,
         };
-        Ok(Self { client_id, ids: Mutex::default() })
+        Ok(Self { client_id, ids: Mutex::default(), after: AtomicU64::new(0) })
     }
 }
 
@@ -116,6 +127,7 @@ pub(super) struct Shared {
     preferred: Mutex<usize>,
     /// The cluster is being asked for its nodes.
     refreshing: AtomicBool,
+    takes_marks: AtomicBool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -170,7 +182,14 @@ impl Client {
         let channels = Channels::new(options.connect_timeout, options.tls.as_ref(), signature)?;
         let routes = Mutex::new(Routes::new(endpoints));
         let refreshing = AtomicBool::new(false);
-        let shared = Shared { options, channels, routes, preferred: Mutex::new(0), refreshing };
+        let shared = Shared {
+            options,
+            channels,
+            routes,
+            preferred: Mutex::new(0),
+            refreshing,
+            takes_marks: AtomicBool::new(false),
+        };
         Ok(Self { session: Arc::new(session), shared: Arc::new(shared) })
     }
 
@@ -235,6 +254,45 @@ impl Client {
         self.write(Some(request_id), operation, partition, v1::Consistency::Strong).await
     }
 
+    /// Carries out one write with labels, types of properties or an edge's key, under a request id of the caller's own where
+    /// one is given. Also tells whether the entity was created, changed or there already, which a cluster below feature level 4
+    /// may not know.
+    ///
+    /// # Errors
+    /// As of [`Client::execute_as`]; marks where the cluster has a lower level.
+    pub async fn execute_marked(
+        &self,
+        request_id: Option<u64>,
+        operation: v1::Operation,
+        marks: Marks,
+        partition: Option<PartitionId>,
+    ) -> Result<(Receipt, Option<Change>), ClusterError> {
+        if !marks.is_empty() && !self.takes_marks().await? {
+            return Err(no_marks());
+        }
+        self.write_marked(request_id, operation, marks, partition, v1::Consistency::Strong).await
+    }
+
+    /// Whether all members can do feature level 4. One that cannot would leave marks out without a word.
+    pub(crate) async fn takes_marks(&self) -> Result<bool, ClusterError> {
+        if self.shared.takes_marks.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        let (status, needed) = (self.status().await?, crate::level::FeatureLevel::CATALOGUE.number());
+        let is_about_to = status.nodes.iter().all(|node| node.feature_level >= needed);
+        self.shared.takes_marks.store(status.feature_level >= needed, Ordering::Relaxed);
+        Ok(status.feature_level >= needed || is_about_to)
+    }
+
+    /// Later writes come after it.
+    pub(super) fn hear_of_number(&self, number: u64) {
+        self.session.after.fetch_max(number, Ordering::Relaxed);
+    }
+
+    pub(super) fn after(&self) -> u64 {
+        self.session.after.load(Ordering::Relaxed)
+    }
+
     /// Gives a write to whichever node takes it, without waiting until it is carried out: also where a partition has no
     /// quorum. Until it is delivered it is as safe as that node's disk. Writes on one entity that the same node took
     /// take effect in their order.
@@ -269,6 +327,17 @@ impl Client {
         partition: Option<PartitionId>,
         consistency: v1::Consistency,
     ) -> Result<Receipt, ClusterError> {
+        Ok(self.write_marked(request_id, operation, Marks::default(), partition, consistency).await?.0)
+    }
+
+    async fn write_marked(
+        &self,
+        request_id: Option<u64>,
+        operation: v1::Operation,
+        marks: Marks,
+        partition: Option<PartitionId>,
+        consistency: v1::Consistency,
+    ) -> Result<(Receipt, Option<Change>), ClusterError> {
         convert::check_depth(&operation)?;
         let ids = &self.session.ids;
         let (request_id, abandoned) = match request_id {
@@ -286,6 +355,8 @@ impl Client {
             operation: Some(operation),
             partition: partition.map(|partition| partition.0),
             consistency: consistency.into(),
+            after: self.after(),
+            marks: (!marks.is_empty()).then(|| marks_to_wire(marks)),
             ..Default::default()
         };
         // Any node takes what may be carried out later.
@@ -300,7 +371,7 @@ impl Client {
         &self,
         mut request: v1::ClientRequest,
         partition: Option<PartitionId>,
-    ) -> Result<Receipt, ClusterError> {
+    ) -> Result<(Receipt, Option<Change>), ClusterError> {
         let began = Instant::now();
         let (mut trace, mut backoff) = (Trace::default(), Backoff::default());
         loop {
@@ -328,7 +399,7 @@ impl Client {
         &self,
         address: &str,
         request: v1::ClientRequest,
-    ) -> Result<Receipt, ClusterError> {
+    ) -> Result<(Receipt, Option<Change>), ClusterError> {
         self.greet(address).await?;
         let mut service = self.shared.channels.service(address)?;
         let call = service.execute_operation(request);
@@ -341,7 +412,9 @@ impl Client {
         if response.success || !response.leader_address.is_empty() {
             self.routes().learn_leader(PartitionId(response.partition), &response.leader_address);
         }
-        outcome_of(response)
+        self.hear_of_number(response.number);
+        let change = change_from_wire(response.change());
+        Ok((outcome_of(response)?, change))
     }
 
     /// Asks nodes, one after the other, until one answers.

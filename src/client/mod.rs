@@ -30,6 +30,8 @@ mod statements;
 mod users;
 
 pub use crate::net::credentials::Credentials;
+#[cfg(not(madsim))]
+pub(crate) use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};
 pub use options::ClientOptions;
 pub use pipeline::{Completion, Job, Pipeline, PipelineOptions, Refusals};

@@ -1,5 +1,7 @@
 //! Reads. Each may be repeated at will, so each is tried on other nodes until the deadline.
 
+use std::collections::BTreeSet;
+
 use kotoba_db_cluster_proto::v1;
 
 use super::{channels::Service, connection::Client, failure::Purpose};
@@ -109,6 +111,7 @@ impl Client {
     ) -> Result<v1::GetEntityResponse, ClusterError> {
         let request = v1::GetEntityRequest { cid: cid.into(), options: from.options(), id: 0 };
         let answer = self.ask(from.route(), call!(get_entity, request)).await?;
+        self.hear_of_number(answer.number);
         Ok(v1::GetEntityResponse { entity: answer.entity.filter(|_| answer.found), ..answer })
     }
 
@@ -229,8 +232,36 @@ impl Client {
         let from = ReadFrom { partition: Some(partition), ..from };
         let (partition, options) = (partition.0, from.options());
         let kind = kind.map_or("", Kind::name).to_owned();
-        let request = v1::ScanRequest { partition, resume, limit, options, kind };
+        let request = v1::ScanRequest { partition, resume, limit, options, kind, keys: Vec::new() };
         self.ask(from.route(), call!(scan, request)).await
+    }
+
+    /// The living nodes of one partition that have one of these keys.
+    ///
+    /// # Errors
+    /// No answer within the deadline.
+    pub async fn nodes_by_keys(
+        &self,
+        partition: PartitionId,
+        keys: &BTreeSet<String>,
+        from: ReadFrom,
+    ) -> Result<Vec<v1::Entity>, ClusterError> {
+        let from = ReadFrom { partition: Some(partition), ..from };
+        let mut request = v1::ScanRequest {
+            partition: partition.0,
+            options: from.options(),
+            kind: Kind::Node.name().to_owned(),
+            keys: keys.iter().cloned().collect(),
+            ..v1::ScanRequest::default()
+        };
+        let (mut nodes, mut is_done) = (Vec::new(), keys.is_empty());
+        while !is_done {
+            let page = self.ask(from.route(), call!(scan, request)).await?;
+            // A node of an earlier version does not know the question.
+            nodes.extend(page.entities.into_iter().filter(|node| keys.contains(&node.key)));
+            (is_done, request.resume) = (page.done, page.resume);
+        }
+        Ok(nodes)
     }
 
     /// The cluster's state, from any node.
@@ -306,6 +337,33 @@ impl Client {
     pub async fn settle_refused(&self, address: &str, number: u64, again: bool) -> Result<(), ClusterError> {
         let request = v1::SettleRefusedRequest { number, again };
         self.ask_node_for(Purpose::Write, address, &call!(settle_refused, request)).await.map(drop)
+    }
+
+    /// What makes the partitions that are saved from now on one state.
+    ///
+    /// # Errors
+    /// Where no node can tell.
+    #[cfg(not(madsim))]
+    pub(crate) async fn begin_backup(&self) -> Result<v1::BeginBackupResponse, ClusterError> {
+        let mut last = ClusterError::NoLeader;
+        for address in self.addresses_to_try() {
+            let mut service = self.shared.channels.transactions(&address)?;
+            let call = service.begin_backup(v1::BeginBackupRequest {});
+            last = match tokio::time::timeout(self.shared.options.deadline, call).await {
+                Ok(Ok(begun)) => return Ok(begun.into_inner()),
+                // A node of release 0.1, whose cluster has no transactions.
+                Ok(Err(status))
+                    if status.code() == tonic::Code::Unimplemented
+                        && self.status().await?.feature_level
+                            < crate::level::FeatureLevel::TRANSACTIONS.number() =>
+                {
+                    return Ok(Default::default());
+                }
+                Ok(Err(status)) => Purpose::Read.failure(&status, &address),
+                Err(_) => Purpose::Read.no_answer(&address),
+            };
+        }
+        Err(last)
     }
 
     /// A partition's whole state, of the node at `address`, which must hold a replica.

@@ -28,6 +28,7 @@ pub enum Part {
 pub struct Statements {
     requests: mpsc::Sender<v1::TransactRequest>,
     answers: Streaming<v1::TransactResponse>,
+    client: Client,
 }
 
 impl Client {
@@ -56,7 +57,9 @@ impl Client {
         match timeout(self.shared.options.attempt_timeout, call).await {
             Err(_) => Err(Purpose::Read.no_answer(address)),
             Ok(Err(status)) => Err(Purpose::Read.failure(&status, address)),
-            Ok(Ok(answers)) => Ok(Statements { requests, answers: answers.into_inner() }),
+            Ok(Ok(answers)) => {
+                Ok(Statements { requests, answers: answers.into_inner(), client: self.clone() })
+            }
         }
     }
 }
@@ -114,7 +117,10 @@ impl Statements {
                 let row = |row: v1::DatumList| row.items.into_iter().map(value).collect::<Result<_, _>>();
                 Ok(Part::Rows(rows.rows.into_iter().map(row).collect::<Result<_, _>>()?))
             }
-            Some(Answer::Summary(summary)) => Ok(Part::Done(summary)),
+            Some(Answer::Summary(summary)) => {
+                self.client.hear_of_number(summary.number);
+                Ok(Part::Done(summary))
+            }
             Some(Answer::Error(error)) => Err(crate::error::of_statement(&error.code, &error.message)),
         }
     }

@@ -15,7 +15,10 @@ impl From<GraphError> for ClusterError {
             GraphError::TooLarge { .. } => ErrorCode::TooLarge,
             GraphError::SessionExpired => ErrorCode::SessionExpired,
             GraphError::RequestReused => ErrorCode::RequestReused,
-            GraphError::TooManyClients | GraphError::Locked { .. } => ErrorCode::Busy,
+            GraphError::TooManyClients | GraphError::Locked { .. } | GraphError::Guarded { .. } => {
+                ErrorCode::Busy
+            }
+            GraphError::Constraint => ErrorCode::Constraint,
             // The node that took the operation checked it: what is in the log is ours.
             GraphError::Malformed => ErrorCode::Internal,
         };

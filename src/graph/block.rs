@@ -125,7 +125,7 @@ pub struct VersionBlock {
 
 /// What a block says of its entity beside its properties. From feature level 3 on; a block without it has the bytes that it
 /// always had.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Marks {
     /// A node's labels.
     pub labels: BTreeSet<String>,
@@ -144,6 +144,12 @@ impl Marks {
             [NODE_3, rest @ ..] => !rest.starts_with(b"\x63key"),
             _ => true,
         }
+    }
+
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.count() == 0 && self.edge_key.is_none()
     }
 
     fn count(&self) -> usize {

@@ -25,6 +25,12 @@ const KIND_VERIFY: u8 = 1;
 pub(super) const KIND_LEVEL: u8 = 2;
 /// No [`Command`] either: see [`super::transaction`].
 pub(super) const KIND_TRANSACTION: u8 = 3;
+/// Stands before an operation: see [`super::single`].
+pub(super) const KIND_EXTRAS: u8 = 4;
+/// Stands before an entry of a transaction: see [`super::guard`].
+pub(super) const KIND_TERMS: u8 = 5;
+/// Tells a partition of constraints.
+pub(super) const KIND_DEFINE: u8 = 6;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;
@@ -180,6 +186,20 @@ pub(super) fn session_bytes(
     out.extend_from_slice(&request_id.0.to_le_bytes());
     out.extend_from_slice(&acked_below.0.to_le_bytes());
     out
+}
+
+/// An entry with something before it.
+pub(super) fn prefixed(kind: u8, prefix: &impl serde::Serialize, entry: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(32 + entry.len());
+    out.extend_from_slice(&[VERSION, kind]);
+    let mut out = postcard::to_extend(prefix, out).expect("plain data always encodes");
+    out.extend_from_slice(entry);
+    out.into()
+}
+
+/// Takes both apart.
+pub(super) fn split_prefix<T: serde::de::DeserializeOwned>(kind: u8, entry: &[u8]) -> Option<(T, &[u8])> {
+    postcard::take_from_bytes(entry.strip_prefix(&[VERSION, kind])?).ok()
 }
 
 /// The session of such an entry, and what stands behind it.

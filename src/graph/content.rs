@@ -168,7 +168,7 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
     }
     expected.close();
     let mut found = 0_u128;
-    for tables in [NODE..=rows::ENDED, OUT..=rows::VALUED] {
+    for tables in [NODE..=rows::ENDED, OUT..=rows::KEYED] {
         _ = plain(view, group, tables, None, &mut |key, row| {
             found = found.wrapping_add(row_sum(key, row));
             ControlFlow::Continue(())

@@ -16,7 +16,9 @@ use crate::{
     storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor},
 };
 
-const TABLES: u8 = 2;
+const TABLES: u8 = 3;
+/// The same without the rows of [`keys`](super::keys).
+const WITHOUT_KEYS: u8 = 2;
 
 /// What the state of a group is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,12 @@ pub(super) fn row(level: FeatureLevel, sums: Sums) -> (Bytes, u128) {
     }
 }
 
+/// Where a graph lacks the rows of keys: the row that says it has them.
+pub(super) fn with_keys(view: &impl ReadView, group: GroupId) -> Result<Option<Bytes>, StoreError> {
+    let row = view.get(&key(group))?.unwrap_or_default();
+    Ok(row.strip_prefix(&[WITHOUT_KEYS]).map(|rest| [&[TABLES], rest].concat().into()))
+}
+
 /// Whether a group has a graph in the rows of release 0.1. It can be read when [`super::GraphMachine::open`] has converted them.
 ///
 /// # Errors
@@ -64,8 +72,8 @@ impl State {
     pub(super) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
         let Some(row) = view.get(&key(group))? else { return Ok(Self::Rows) };
         let state = match row.split_first() {
-            Some((&TABLES, [])) => Some(Self::Content),
-            Some((&TABLES, content)) => content
+            Some((&(TABLES | WITHOUT_KEYS), [])) => Some(Self::Content),
+            Some((&(TABLES | WITHOUT_KEYS), content)) => content
                 .try_into()
                 .ok()
                 .map(|content| Self::Released { content: u128::from_le_bytes(content) }),

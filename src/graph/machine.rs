@@ -4,27 +4,25 @@
 //! order that differs between nodes. A call applies many entries and commits once: their effects, the new
 //! applied position and the new digest reach the store together, so a restart can repeat entries but never
 //! apply one twice. Entries of a batch see the effects of those before them.
-//!
-//! Identity rules (`docs/graph-format.md`): the CID of the first block names an entity for ever; an update
-//! appends a version; deletion is a version too; creating the same content again returns the living entity
-//! unchanged, or gives a deleted one its next life.
+
+use serde::de::DeserializeOwned;
 
 use crate::{
     graph::{
-        Cid, Generation, Kind,
-        block::{Block, EdgeBlock, Marks, VersionBlock},
-        command::{Command, Execute, Fingerprint, VerifyId},
+        command::{Command, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
         digest::{counts, row_sum},
+        guard::{Defined, Terms},
+        keys,
         layout::{self, State},
         level,
         living::Living,
-        operation::{Changes, GraphOperation},
-        outcome::{GraphError, Outcome, Receipt, decode_outcome, encode_outcome},
+        outcome::{GraphError, Outcome},
         overlay::Overlay,
         released,
-        rows::{self, Applied, When},
+        rows::{self, Applied},
         session::{Admission, Request, Sessions},
-        stored::{Next, Stored, Sums},
+        single::{Extras, Report},
+        stored::Sums,
         transaction::{self, Answer},
     },
     level::FeatureLevel,
@@ -58,6 +56,8 @@ pub struct GraphMachine {
     clock: Timestamp,
     sessions: Sessions,
     living: Living,
+    defined: Defined,
+    reports: Vec<Report>,
     answers: Vec<(Index, Answer)>,
 }
 
@@ -104,6 +104,8 @@ impl GraphMachine {
         // What a crash left of a conversion, or of an import.
         released::clear(store, group)?;
         store.end_group(released::waiting(group))?;
+        keys::fill(store, group)?;
+        let (defined, reports) = (Defined::of(store, group)?, Vec::new());
         let applied = rows::applied(store, group)?.ok_or(StoreError::NoState(group.0))?;
         let content = match State::of(store, group)? {
             State::Released { content } => content,
@@ -112,7 +114,7 @@ impl GraphMachine {
         let level = level::level_of(store, group)?;
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
         let (living, answers) = (Living::default(), Vec::new());
-        Ok(Self { group, applied, content, level, clock, sessions, living, answers })
+        Ok(Self { group, applied, content, level, clock, sessions, living, defined, reports, answers })
     }
 
     /// Remembers living nodes together with other machines.
@@ -158,6 +160,12 @@ impl GraphMachine {
         std::mem::take(&mut self.answers)
     }
 
+    /// One for each [`Effect::Operation`] of the last batch.
+    #[doc(hidden)]
+    pub fn take_reports(&mut self) -> impl Iterator<Item = Report> {
+        self.reports.drain(..)
+    }
+
     /// Applies entries in order and commits their effects in one batch. Entries without a payload (of kind
     /// Empty or Configuration) only move the applied position. Stops behind a verify marker: where the
     /// answer is shorter than `entries`, call again with the rest.
@@ -175,7 +183,10 @@ impl GraphMachine {
     ) -> Result<Vec<(Index, Effect)>, StoreError> {
         let mut position = self.applied.position;
         let mut effects = Vec::with_capacity(entries.len());
+        self.reports.clear();
         let mut applying = Applying {
+            defined: &mut self.defined,
+            reports: &mut self.reports,
             group: self.group,
             level: self.level,
             clock: self.clock,
@@ -227,7 +238,7 @@ impl GraphMachine {
 fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     let Some(Applied { position, .. }) = rows::applied(store, group)? else { return Ok(()) };
     // What a crash left of an earlier attempt.
-    for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::VALUED) {
+    for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::KEYED) {
         clear_prefix(store, &rows::key(group, table, &[]))?;
     }
     let sums = released::convert(store, group, group, |batch| store.commit(batch))?;
@@ -241,7 +252,9 @@ fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
 /// A batch that is being applied.
 pub(super) struct Applying<'s, S> {
     pub(super) group: GroupId,
-    level: FeatureLevel,
+    pub(super) level: FeatureLevel,
+    pub(super) defined: &'s mut Defined,
+    reports: &'s mut Vec<Report>,
     pub(super) clock: Timestamp,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
@@ -253,61 +266,54 @@ pub(super) struct Applying<'s, S> {
     pub(super) sums: Sums,
 }
 
-/// What an operation takes an entity for.
-#[derive(Clone, Copy)]
-enum Expected {
-    Node,
-    /// An edge whose target was in this life when it was read.
-    Edge {
-        target_generation: Generation,
-    },
-}
-
-impl Expected {
-    fn kind(self) -> Kind {
-        match self {
-            Self::Node => Kind::Node,
-            Self::Edge { .. } => Kind::Edge,
-        }
-    }
-}
-
-type Refusable<T> = Result<Result<T, GraphError>, StoreError>;
-
-/// Like `?` for the inner result of a [`Refusable`].
-macro_rules! permit {
-    ($refusable:expr) => {
-        match $refusable? {
-            Ok(value) => value,
-            Err(refusal) => return Ok(Err(refusal)),
-        }
-    };
-}
-
 impl<S: ReadView> Applying<'_, S> {
     fn entry(&mut self, sessions: &mut Sessions, index: Index, payload: &[u8]) -> Result<Effect, StoreError> {
         if payload.is_empty() {
             return Ok(Effect::Nothing);
         }
         self.index = index;
-        let effect = match Command::decode_with_fingerprint(payload) {
-            Ok((Command::Verify(id), _)) => Effect::Verify(id),
-            Ok((Command::Execute(execute), print)) => {
-                Effect::Operation(self.in_session(sessions, index, execute, print)?)
+        let effect = match self.command(sessions, payload)? {
+            Some(effect) => effect,
+            None => {
+                self.reports.push(Report::default());
+                Effect::Operation(Err(GraphError::Malformed))
             }
-            Err(_) => match level::of_entry(payload) {
-                Some(level) => self.raise(level)?,
-                None if self.has_transactions()
-                    && let Some((request, entry)) = transaction::decode(self.group, payload) =>
-                {
-                    self.transaction(sessions, request.as_ref(), entry)?;
-                    Effect::Nothing
-                }
-                None => Effect::Operation(Err(GraphError::Malformed)),
-            },
         };
         sessions.sweep(&mut self.overlay, index)?;
         Ok(effect)
+    }
+
+    /// Nothing: it is none at this level.
+    fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<Option<Effect>, StoreError> {
+        let (extras, command): (Extras, _) = self.prefix(KIND_EXTRAS, payload);
+        match Command::decode_with_fingerprint(command) {
+            Ok((Command::Verify(id), _)) => return Ok(Some(Effect::Verify(id))),
+            Ok((Command::Execute(execute), print)) if extras.check(&execute.operation).is_ok() => {
+                let (outcome, report) = self.operate(sessions, execute, print, &extras)?;
+                self.reports.push(report);
+                return Ok(Some(Effect::Operation(outcome)));
+            }
+            Ok(_) | Err(_) => {}
+        }
+        if let Some(level) = level::of_entry(payload) {
+            return self.raise(level).map(Some);
+        }
+        if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
+            let outcome = self.define(guard)?;
+            self.answers.push((self.index, Ok(outcome)));
+            return Ok(Some(Effect::Nothing));
+        }
+        let (terms, entry) = self.prefix(KIND_TERMS, payload);
+        let decoded = transaction::decode(self.group, entry).filter(|_| self.has_transactions());
+        let Some((request, entry)) = decoded else { return Ok(None) };
+        self.transaction(sessions, request.as_ref(), &terms, entry)?;
+        Ok(Some(Effect::Nothing))
+    }
+
+    /// What stands before an entry, if it does and the level allows it, and the rest.
+    fn prefix<'p, T: DeserializeOwned + Default>(&self, kind: u8, payload: &'p [u8]) -> (T, &'p [u8]) {
+        let split = split_prefix(kind, payload).filter(|_| self.level >= FeatureLevel::CATALOGUE);
+        split.unwrap_or_else(|| (T::default(), payload))
     }
 
     /// Levels never go down, and leaders may enter the same one twice.
@@ -319,32 +325,7 @@ impl<S: ReadView> Applying<'_, S> {
         Ok(Effect::Nothing)
     }
 
-    fn in_session(
-        &mut self,
-        sessions: &mut Sessions,
-        index: Index,
-        execute: Execute,
-        print: Fingerprint,
-    ) -> Result<Outcome, StoreError> {
-        let Execute { client_id, request_id, acked_below, operation } = execute;
-        let request = Request::new(client_id, request_id, acked_below, print);
-        match sessions.admit(&mut self.overlay, &request, index)? {
-            Admission::Answer(Ok(outcome)) => {
-                decode_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))
-            }
-            Admission::Answer(Err(refusal)) => Ok(Err(refusal)),
-            Admission::New => {
-                let outcome = self.operation(operation, index)?;
-                if !matches!(outcome, Err(GraphError::Locked { .. })) {
-                    let encode = |out: &mut Vec<u8>| encode_outcome(&outcome, out);
-                    sessions.remember(&mut self.overlay, &request, index, encode);
-                }
-                Ok(outcome)
-            }
-        }
-    }
-
-    fn has_transactions(&self) -> bool {
+    pub(super) fn has_transactions(&self) -> bool {
         self.level >= FeatureLevel::TRANSACTIONS
     }
 
@@ -352,6 +333,7 @@ impl<S: ReadView> Applying<'_, S> {
         &mut self,
         sessions: &mut Sessions,
         request: Option<&Request>,
+        terms: &Terms,
         entry: transaction::Entry,
     ) -> Result<(), StoreError> {
         let index = self.index;
@@ -362,7 +344,7 @@ impl<S: ReadView> Applying<'_, S> {
             }
             Admission::Answer(Err(refusal)) => Err(refusal),
             Admission::New => {
-                let outcome = txn::apply(self, self.group, entry)?;
+                let outcome = self.on_terms(sessions, terms, entry)?;
                 if outcome.is_final() {
                     let encode = |out: &mut Vec<u8>| transaction::encode_outcome(&outcome, out);
                     sessions.remember(&mut self.overlay, request, index, encode);
@@ -373,204 +355,4 @@ impl<S: ReadView> Applying<'_, S> {
         self.answers.push((index, answer));
         Ok(())
     }
-
-    /// Whether no transaction has locked a row.
-    fn is_free(&mut self, row: &[u8], cid: Cid) -> Refusable<()> {
-        let is_locked = self.has_transactions() && self.holder_of(row)?.is_some();
-        Ok(if is_locked { Err(GraphError::Locked { cid }) } else { Ok(()) })
-    }
-
-    /// The same for a node's row, whose key is only made where there can be transactions.
-    fn is_node_free(&mut self, node: Cid) -> Refusable<()> {
-        if self.has_transactions() {
-            self.is_free(&rows::node_key(self.group, node), node)
-        } else {
-            Ok(Ok(()))
-        }
-    }
-
-    fn operation(&mut self, operation: GraphOperation, index: Index) -> Result<Outcome, StoreError> {
-        match operation {
-            GraphOperation::CreateNode { block } => self.create_node(&block, index),
-            GraphOperation::UpdateNode { cid, changes } => self.update(cid, Expected::Node, changes, index),
-            GraphOperation::UpdateEdge { cid, changes, target_generation } => {
-                self.update(cid, Expected::Edge { target_generation }, changes, index)
-            }
-            GraphOperation::DeleteNode { cid } => self.delete(cid, Expected::Node, index),
-            GraphOperation::DeleteEdge { cid, target_generation } => {
-                self.delete(cid, Expected::Edge { target_generation }, index)
-            }
-            GraphOperation::CreateEdge { source, target, label, properties, target_generation } => {
-                let edge = EdgeBlock {
-                    label,
-                    source,
-                    target,
-                    source_generation: Generation::FIRST,
-                    target_generation,
-                    properties,
-                };
-                self.create_edge(edge, index)
-            }
-        }
-    }
-
-    fn create_node(&mut self, block: &[u8], index: Index) -> Result<Outcome, StoreError> {
-        let cid = Cid::of(block);
-        permit!(self.is_node_free(cid));
-        let Some(node) = self.node(cid)? else {
-            let block = bytes::Bytes::copy_from_slice(block);
-            Stored::begin_node(self.group, cid, block, When::at(index), &mut self.overlay, &mut self.sums);
-            self.living.add(cid);
-            return Ok(Ok(Receipt { cid, version: cid, index }));
-        };
-        if !node.head.deleted {
-            return Ok(Ok(Receipt { cid, version: node.version(), index }));
-        }
-        let properties = decode(block)?.into_properties();
-        self.append(node, Change::Revive(properties), index)
-    }
-
-    fn create_edge(&mut self, mut edge: EdgeBlock, index: Index) -> Result<Outcome, StoreError> {
-        permit!(self.is_node_free(edge.source));
-        edge.source_generation = permit!(self.life_of(edge.source));
-        if edge.target_generation == Generation::NONE {
-            return Ok(Err(GraphError::EndpointMissing { cid: edge.target }));
-        }
-        let block = edge.encode().map_err(|_| StoreError::Damaged("an operation"))?;
-        let cid = Cid::of(&block);
-        let key = rows::out_key(self.group, edge.source, &edge.label, cid);
-        permit!(self.is_free(&key, cid));
-        match Stored::edge_at(cid, key, |key| self.overlay.get(key.to_vec()))? {
-            None => {
-                let when = When::at(index);
-                Stored::begin_edge(self.group, cid, &edge, block, when, &mut self.overlay, &mut self.sums);
-                Ok(Ok(Receipt { cid, version: cid, index }))
-            }
-            Some(stored) if !stored.head.deleted => Ok(Ok(Receipt { cid, version: stored.version(), index })),
-            Some(stored) => self.append(stored, Change::Revive(edge.properties), index),
-        }
-    }
-
-    fn update(
-        &mut self,
-        cid: Cid,
-        expected: Expected,
-        changes: Changes,
-        index: Index,
-    ) -> Result<Outcome, StoreError> {
-        let entity = permit!(self.living(cid, expected));
-        let (block, mut marks) =
-            Block::decode_with_marks(&entity.block).map_err(|_| StoreError::Damaged("a block"))?;
-        marks.edge_key = None;
-        if !marks.types.is_empty() {
-            let is_changed = |name: &String| changes.set.contains_key(name) || changes.unset.contains(name);
-            marks.types.retain(|name, _| !is_changed(name));
-        }
-        let mut properties = block.into_properties();
-        changes.apply_to(&mut properties);
-        self.append(entity, Change::Update(properties, marks), index)
-    }
-
-    /// The edges of a node need no change: they name a life of it that is over then.
-    fn delete(&mut self, cid: Cid, expected: Expected, index: Index) -> Result<Outcome, StoreError> {
-        let entity = permit!(self.living(cid, expected));
-        self.append(entity, Change::Delete, index)
-    }
-
-    fn node(&mut self, identity: Cid) -> Result<Option<Stored>, StoreError> {
-        Stored::node(self.group, identity, |key| self.overlay.get(key.to_vec()))
-    }
-
-    /// The life in which an edge's source is.
-    fn life_of(&mut self, node: Cid) -> Refusable<Generation> {
-        if self.living.holds(node) {
-            return Ok(Ok(Generation::FIRST));
-        }
-        let Some(Stored { head, .. }) = self.node(node)? else {
-            return Ok(Err(GraphError::EndpointMissing { cid: node }));
-        };
-        if head.deleted {
-            return Ok(Err(GraphError::EndpointDeleted { cid: node }));
-        }
-        if head.generation == Generation::FIRST {
-            self.living.add(node);
-        }
-        Ok(Ok(head.generation))
-    }
-
-    fn edge(&mut self, identity: Cid) -> Result<Option<Stored>, StoreError> {
-        Stored::edge(self.group, identity, |key| self.overlay.get(key.to_vec()))
-    }
-
-    /// An entity that may be changed.
-    fn living(&mut self, cid: Cid, expected: Expected) -> Refusable<Stored> {
-        let (found, other) = match expected {
-            Expected::Node => (self.node(cid)?, Kind::Edge),
-            Expected::Edge { .. } => (self.edge(cid)?, Kind::Node),
-        };
-        let Some(entity) = found else {
-            let is_other = match other {
-                Kind::Node => self.node(cid)?.is_some(),
-                Kind::Edge => self.edge(cid)?.is_some(),
-            };
-            return Ok(Err(if is_other {
-                GraphError::WrongKind { cid, expected: expected.kind() }
-            } else {
-                GraphError::NotFound { cid }
-            }));
-        };
-        permit!(self.is_free(&entity.key, cid));
-        if entity.head.deleted {
-            return Ok(Err(GraphError::Deleted { cid }));
-        }
-        if let Expected::Edge { target_generation } = expected {
-            let ends = entity.head.target.ok_or(StoreError::Damaged("an edge"))?;
-            let (source, ..) = rows::parse_edge_key(&entity.key)?;
-            let source = self.node(source)?.ok_or(StoreError::Damaged("an edge's source"))?.head;
-            // An edge lives only while the lives of its ends do.
-            if source.living() != Some(ends.source_generation) || target_generation != ends.target_generation
-            {
-                return Ok(Err(GraphError::Deleted { cid }));
-            }
-        }
-        Ok(Ok(entity))
-    }
-
-    /// Appends a version to an entity.
-    fn append(&mut self, mut entity: Stored, change: Change, index: Index) -> Result<Outcome, StoreError> {
-        let (identity, previous) = (entity.identity, entity.version());
-        let generation = match &change {
-            Change::Revive(_) => entity.head.generation.next(),
-            Change::Update(..) | Change::Delete => entity.head.generation,
-        };
-        let (deleted, properties, marks) = match change {
-            Change::Delete => (true, Default::default(), Marks::default()),
-            Change::Revive(properties) => (false, properties, Marks::default()),
-            Change::Update(properties, marks) => (false, properties, marks),
-        };
-        let block = VersionBlock { identity, previous, generation, deleted, properties };
-        let block = block.encode_with(&marks).map_err(|_| StoreError::Damaged("an entity's properties"))?;
-        if block.len() > ENTITY_BYTES_MAX {
-            return Ok(Err(GraphError::TooLarge { cid: identity }));
-        }
-        let version = Cid::of(&block);
-        let next = Next { version, generation, deleted, when: When::at(index) };
-        if deleted && !mutant!(M179) {
-            self.living.remove(identity);
-        }
-        entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)?;
-        Ok(Ok(Receipt { cid: identity, version, index }))
-    }
-}
-
-/// What a new version does.
-enum Change {
-    /// Labels stay, and the types of properties that do.
-    Update(crate::graph::Properties, Marks),
-    Delete,
-    Revive(crate::graph::Properties),
-}
-
-fn decode(block: &[u8]) -> Result<Block, StoreError> {
-    Block::decode(block).map_err(|_| StoreError::Damaged("a block"))
 }

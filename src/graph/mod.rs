@@ -10,11 +10,16 @@ mod cid;
 mod command;
 mod content;
 mod cursor;
+#[doc(hidden)]
+pub mod cut;
 mod dag_cbor;
 pub mod digest;
+#[doc(hidden)]
+pub mod guard;
 mod index;
 #[cfg(feature = "node")]
 pub mod json;
+mod keys;
 mod layout;
 mod level;
 mod living;
@@ -23,6 +28,7 @@ pub mod look;
 mod machine;
 #[doc(hidden)]
 pub mod moment;
+mod operate;
 mod operation;
 mod outcome;
 mod overlay;
@@ -32,6 +38,8 @@ mod rows;
 #[cfg(feature = "node")]
 pub(crate) mod sample;
 mod session;
+#[doc(hidden)]
+pub mod single;
 pub mod snapshot;
 mod stored;
 #[doc(hidden)]
@@ -53,7 +61,7 @@ pub use self::{
     operation::{
         Changes, GraphOperation, Operation, OperationDetails, OperationError, RoutingKey, routing_key,
     },
-    outcome::{GraphError, Outcome, Receipt},
+    outcome::{Change, GraphError, Outcome, Receipt},
     rows::{Applied, applied, group_prefix},
     session::{CLIENTS_MAX, FORGOTTEN_ENTRIES, IDLE_ENTRIES},
     value::{Properties, Value, ValueError, canonical_properties},

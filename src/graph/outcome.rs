@@ -16,6 +16,36 @@ pub struct Receipt {
     pub index: Index,
 }
 
+/// What an operation did to its entity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub enum Change {
+    /// It was not there, or deleted, and lives now.
+    Created,
+    /// It has a new version.
+    Changed,
+    /// It was deleted.
+    Deleted,
+    /// It was there as asked for: nothing was written.
+    Unchanged,
+    /// It was created like this before, and has other properties by now: nothing was written.
+    ChangedSince,
+}
+
+impl Change {
+    /// Its name in answers.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Changed => "changed",
+            Self::Deleted => "deleted",
+            Self::Unchanged => "unchanged",
+            Self::ChangedSince => "changed since",
+        }
+    }
+}
+
 /// Why an operation was refused when it was applied. It changed no entity. All but the session's own
 /// refusals are remembered as the request's outcome, so that a repeat gets the same answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,6 +113,15 @@ pub enum GraphError {
         /// What is locked.
         cid: Cid,
     },
+    /// The operation changes what a constraint is about. A transaction may carry it out under the same id.
+    #[error("{cid} is under a constraint; next: try again in a moment")]
+    Guarded {
+        /// The node.
+        cid: Cid,
+    },
+    /// That transaction found that it would break the constraint.
+    #[error("the operation would break a constraint; next: change its values")]
+    Constraint,
 }
 
 /// What came of an operation.
@@ -105,6 +144,8 @@ impl GraphError {
             Self::TooManyClients => 10,
             Self::Malformed => 11,
             Self::Locked { .. } => 12,
+            Self::Guarded { .. } => 13,
+            Self::Constraint => 14,
         }
     }
 
@@ -118,8 +159,13 @@ impl GraphError {
             | Self::EndpointMissing { cid }
             | Self::EndpointDeleted { cid }
             | Self::TooLarge { cid }
-            | Self::Locked { cid } => Some(*cid),
-            Self::SessionExpired | Self::RequestReused | Self::TooManyClients | Self::Malformed => None,
+            | Self::Locked { cid }
+            | Self::Guarded { cid } => Some(*cid),
+            Self::SessionExpired
+            | Self::RequestReused
+            | Self::TooManyClients
+            | Self::Malformed
+            | Self::Constraint => None,
         }
     }
 
@@ -139,6 +185,8 @@ impl GraphError {
             10 => Self::TooManyClients,
             11 => Self::Malformed,
             12 => Self::Locked { cid: cid? },
+            13 => Self::Guarded { cid: cid? },
+            14 => Self::Constraint,
             _ => return None,
         })
     }
@@ -189,14 +237,14 @@ mod tests {
         let (cid, version) = (Cid::of(b"a"), Cid::of(b"b"));
         let receipt = Receipt { cid, version: cid, index: Index(7) };
         let mut outcomes = vec![Ok(receipt), Ok(Receipt { version, ..receipt })];
-        outcomes.extend((1..=12).map(|code| Err(GraphError::from_code(code, Some(cid)).expect("a code"))));
+        outcomes.extend((1..=14).map(|code| Err(GraphError::from_code(code, Some(cid)).expect("a code"))));
         for outcome in outcomes {
             let mut bytes = Vec::new();
             encode_outcome(&outcome, &mut bytes);
             assert_eq!(decode_outcome(&bytes), Some(outcome));
             assert_eq!(decode_outcome(&bytes[..bytes.len() - 1]).filter(|read| *read == outcome), None);
         }
-        assert_eq!(GraphError::from_code(13, Some(cid)), None);
+        assert_eq!(GraphError::from_code(15, Some(cid)), None);
         assert_eq!(GraphError::from_code(1, None), None);
     }
 }

@@ -4,15 +4,18 @@
 //! is checked here, the target lives elsewhere and is the caller's to check: an edge is visible only while
 //! [`EdgeEnds::target_generation`] is the generation of the living target ([`living_generation`]).
 
-use std::ops::ControlFlow;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use bytes::Bytes;
 
 use crate::{
     graph::{
-        Block, Cid, Generation, Kind, Properties, Value,
+        Block, Cid, Generation, Kind, Marks, Properties, Value,
         cursor::Cursor,
-        dag_cbor,
+        dag_cbor, keys,
         level::level_of,
         released::{self, Entities},
         rows::{self, EDGE, FarEnd, Head, IN, KEY_PREFIX, NODE, OUT, VERSION, label_part},
@@ -359,7 +362,53 @@ pub fn living_of_kind(
     kind: Option<Kind>,
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
-    living_where(view, group, page, kind, &[], |_| true)
+    marked_of_kind(view, group, kind, page, &mut BTreeMap::new())
+}
+
+/// The same, and what the blocks say beside their properties, where they do.
+pub(crate) fn marked_of_kind(
+    view: &impl ReadView,
+    group: GroupId,
+    kind: Option<Kind>,
+    page: &Page,
+    marks: &mut BTreeMap<Cid, Marks>,
+) -> Result<PageOf<Entity>, StoreError> {
+    living_where(view, group, page, kind, &[], |_| true, marks)
+}
+
+/// The living nodes that have one of these keys.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn by_keys(
+    view: &impl ReadView,
+    group: GroupId,
+    wanted: &BTreeSet<String>,
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    let is_wanted = |node: &Entity| matches!(&node.detail, Detail::Node { key: Some(key) } if !node.deleted && wanted.contains(key));
+    if level_of(view, group)? < FeatureLevel::CATALOGUE
+        || page.after.as_ref().is_some_and(|after| rows::table_of(after) != Some(rows::KEYED))
+    {
+        // A replica that does not know the question may go on, or has begun.
+        return living_where(view, group, page, Some(Kind::Node), &[], is_wanted, &mut BTreeMap::new());
+    }
+    let (mut room, mut items) = (Room::of(page), Vec::new());
+    for prefix in wanted.iter().map(|key| keys::prefix(group, key)).collect::<BTreeSet<_>>() {
+        if room.is_used_up() {
+            return Ok(PageOf { items, resume: Some(prefix) });
+        }
+        let after = page.after.as_deref().filter(|after| **after > *prefix);
+        let found = scan(view, &KeyRange::prefix(&prefix), after, &mut room, size_of_entity, |key, _| {
+            let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
+            Ok(entity(view, group, Cid::from_digest(*identity))?.filter(is_wanted))
+        })?;
+        items.extend(found.items);
+        if found.resume.is_some() {
+            return Ok(PageOf { items, resume: found.resume });
+        }
+    }
+    Ok(PageOf { items, resume: None })
 }
 
 /// The living entities whose property `name` equals `value`.
@@ -374,7 +423,35 @@ pub fn by_property(
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
     let trace = trace_of(name, value);
-    living_where(view, group, page, None, &trace, |entity| entity.properties.get(name) == Some(value))
+    let has = |entity: &Entity| entity.properties.get(name) == Some(value);
+    living_where(view, group, page, None, &trace, has, &mut BTreeMap::new())
+}
+
+/// The same by the index, where only nodes with labels have the property. Pages end where those of a scan could.
+#[cfg(feature = "node")]
+pub(super) fn by_index(
+    view: &impl ReadView,
+    group: GroupId,
+    prefix: &[u8],
+    (name, value): (&str, &Value),
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    let after = page.after.as_ref().map(|after| [prefix, &after[KEY_PREFIX..]].concat());
+    let found = scan(
+        view,
+        &KeyRange::prefix(prefix),
+        after.as_deref(),
+        &mut Room::of(page),
+        size_of_entity,
+        |key, _| {
+            let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
+            Ok(entity(view, group, Cid::from_digest(*identity))?
+                .filter(|node| node.properties.get(name) == Some(value)))
+        },
+    )?;
+    let resume =
+        found.resume.map(|key| rows::key(group, NODE, &[key.get(prefix.len()..).unwrap_or_default()]));
+    Ok(PageOf { resume, ..found })
 }
 
 /// What a block with this property contains: blocks have one encoding.
@@ -405,10 +482,8 @@ pub fn edges_with_label(
     label: &str,
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
-    living_where(view, group, page, Some(Kind::Edge), &[], |entity| match &entity.detail {
-        Detail::Edge(ends) => ends.label == label,
-        Detail::Node { .. } => false,
-    })
+    let has = |entity: &Entity| matches!(&entity.detail, Detail::Edge(ends) if ends.label == label);
+    living_where(view, group, page, Some(Kind::Edge), &[], has, &mut BTreeMap::new())
 }
 
 /// Nodes lie by identity, edges by source. Only blocks that contain `trace` are decoded: most of a scan is spent on what
@@ -420,6 +495,7 @@ fn living_where(
     kind: Option<Kind>,
     trace: &[u8],
     wanted: impl Fn(&Entity) -> bool,
+    marked: &mut BTreeMap<Cid, Marks>,
 ) -> Result<PageOf<Entity>, StoreError> {
     let is_by_identity = match &page.after {
         Some(after) => rows::table_of(after) == Some(released::FIRST),
@@ -439,12 +515,15 @@ fn living_where(
         if head.deleted {
             return Ok(None);
         }
-        let entity = entity_of(key, head, block)?;
+        let (entity, marks) = marked_entity_of(key, head, block)?;
         let is_visible = wanted(&entity)
             && match &entity.detail {
                 Detail::Node { .. } => true,
                 Detail::Edge(ends) => sources.lives(ends.source, ends.source_generation)?,
             };
+        if is_visible && !marks.is_empty() {
+            marked.insert(entity.cid, marks);
+        }
         Ok(is_visible.then_some(entity))
     };
     let nodes = KeyRange::prefix(&rows::key(group, NODE, &[]));
@@ -609,7 +688,11 @@ impl<'p> Room<'p> {
 
 /// An entity from its row. Whether an edge's source lives is not looked at.
 pub(super) fn entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<Entity, StoreError> {
-    let block = decode(block)?;
+    marked_entity_of(key, head, block).map(|(entity, _)| entity)
+}
+
+fn marked_entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<(Entity, Marks), StoreError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
     let Head { deleted, generation, index, version, target, key: node_key, number: _ } = head;
     let (cid, detail) = match (target, &block) {
         (Some(target), _) => {
@@ -620,7 +703,7 @@ pub(super) fn entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<Entity, 
         (None, _) => (rows::parse_node_key(key)?, Detail::Node { key: node_key }),
     };
     let (version, properties) = (version.unwrap_or(cid), block.into_properties());
-    Ok(Entity { cid, version, deleted, generation, detail, properties, index })
+    Ok((Entity { cid, version, deleted, generation, detail, properties, index }, marks))
 }
 
 fn edge_range(group: GroupId, table: u8, of: Option<(Cid, Option<&str>)>) -> KeyRange {

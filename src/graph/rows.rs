@@ -41,6 +41,8 @@ pub(crate) const IN: u8 = 0x29;
 pub(crate) const LABELLED: u8 = 0x2a;
 /// Nodes with labels by the values of their properties.
 pub(crate) const VALUED: u8 = 0x2b;
+/// Nodes by their keys.
+pub(crate) const KEYED: u8 = 0x2c;
 /// Sessions by client.
 pub(crate) const SESSION: u8 = 0x30;
 /// Outcomes by client and request.
@@ -53,6 +55,8 @@ pub(crate) const INTENT: u8 = 0x33;
 pub(crate) const HELD: u8 = 0x34;
 /// Transactions that are decided here.
 pub(crate) const RECORD: u8 = 0x35;
+/// What constraints there are: see `guard`.
+pub(crate) const GUARD: u8 = 0x36;
 
 /// Bytes of a key before what identifies the row.
 pub(crate) const KEY_PREFIX: usize = 5;
@@ -75,7 +79,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
 
 /// Whether a row is one of an entity's.
 pub(crate) fn is_of_graph(key: &[u8]) -> bool {
-    matches!(table_of(key), Some(NODE..=ENDED | OUT..=VALUED))
+    matches!(table_of(key), Some(NODE..=ENDED | OUT..=KEYED))
 }
 
 /// The prefix of all rows of a group.

@@ -134,6 +134,12 @@ impl SessionRow {
     }
 }
 
+/// The row of a session that has lost some outcomes.
+pub(super) fn row_without(row: &[u8], lost: u32) -> Result<Bytes, StoreError> {
+    let row = SessionRow::decode(row)?;
+    Ok(SessionRow { outcomes: row.outcomes.saturating_sub(lost), ..row }.encode())
+}
+
 /// A remembered request: its id and what its outcome's row adds to the digest.
 #[derive(Clone, Copy, Debug)]
 struct Remembered {
@@ -157,7 +163,7 @@ struct Session {
 /// A request without its operation.
 pub(crate) struct Request {
     client: ClientKey,
-    client_id: String,
+    pub(super) client_id: String,
     request_id: RequestId,
     acked_below: RequestId,
     print: Fingerprint,

@@ -19,6 +19,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::{
     graph::{
         content,
+        cut::Cut,
         digest::{counts, row_sum},
         layout::{self, State},
         level, released,
@@ -274,8 +275,18 @@ pub fn import<S: GraphStore>(
     group: GroupId,
     reader: &mut (impl Read + Seek),
 ) -> Result<SnapshotHeader, ImportError> {
+    import_cut(store, group, reader, &Cut::default())
+}
+
+/// The same without what a cut leaves out.
+pub(crate) fn import_cut<S: GraphStore>(
+    store: &S,
+    group: GroupId,
+    reader: &mut (impl Read + Seek),
+    cut: &Cut,
+) -> Result<SnapshotHeader, ImportError> {
     let start = reader.stream_position()?;
-    let (header, version, level) = inspect_all(group, reader)?;
+    let (mut header, version, level) = inspect_all(group, reader)?;
     reader.seek(SeekFrom::Start(start + HEADER_BYTES as u64))?;
     if version == OF_ROWS && group != GroupId::META {
         import_released(store, header, reader)?;
@@ -287,7 +298,11 @@ pub fn import<S: GraphStore>(
         let mut batch = Batch::new();
         for (key, value) in items {
             match version {
-                OF_CONTENT => take(&mut builder, key, value, &mut batch)?,
+                OF_CONTENT => {
+                    if let Some(value) = cut.keep(&key, value)? {
+                        take(&mut builder, key, value, &mut batch)?;
+                    }
+                }
                 _ => batch.put(key, value),
             }
         }
@@ -298,7 +313,8 @@ pub fn import<S: GraphStore>(
     }
     let mut batch = Batch::new();
     if version == OF_CONTENT {
-        let (layout, _) = layout::row(level, builder.sums);
+        let (layout, digest) = layout::row(level, builder.sums);
+        header.digest = digest;
         batch.put(layout::key(group), layout);
     }
     finish(store, &header, batch)?;
@@ -383,6 +399,17 @@ impl Rows for Unwritten {
 }
 
 type Item = (Vec<u8>, Bytes);
+
+/// Shows all items of a stream.
+pub(super) fn each_item(
+    group: GroupId,
+    reader: &mut impl Read,
+    mut item: impl FnMut(Vec<u8>, &[u8]) -> Result<(), StoreError>,
+) -> Result<(), ImportError> {
+    let (_, version) = SnapshotHeader::read_with_version(reader)?;
+    let items = |items: Vec<Item>| Ok(items.into_iter().try_for_each(|(key, value)| item(key, &value))?);
+    read_items(reader, group, version, items).map(drop)
+}
 
 /// Reads the frames behind a header, checks them, and hands the items over frame by frame. Returns the
 /// digest of all.

@@ -11,7 +11,7 @@ use crate::{
         Block, Cid, Generation, Kind,
         block::{EdgeBlock, NodeBlock, VersionBlock},
         digest::version_sum,
-        index, released,
+        index, keys, released,
         rows::{self, FarEnd, Head, When},
     },
     raft::{GroupId, Index},
@@ -190,6 +190,9 @@ impl Stored {
         let head = Head::first(when, None);
         let stored = Self { identity, key: rows::node_key(group, identity), head, block };
         stored.begin(rows, sums);
+        if let Ok(Some(key)) = NodeBlock::key_of(&stored.block) {
+            rows.add(keys::row_key(group, key, identity), Bytes::new());
+        }
         for key in index::keys(group, identity, &stored.block) {
             rows.set(key, Bytes::new(), true);
         }

@@ -246,7 +246,7 @@ pub(crate) fn clock_of(view: &impl ReadView, group: GroupId) -> Result<Timestamp
     clock
 }
 
-fn parse_clock(row: &[u8]) -> Result<Timestamp, StoreError> {
+pub(super) fn parse_clock(row: &[u8]) -> Result<Timestamp, StoreError> {
     let number = row.try_into().map(u64::from_le_bytes);
     number.map(Timestamp).map_err(|_| StoreError::Damaged("a partition's clock"))
 }

@@ -465,6 +465,7 @@ impl<S: GraphStore> Loaded<S> {
             level: level.number().into(),
             numbers: held.numbers.into(),
             registers: watch::channel(Arc::new(held.registers)).0,
+            known: 0.into(),
             numbers_wanted,
             hints: RwLock::default(),
             log: wal_metrics,

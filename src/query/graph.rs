@@ -349,8 +349,63 @@ pub struct Index {
     pub properties: Vec<Arc<str>>,
     /// No two nodes may have the same values: it is a constraint.
     pub is_unique: bool,
+    /// Every node with the label must have these properties: that is a constraint too.
+    pub is_required: bool,
     /// How much of the graph it covers by now, from 0 to 1. A constraint holds when that is 1.
     pub progress: f64,
+}
+
+impl Index {
+    /// Whether it forbids anything.
+    #[must_use]
+    pub fn is_constraint(&self) -> bool {
+        self.is_unique || self.is_required
+    }
+
+    /// The values that a node must not share with another one. None where it lacks the label or a property.
+    #[must_use]
+    pub fn values_of(&self, node: &Node) -> Option<Vec<Value>> {
+        let values = self.properties.iter().map(|name| node.properties.get(name).cloned());
+        node.labels.contains(&self.label).then(|| values.collect()).flatten()
+    }
+
+    /// A property that a node must have and has not.
+    #[must_use]
+    pub fn lacking(&self, node: &Node) -> Option<&str> {
+        let lacking = self.properties.iter().find(|name| !node.properties.contains_key(*name));
+        lacking.filter(|_| self.is_required && node.labels.contains(&self.label)).map(|name| &**name)
+    }
+}
+
+impl SchemaChange {
+    /// Whether it makes a difference where there are these.
+    ///
+    /// # Errors
+    /// Where it does not, and was meant to.
+    pub fn is_needed(&self, known: &[Index]) -> Result<bool, Failure> {
+        let (may_be_needless, code, message) = match self {
+            Self::Create { index, if_missing } => {
+                let is_same = |known: &&Index| {
+                    known.name == index.name
+                        || **known
+                            == Index {
+                                name: Arc::clone(&known.name),
+                                progress: known.progress,
+                                ..index.clone()
+                            }
+                };
+                let Some(known) = known.iter().find(is_same) else { return Ok(true) };
+                let message = format!("{} is there already: add IF NOT EXISTS", known.name);
+                (if_missing, "Neo.ClientError.Schema.EquivalentSchemaRuleAlreadyExists", message)
+            }
+            Self::Drop { name, .. } if known.iter().any(|known| known.name == *name) => return Ok(true),
+            Self::Drop { name, if_there } => {
+                let message = format!("There is no index or constraint {name}: SHOW INDEXES lists them");
+                (if_there, "Neo.DatabaseError.Schema.SchemaRuleNotFound", message)
+            }
+        };
+        if *may_be_needless { Ok(false) } else { Err(Failure { code, message }) }
+    }
 }
 
 /// What a statement does to the schema.

@@ -42,7 +42,13 @@ impl MemoryGraph {
         name
     }
 
-    fn check_unique(&self, node: &Node) -> Result<(), Failure> {
+    fn check_constraints(&self, node: &Node) -> Result<(), Failure> {
+        if let Some((index, name)) = self.indexes.iter().find_map(|index| Some((index, index.lacking(node)?)))
+        {
+            let message =
+                format!("A node with label {} has no {name}: constraint {}", index.label, index.name);
+            return Err(failure("Neo.ClientError.Schema.ConstraintValidationFailed", message));
+        }
         for index in self.indexes.iter().filter(|index| index.is_unique && node.labels.contains(&index.label))
         {
             let value = |node: &Node, name| node.properties.get(name).cloned();
@@ -172,7 +178,7 @@ impl Graph for MemoryGraph {
         properties: Map,
     ) -> Result<Arc<Node>, Failure> {
         let node = Arc::new(Node { id: NodeId(self.name()), labels, properties });
-        self.check_unique(&node)?;
+        self.check_constraints(&node)?;
         self.nodes.insert(node.id, Arc::clone(&node));
         Ok(node)
     }
@@ -193,7 +199,7 @@ impl Graph for MemoryGraph {
     }
 
     async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
-        self.check_unique(&node)?;
+        self.check_constraints(&node)?;
         self.nodes.insert(node.id, Arc::new(node));
         Ok(())
     }
@@ -231,33 +237,22 @@ impl Graph for MemoryGraph {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        if !change.is_needed(&self.indexes)? {
+            return Ok(false);
+        }
         match change {
-            SchemaChange::Create { index, if_missing } => {
-                let is_same = |known: &Index| {
-                    known.name == index.name
-                        || (known.label == index.label && known.properties == index.properties)
-                };
-                if let Some(known) = self.indexes.iter().find(|known| is_same(known)) {
-                    let message = format!("{} is there already: add IF NOT EXISTS", known.name);
-                    let code = "Neo.ClientError.Schema.EquivalentSchemaRuleAlreadyExists";
-                    return if if_missing { Ok(false) } else { Err(failure(code, message)) };
-                }
+            SchemaChange::Create { index, .. } => {
                 self.indexes.push(Index { progress: 1.0, ..index });
                 let nodes: Vec<_> = self.nodes.values().cloned().collect();
-                let checked = nodes.iter().try_for_each(|node| self.check_unique(node));
+                let checked = nodes.iter().try_for_each(|node| self.check_constraints(node));
                 if checked.is_err() {
                     self.indexes.pop();
                 }
                 checked.map(|()| true)
             }
-            SchemaChange::Drop { name, if_there } => {
-                let before = self.indexes.len();
+            SchemaChange::Drop { name, .. } => {
                 self.indexes.retain(|index| index.name != name);
-                if self.indexes.len() < before || if_there {
-                    return Ok(self.indexes.len() < before);
-                }
-                let message = format!("There is no index or constraint {name}: SHOW INDEXES lists them");
-                Err(failure("Neo.DatabaseError.Schema.SchemaRuleNotFound", message))
+                Ok(true)
             }
         }
     }

@@ -36,6 +36,8 @@ mod value;
 #[cfg(all(feature = "node", not(madsim)))]
 pub(crate) use self::eval::functions::functions;
 #[cfg(feature = "node")]
+pub(crate) use self::eval::{Key, show};
+#[cfg(feature = "node")]
 pub(crate) use self::run::memory::weight;
 pub use self::{
     context::Context,

@@ -111,10 +111,16 @@ impl Procedures {
                 ]]
             }),
             report("db.indexes", &INDEX, |schema, _| {
-                schema.indexes.iter().enumerate().map(|(id, index)| index_row(id, index)).collect()
+                let indexes = schema
+                    .indexes
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, index)| index.is_unique || !index.is_required);
+                indexes.map(|(id, index)| index_row(id, index)).collect()
             }),
             report("db.constraints", &CONSTRAINT, |schema, _| {
-                let constraints = schema.indexes.iter().enumerate().filter(|(_, index)| index.is_unique);
+                let constraints =
+                    schema.indexes.iter().enumerate().filter(|(_, index)| index.is_constraint());
                 constraints.map(|(id, index)| constraint_row(id, index)).collect()
             }),
         ])
@@ -156,11 +162,15 @@ fn constraint_row(id: usize, index: &Index) -> Vec<Value> {
     vec![
         number(id + 1),
         Value::String(Arc::clone(&index.name)),
-        text("UNIQUENESS"),
+        text(match (index.is_unique, index.is_required) {
+            (true, true) => "NODE_KEY",
+            (true, false) => "UNIQUENESS",
+            (false, _) => "NODE_PROPERTY_EXISTENCE",
+        }),
         text("NODE"),
         texts([&index.label]),
         texts(&index.properties),
-        Value::String(Arc::clone(&index.name)),
+        if index.is_unique { Value::String(Arc::clone(&index.name)) } else { Value::Null },
         Value::Null,
     ]
 }

@@ -1,5 +1,6 @@
 //! What applications say and are told: settings, questions, answers.
 
+pub(crate) mod catalogue;
 pub mod cluster;
 pub mod config;
 mod freshness;

@@ -86,7 +86,7 @@ pub struct Version {
 }
 
 /// A question. Those that name no entity are answered by reading every partition: they take time
-/// in proportion to the graph.
+/// in proportion to the graph, but for a property that only nodes with labels have.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Query {
     /// One entity.

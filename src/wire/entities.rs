@@ -5,6 +5,7 @@ use kotoba_db_cluster_proto::v1;
 use super::{convert, errors};
 use crate::{
     error::{ClusterError, ErrorCode},
+    graph::{Change, Marks},
     placement::PartitionId,
     types::{Direction, Entity, EntityKind, Neighbor, Query, Receipt, Version},
 };
@@ -145,6 +146,32 @@ pub(crate) fn query_to_wire(query: &Query) -> v1::query_request::Query {
             })
         }
     }
+}
+
+pub(crate) fn marks_to_wire(Marks { labels, types, edge_key }: Marks) -> v1::Marks {
+    let (labels, types) = (labels.into_iter().collect(), types.into_iter().collect());
+    v1::Marks { labels, types, edge_key: edge_key.unwrap_or_default() }
+}
+
+pub(crate) fn marks_from_wire(v1::Marks { labels, types, edge_key }: v1::Marks) -> Marks {
+    let (labels, types) = (labels.into_iter().collect(), types.into_iter().collect());
+    Marks { labels, types, edge_key: Some(edge_key).filter(|key| !key.is_empty()) }
+}
+
+const CHANGES: [(Change, v1::Change); 5] = [
+    (Change::Created, v1::Change::Created),
+    (Change::Changed, v1::Change::Changed),
+    (Change::Deleted, v1::Change::Deleted),
+    (Change::Unchanged, v1::Change::Unchanged),
+    (Change::ChangedSince, v1::Change::ChangedSince),
+];
+
+pub(crate) fn change_to_wire(change: Option<Change>) -> v1::Change {
+    CHANGES.iter().find(|(ours, _)| Some(*ours) == change).map_or(v1::Change::Untold, |(_, wire)| *wire)
+}
+
+pub(crate) fn change_from_wire(change: v1::Change) -> Option<Change> {
+    CHANGES.iter().find(|(_, wire)| *wire == change).map(|(ours, _)| *ours)
 }
 
 /// What an operation gave back.

@@ -8,6 +8,8 @@ pub(crate) mod entities;
 #[cfg(feature = "node")]
 pub(crate) mod errors;
 #[cfg(feature = "node")]
+pub(crate) mod marks;
+#[cfg(feature = "node")]
 pub(crate) mod statements;
 
 #[cfg(feature = "node")]

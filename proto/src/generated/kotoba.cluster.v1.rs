@@ -129,6 +129,31 @@ pub struct ClientRequest {
     /// EVENTUAL: answered as soon as the asked node has it on its disk, and carried out when the partition can.
     #[prost(enumeration = "Consistency", tag = "7")]
     pub consistency: i32,
+    /// The largest `number` that the client was told: no query sees this write without what that answer was about.
+    #[prost(uint64, tag = "8")]
+    pub after: u64,
+    /// Those of a new entity. An update adds the labels. From feature level 4 on, and not with EVENTUAL.
+    #[prost(message, optional, tag = "9")]
+    pub marks: ::core::option::Option<Marks>,
+    /// An update that changes nothing writes no version. Likewise.
+    #[prost(bool, tag = "10")]
+    pub if_different: bool,
+}
+/// What an entity has beside its properties.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Marks {
+    /// Of a node.
+    #[prost(string, repeated, tag = "1")]
+    pub labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Properties that stand for a date, a duration and so on: docs/graph-format.md.
+    #[prost(map = "string, string", tag = "2")]
+    pub types: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Tells edges apart that are equal otherwise.
+    #[prost(string, tag = "3")]
+    pub edge_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientResponse {
@@ -163,6 +188,11 @@ pub struct ClientResponse {
     /// Between nodes: what came of an entry of a transaction, encoded as in the log.
     #[prost(bytes = "bytes", tag = "13")]
     pub transaction: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Change", tag = "14")]
+    pub change: i32,
+    /// For `after` of later requests.
+    #[prost(uint64, tag = "15")]
+    pub number: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactRequest {
@@ -337,6 +367,9 @@ pub struct Summary {
     /// Of EXPLAIN and PROFILE.
     #[prost(string, tag = "3")]
     pub plan: ::prost::alloc::string::String,
+    /// For `after` of later single writes.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatementError {
@@ -432,6 +465,9 @@ pub struct GetEntityResponse {
     pub error_message: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub error_code: ::prost::alloc::string::String,
+    /// For `after` of later requests.
+    #[prost(uint64, tag = "9")]
+    pub number: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetBlockRequest {
@@ -588,6 +624,9 @@ pub struct ScanRequest {
     /// "node" or "edge": only those; empty: both. Nodes of release 0.1 send both in any case.
     #[prost(string, tag = "5")]
     pub kind: ::prost::alloc::string::String,
+    /// Only nodes with one of these keys, found by an index. Nodes of earlier versions send others too.
+    #[prost(string, repeated, tag = "6")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {
@@ -599,6 +638,9 @@ pub struct ScanResponse {
     pub done: bool,
     #[prost(message, optional, tag = "4")]
     pub staleness: ::core::option::Option<Staleness>,
+    /// By CID, of the entities that have any. Not with `keys`.
+    #[prost(map = "string, message", tag = "5")]
+    pub marks: ::std::collections::HashMap<::prost::alloc::string::String, Marks>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmRequest {
@@ -630,6 +672,9 @@ pub struct LookupRequest {
     pub cids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "3")]
     pub options: ::core::option::Option<ReadOptions>,
+    /// For writers of edges, one for each node: the number of the edge, or 0 before it is written.
+    #[prost(uint64, repeated, tag = "4")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LookupResponse {
@@ -650,6 +695,18 @@ pub struct DrawResponse {
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// The registers, where they are later than that.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub registers: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginBackupRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginBackupResponse {
+    /// Snapshots that are taken from now on hold one state below it. 0: there was no transaction yet, so ask again
+    /// afterwards.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Indexes, constraints and users.
     #[prost(bytes = "bytes", tag = "2")]
     pub registers: ::prost::bytes::Bytes,
 }
@@ -1578,6 +1635,48 @@ impl NullValue {
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
             "NULL_VALUE" => Some(Self::NullValue),
+            _ => None,
+        }
+    }
+}
+/// What an operation did to its entity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Change {
+    /// It is queued, or the cluster has a feature level below 4.
+    Untold = 0,
+    Created = 1,
+    Changed = 2,
+    Deleted = 3,
+    /// It was there as asked for: nothing was written.
+    Unchanged = 4,
+    /// It was created like this before, and has other properties by now: nothing was written.
+    ChangedSince = 5,
+}
+impl Change {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Untold => "UNTOLD",
+            Self::Created => "CREATED",
+            Self::Changed => "CHANGED",
+            Self::Deleted => "DELETED",
+            Self::Unchanged => "UNCHANGED",
+            Self::ChangedSince => "CHANGED_SINCE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UNTOLD" => Some(Self::Untold),
+            "CREATED" => Some(Self::Created),
+            "CHANGED" => Some(Self::Changed),
+            "DELETED" => Some(Self::Deleted),
+            "UNCHANGED" => Some(Self::Unchanged),
+            "CHANGED_SINCE" => Some(Self::ChangedSince),
             _ => None,
         }
     }
@@ -4082,6 +4181,36 @@ pub mod transaction_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Before `BackupPartition`: what makes the partitions of a backup one state.
+        pub async fn begin_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginBackupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kotoba.cluster.v1.TransactionService/BeginBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "kotoba.cluster.v1.TransactionService",
+                        "BeginBackup",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Between nodes only: the next number for a transaction, from the node that leads the meta group.
         pub async fn draw(
             &mut self,
@@ -4182,6 +4311,14 @@ pub mod transaction_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::TransactRequest>>,
         ) -> std::result::Result<tonic::Response<Self::TransactStream>, tonic::Status>;
+        /// Before `BackupPartition`: what makes the partitions of a backup one state.
+        async fn begin_backup(
+            &self,
+            request: tonic::Request<super::BeginBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginBackupResponse>,
+            tonic::Status,
+        >;
         /// Between nodes only: the next number for a transaction, from the node that leads the meta group.
         async fn draw(
             &self,
@@ -4322,6 +4459,52 @@ pub mod transaction_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kotoba.cluster.v1.TransactionService/BeginBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginBackupSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::BeginBackupRequest>
+                    for BeginBackupSvc<T> {
+                        type Response = super::BeginBackupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::begin_backup(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginBackupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

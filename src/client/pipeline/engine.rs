@@ -24,8 +24,10 @@ use crate::{
         failure::{self, RequestName, Trace},
     },
     error::{ClusterError, ErrorCode},
+    graph::Change,
     limits::STREAM_IN_FLIGHT_MAX,
     placement::PartitionId,
+    wire::entities::change_from_wire,
 };
 
 /// Answers drained at a time.
@@ -42,7 +44,7 @@ const REST: Duration = Duration::from_secs(1);
 pub(super) struct Engine {
     client: Client,
     options: PipelineOptions,
-    on_completion: Box<dyn FnMut(Completion) + Send>,
+    on_completion: Box<dyn FnMut(Completion, Option<Change>) + Send>,
     window: Window,
     pending: VecDeque<Submission>,
     lanes: Vec<Lane>,
@@ -59,7 +61,7 @@ impl Engine {
     pub(super) fn new(
         client: Client,
         mut options: PipelineOptions,
-        on_completion: Box<dyn FnMut(Completion) + Send>,
+        on_completion: Box<dyn FnMut(Completion, Option<Change>) + Send>,
     ) -> Self {
         options.in_flight = options.in_flight.clamp(1, STREAM_IN_FLIGHT_MAX);
         let (events, inbox) = mpsc::channel(2 * DRAIN);
@@ -155,6 +157,8 @@ impl Engine {
             self.learn_leader(PartitionId(response.partition), &response.leader_address);
         }
         self.lanes[lane].backoff = Backoff::default();
+        self.client.hear_of_number(response.number);
+        let change = change_from_wire(response.change());
         match outcome_of(response) {
             Err(error) if failure::is_retryable(&error) => self.postpone(id, lane, error, now),
             Err(error)
@@ -162,12 +166,15 @@ impl Engine {
             {
                 self.stopped = true;
                 if let Some(began) = self.window.hold(id) {
-                    self.complete(id, Err(error), now - began);
+                    self.fail(id, error, now - began);
                 }
             }
             outcome => {
                 if let Some(flight) = self.window.remove(id) {
-                    self.complete(id, outcome, now - flight.began);
+                    (self.on_completion)(
+                        Completion { request_id: id, outcome, elapsed: now - flight.began },
+                        change,
+                    );
                 }
             }
         }
@@ -227,7 +234,7 @@ impl Engine {
             if let Some(flight) = self.window.remove(id) {
                 let request = RequestName { client_id: self.client.client_id(), request_id: id };
                 let error = flight.trace.give_up(now - flight.began, &request);
-                self.complete(id, Err(error), now - flight.began);
+                self.fail(id, error, now - flight.began);
             }
         }
         for (id, lane) in silent {
@@ -249,13 +256,8 @@ impl Engine {
         self.send(id, now);
     }
 
-    fn complete(
-        &mut self,
-        request_id: u64,
-        outcome: Result<crate::client::Receipt, ClusterError>,
-        elapsed: Duration,
-    ) {
-        (self.on_completion)(Completion { request_id, outcome, elapsed });
+    fn fail(&mut self, request_id: u64, error: ClusterError, elapsed: Duration) {
+        (self.on_completion)(Completion { request_id, outcome: Err(error), elapsed }, None);
     }
 
     fn send(&mut self, id: u64, now: Instant) {

@@ -25,9 +25,10 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use super::connection::{Client, Receipt};
 use crate::{
     error::{ClusterError, ErrorCode},
+    graph::{Change, Marks},
     limits::{SESSION_OUTCOMES_MAX, STREAM_IN_FLIGHT_MAX},
     placement::PartitionId,
-    wire::convert,
+    wire::{convert, entities::marks_to_wire},
 };
 
 const _: () = assert!(STREAM_IN_FLIGHT_MAX <= SESSION_OUTCOMES_MAX, "the span rule");
@@ -73,13 +74,34 @@ pub struct Job {
     partition: Option<PartitionId>,
     consistency: v1::Consistency,
     operation: v1::Operation,
+    marks: Option<v1::Marks>,
+    if_different: bool,
 }
 
 impl Job {
     /// A write under this id. Ids of one pipeline must rise, with gaps as one likes.
     #[must_use]
     pub fn new(request_id: u64, operation: v1::Operation, partition: Option<PartitionId>) -> Self {
-        Self { request_id, partition, consistency: v1::Consistency::Strong, operation }
+        Self {
+            request_id,
+            partition,
+            consistency: v1::Consistency::Strong,
+            operation,
+            marks: None,
+            if_different: false,
+        }
+    }
+
+    /// The same write with labels, types of properties or an edge's key. The cluster must have feature level 4.
+    #[must_use]
+    pub fn marked(self, marks: Marks) -> Self {
+        Self { marks: (!marks.is_empty()).then(|| marks_to_wire(marks)), ..self }
+    }
+
+    /// The same update, which writes no version where it changes nothing. Likewise.
+    #[must_use]
+    pub fn if_different(self) -> Self {
+        Self { if_different: true, ..self }
     }
 
     /// The same write, answered at this consistency level.
@@ -114,13 +136,13 @@ struct Submission {
 pub struct Pipeline {
     jobs: mpsc::Sender<Submission>,
     engine: JoinHandle<()>,
-    client_id: String,
+    client: Client,
     last_id: u64,
 }
 
 impl fmt::Debug for Pipeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pipeline").field("client_id", &self.client_id).finish_non_exhaustive()
+        f.debug_struct("Pipeline").field("client_id", &self.client.client_id()).finish_non_exhaustive()
     }
 }
 
@@ -130,12 +152,20 @@ impl Pipeline {
     pub fn start(
         client: &Client,
         options: PipelineOptions,
-        on_completion: impl FnMut(Completion) + Send + 'static,
+        mut on_completion: impl FnMut(Completion) + Send + 'static,
+    ) -> Self {
+        Self::start_telling(client, options, move |completion, _| on_completion(completion))
+    }
+
+    /// The same, and `on_completion` hears what each write did, as of [`Client::execute_marked`].
+    pub fn start_telling(
+        client: &Client,
+        options: PipelineOptions,
+        on_completion: impl FnMut(Completion, Option<Change>) + Send + 'static,
     ) -> Self {
         let (jobs, queue) = mpsc::channel(QUEUE);
-        let client_id = client.client_id().to_owned();
         let engine = engine::Engine::new(client.clone(), options, Box::new(on_completion));
-        Self { jobs, engine: tokio::spawn(engine.run(queue)), client_id, last_id: 0 }
+        Self { jobs, engine: tokio::spawn(engine.run(queue)), client: client.clone(), last_id: 0 }
     }
 
     /// Hands over one write; waits while the window is full.
@@ -151,7 +181,10 @@ impl Pipeline {
         }
         self.last_id = job.request_id;
         let request = v1::ClientRequest {
-            client_id: self.client_id.clone(),
+            client_id: self.client.client_id().to_owned(),
+            after: self.client.after(),
+            marks: job.marks,
+            if_different: job.if_different,
             request_id: job.request_id,
             operation: Some(job.operation),
             partition: job.partition.map(|partition| partition.0),

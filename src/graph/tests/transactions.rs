@@ -1,5 +1,7 @@
 //! Transactions on real blocks.
 
+mod constraints;
+
 use std::io::Cursor;
 
 use super::*;

@@ -3,7 +3,7 @@
 //! A census has every name that entities have had since it was taken, with two that had it. A reader looks at those: if each
 //! name is still borne at its number, these are exactly the names that there are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{read_some, shorter};
 use crate::{
@@ -28,6 +28,8 @@ const NAMES_MAX: usize = 2048;
 pub(super) struct Census {
     /// The keys of the first and the last entity that was seen with a name: one outlives the other in most graphs.
     bearers: BTreeMap<Name, [Vec<u8>; 2]>,
+    /// Properties that a search by plain values would miss in the index.
+    unindexed: BTreeSet<String>,
     /// Of nodes, and of edges.
     unread: [Option<KeyRange>; 2],
     /// Readers up to this number may see versions that were gone before it was taken.
@@ -45,7 +47,7 @@ impl Census {
     /// Begins one. No batch may be under way.
     pub(super) fn new(group: GroupId) -> Self {
         let unread = [NODE, OUT].map(|table| Some(KeyRange::prefix(&rows::key(group, table, &[]))));
-        Self { bearers: BTreeMap::new(), unread, clock: Timestamp::ZERO }
+        Self { bearers: BTreeMap::new(), unindexed: BTreeSet::new(), unread, clock: Timestamp::ZERO }
     }
 
     /// A row is written.
@@ -63,7 +65,10 @@ impl Census {
 
     fn add(&mut self, key: &[u8], block: &[u8]) -> Result<(), StoreError> {
         if self.bearers.len() < NAMES_MAX {
-            for name in names_of(key, block)? {
+            for (name, is_indexed) in names_of(key, block)? {
+                if !is_indexed && !self.unindexed.contains(&name.text) {
+                    self.unindexed.insert(name.text.clone());
+                }
                 let [_, last] = self.bearers.entry(name).or_insert_with(|| [key.to_vec(), Vec::new()]);
                 key.clone_into(last);
             }
@@ -119,7 +124,13 @@ impl Census {
         for (own, other) in self.unread.iter_mut().zip(&copy.unread) {
             *own = shorter(own.as_ref(), other.as_ref());
         }
+        self.unindexed.extend(copy.unindexed.iter().cloned());
         self.clock = self.clock.max(copy.clock);
+    }
+
+    /// Whether the index has every entity that has this property now.
+    pub(super) fn is_indexed(&self, property: &str) -> bool {
+        self.covers(Timestamp(u64::MAX)) && !self.unindexed.contains(property)
     }
 
     /// Whether it has every name that a reader at this number can see.
@@ -146,7 +157,7 @@ impl Census {
                     return Ok(false);
                 }
             }
-            Ok(names_of(key, &seen.block)?.contains(name))
+            Ok(names_of(key, &seen.block)?.iter().any(|(borne, _)| borne == name))
         };
         let mut names = Names::default();
         for (name, [first, last]) in self.bearers.iter().filter(|(name, _)| name.of_edges == of_edges) {
@@ -160,15 +171,23 @@ impl Census {
     }
 }
 
-/// The names in a version of the entity whose row has this key.
-fn names_of(key: &[u8], block: &[u8]) -> Result<Vec<Name>, StoreError> {
+/// The names in a version of the entity whose row has this key, and for properties whether the index has their plain values.
+fn names_of(key: &[u8], block: &[u8]) -> Result<Vec<(Name, bool)>, StoreError> {
     let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
     if matches!(&block, Block::Version(version) if version.deleted) {
         return Ok(Vec::new());
     }
     let of_edges = rows::table_of(key) == Some(OUT);
     let kind = if of_edges { Some(rows::parse_edge_key(key)?.1.to_owned()) } else { None };
+    let has_labels = !marks.labels.is_empty();
+    let is_indexed = |name: &Name| name.is_label || (has_labels && !marks.types.contains_key(&name.text));
     let labels = marks.labels.into_iter().chain(kind).map(|text| Name { of_edges, is_label: true, text });
     let properties = block.into_properties().into_keys().map(|text| Name { of_edges, is_label: false, text });
-    Ok(labels.chain(properties).collect())
+    Ok(labels
+        .chain(properties)
+        .map(|name| {
+            let is_indexed = is_indexed(&name);
+            (name, is_indexed)
+        })
+        .collect())
 }

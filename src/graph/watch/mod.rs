@@ -8,6 +8,7 @@
 
 mod census;
 mod news;
+mod search;
 mod sieves;
 
 use std::{

@@ -19,6 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -27,22 +28,28 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::snapshot::{self, ImportError, SnapshotHeader},
+    graph::{
+        cut::Cut,
+        snapshot::{self, ImportError, SnapshotHeader},
+    },
     level::FeatureLevel,
-    placement::{GenesisMember, MetaGroup, NodeId, PartitionId},
+    placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, RegisterChange, Registers},
     raft::Position,
     runtime::fs::{self, File},
     storage::{
         graph_store::GraphStore,
         wal::{DataDirLock, LOCK_FILE, LogId, OsDisk, WalOptions, WalWriter},
     },
-    types::config::Tuning,
+    txn::Timestamp,
+    types::{catalogue::Catalogue, config::Tuning},
 };
 
 /// The file that makes a backup complete.
 pub(crate) const MANIFEST: &str = "backup.json";
 /// Of a backup with partitions above the first feature level: programs that cannot do more refuse it.
 const FORMAT_LEVELS: u32 = 2;
+/// Of one with a number or registers.
+const FORMAT_NUMBERED: u32 = 3;
 const FORMAT: u32 = 1;
 /// Where a directory's files are until all of them are there.
 const UNFINISHED: &str = "unfinished";
@@ -55,6 +62,12 @@ pub(crate) struct Manifest {
     /// The cluster that was saved.
     pub(crate) cluster_id: String,
     pub(crate) replication_factor: u32,
+    /// The backup is what the partitions hold below it. Without it: all they hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    number: Option<u64>,
+    /// The meta group's: indexes, constraints and users. Base64, with their CRC-32 behind them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    registers: Option<String>,
     /// In order of their numbers.
     pub(crate) partitions: Vec<SavedPartition>,
 }
@@ -78,7 +91,24 @@ impl Manifest {
     pub(crate) fn new(cluster_id: String, replication_factor: u32, partitions: Vec<SavedPartition>) -> Self {
         let is_first = |saved: &SavedPartition| saved.level == FeatureLevel::FIRST;
         let format = if partitions.iter().all(is_first) { FORMAT } else { FORMAT_LEVELS };
-        Self { format, cluster_id, replication_factor, partitions }
+        Self { format, cluster_id, replication_factor, number: None, registers: None, partitions }
+    }
+
+    /// The same with what the meta group has.
+    pub(crate) fn with(self, number: Option<u64>, registers: &Registers) -> Self {
+        let registers = (registers.version() > 0).then(|| {
+            let bytes = registers.encode();
+            BASE64.encode(&[&bytes[..], &crc32fast::hash(&bytes).to_le_bytes()].concat())
+        });
+        let format = if number.is_some() || registers.is_some() { FORMAT_NUMBERED } else { self.format };
+        Self { format, number, registers, ..self }
+    }
+
+    fn registers(&self) -> Option<Registers> {
+        let Some(text) = &self.registers else { return Some(Registers::default()) };
+        let bytes = BASE64.decode(text.as_bytes()).ok()?;
+        let (bytes, sum) = bytes.split_last_chunk()?;
+        Registers::decode(bytes).filter(|_| crc32fast::hash(bytes).to_le_bytes() == *sum)
     }
 
     /// Makes a backup complete whose files are durable.
@@ -101,10 +131,10 @@ impl Manifest {
         let path = dir.join(MANIFEST);
         let bytes = fs::read(&path).map_err(|error| unusable(&path, &error))?;
         let manifest: Self = serde_json::from_slice(&bytes).map_err(|error| unusable(&path, &error))?;
-        if (FORMAT..=FORMAT_LEVELS).contains(&manifest.format) {
+        if (FORMAT..=FORMAT_NUMBERED).contains(&manifest.format) {
             return Ok(manifest);
         }
-        let what = format!("it has format {}, this program reads up to {FORMAT_LEVELS}", manifest.format);
+        let what = format!("it has format {}, this program reads up to {FORMAT_NUMBERED}", manifest.format);
         Err(unusable(&path, &what))
     }
 }
@@ -141,6 +171,9 @@ pub(crate) struct Backup<'a> {
     manifest: &'a Manifest,
     /// The highest feature level of a partition.
     level: FeatureLevel,
+    /// One for each partition.
+    cuts: Vec<Cut>,
+    registers: Registers,
     /// Hears of each partition that was read.
     progress: &'a dyn Fn(),
 }
@@ -156,16 +189,41 @@ impl<'a> Backup<'a> {
         manifest: &'a Manifest,
         progress: &'a dyn Fn(),
     ) -> Result<Self, ClusterError> {
-        let mut level = FeatureLevel::FIRST;
+        let registers = manifest
+            .registers()
+            .ok_or_else(|| unusable(&dir.join(MANIFEST), &"its registers are damaged"))?;
+        let mut level = if registers.version() > 0 { FeatureLevel::CATALOGUE } else { FeatureLevel::FIRST };
+        let mut cuts = Vec::new();
         for (partition, saved) in (0..).map(PartitionId).zip(&manifest.partitions) {
             let found = inspect(dir, partition)?;
             level = level.max(found.level);
             if found != (SavedPartition { level: found.level, ..saved.clone() }) {
                 return Err(unusable(&dir.join(&saved.file), &"it is not the file that was saved"));
             }
+            let (path, below) = (dir.join(&saved.file), manifest.number.map(Timestamp));
+            let survey = || Cut::survey(partition.group(), &mut BufReader::new(File::open(&path)?), below);
+            let cut = if found.level < FeatureLevel::TRANSACTIONS { Ok(Cut::default()) } else { survey() };
+            cuts.push(cut.map_err(|error| unusable(&path, &error))?);
             progress();
         }
-        Ok(Self { dir, manifest, level, progress })
+        Ok(Self { dir, manifest, level, cuts, registers, progress })
+    }
+
+    /// What the new cluster's meta group begins with. Readers would miss what has a larger number than they get, and partitions
+    /// refuse writers who know earlier constraints than they do.
+    fn meta(&self, first: MetaGroup) -> Result<MetaGroup, ClusterError> {
+        let mut registers = self.registers.clone();
+        let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
+        if self.cuts.iter().any(|cut| cut.constraints != catalogue.version) {
+            catalogue.version =
+                self.cuts.iter().map(|cut| cut.constraints).fold(catalogue.version, u64::max) + 1;
+            // Until partitions have heard of them, single writes are not checked.
+            catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
+            let (read, value) = (registers.version(), catalogue.encode());
+            registers.apply(RegisterChange { register: Register::Catalogue, read, writer: 0, value });
+        }
+        let numbers = self.cuts.iter().map(|cut| cut.clock.0).max().unwrap_or(0);
+        Ok(MetaGroup::new(first.into_state(), self.level).with(numbers, registers))
     }
 
     /// Puts a partition's state into a store. Returns its log position.
@@ -178,9 +236,14 @@ impl<'a> Backup<'a> {
         partition: PartitionId,
     ) -> Result<Position, ClusterError> {
         let path = self.dir.join(file_name(partition));
-        let imported = File::open(&path)
-            .map_err(ImportError::Read)
-            .and_then(|file| snapshot::import(store, partition.group(), &mut BufReader::new(file)));
+        let imported = File::open(&path).map_err(ImportError::Read).and_then(|file| {
+            snapshot::import_cut(
+                store,
+                partition.group(),
+                &mut BufReader::new(file),
+                &self.cuts[partition.0 as usize],
+            )
+        });
         match imported {
             Ok(header) => {
                 (self.progress)();
@@ -218,7 +281,7 @@ impl<'a> Backup<'a> {
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&unfinished.path().join("wal"))?, options)?;
-        let first = MetaGroup::new(membership.first_state()?.into_state(), self.level);
+        let first = self.meta(membership.first_state()?)?;
         first_state::begin(&store, &mut writer, membership, &first, |store, partition| {
             self.import(store, partition)
         })?;

@@ -30,7 +30,7 @@ use crate::{
             snapshots::write_snapshot,
         },
     },
-    placement::{MetaState, PartitionId},
+    placement::{MetaState, PartitionId, Registers},
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
     storage::{
         graph_store::{GraphStore as _, TablesOptions, TablesStore},
@@ -101,6 +101,7 @@ struct Survivor {
     _lock: DataDirLock,
     peer: PeerId,
     meta: MetaState,
+    registers: Registers,
     store: TablesStore,
     recovery: Recovery,
 }
@@ -119,8 +120,9 @@ impl Survivor {
         let (writer, recovery) = WalWriter::open(OsDisk::open(&dir.join("wal"))?, options)?;
         writer.close()?;
         finish_installs(&store, &recovery, &dir.join("snapshots"))?;
-        let meta = machine::stored_meta(&store)?.map_or_else(|| membership.first_state(), Ok)?.into_state();
-        Ok(Self { dir: dir.into(), _lock: lock, peer: membership.peer, meta, store, recovery })
+        let meta = machine::stored_meta(&store)?.map_or_else(|| membership.first_state(), Ok)?;
+        let (registers, meta) = (meta.registers().clone(), meta.into_state());
+        Ok(Self { dir: dir.into(), _lock: lock, peer: membership.peer, meta, registers, store, recovery })
     }
 
     /// Its replica of a group and the end of its log, where nothing of that is damaged.
@@ -323,7 +325,11 @@ impl Plan {
         fs::remove_dir_all(&workshop).map_err(|error| {
             ClusterError::new(ErrorCode::File, format!("{}: {error}", workshop.display()))
         })?;
-        Manifest::new(self.cluster_id.clone(), self.replication_factor, saved).write(unfinished.path())?;
+        let registers =
+            survivors.0.iter().map(|survivor| survivor.registers.clone()).max_by_key(Registers::version);
+        Manifest::new(self.cluster_id.clone(), self.replication_factor, saved)
+            .with(None, &registers.unwrap_or_default())
+            .write(unfinished.path())?;
         unfinished.finish(None, MANIFEST)
     }
 }

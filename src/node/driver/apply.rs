@@ -173,6 +173,7 @@ impl<V: Send + 'static> Driver<V> {
                         state.set_applied(index, digest);
                         state.clock = clock;
                     }
+                    self.shared.learn_number(clock);
                     self.look_at_gate(group);
                     self.log.applied(group, index);
                     self.step_group(group, Input::Applied(index));

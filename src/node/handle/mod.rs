@@ -30,7 +30,7 @@ use self::{
     status::{GroupFault, GroupStatus},
 };
 use crate::{
-    graph::{Outcome, transaction::Answer},
+    graph::{Outcome, single::Report, transaction::Answer},
     level::FeatureLevel,
     placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Registers},
     raft::{
@@ -146,7 +146,7 @@ pub(crate) struct Applied {
 #[derive(Clone, Debug)]
 pub(crate) enum AppliedOutcome {
     /// The graph's answer.
-    Graph(Outcome),
+    Graph(Outcome, Report),
     /// The meta group's answer.
     Meta(Result<MetaOutcome, LevelRefusal>),
     /// A marker: members keep their state at its index for a comparison.
@@ -179,6 +179,8 @@ pub(crate) struct Shared {
     pub(crate) level: AtomicU32,
     /// Up to where numbers for transactions are reserved. It only rises.
     pub(crate) numbers: AtomicU64,
+    /// The largest number of which this node knows that it was given out.
+    pub(crate) known: AtomicU64,
     /// The meta group's registers, as far as they are known here. Their version only rises.
     pub(crate) registers: watch::Sender<Arc<Registers>>,
     /// Partitions whose leader, which is this node in that term, wants a number.
@@ -288,6 +290,18 @@ impl Shared {
     /// The cluster's feature level.
     pub(crate) fn level(&self) -> FeatureLevel {
         FeatureLevel::common(self.level.load(Ordering::Acquire))
+    }
+
+    /// The largest number of which this node knows that it was given out.
+    pub(crate) fn known(&self) -> Timestamp {
+        Timestamp(self.known.load(Ordering::Acquire))
+    }
+
+    /// The oracle or a partition has named a number. What a client says is no such thing.
+    pub(crate) fn learn_number(&self, number: Timestamp) {
+        if number > self.known() {
+            self.known.fetch_max(number.0, Ordering::AcqRel);
+        }
     }
 
     /// The meta group's registers.

@@ -545,7 +545,7 @@ fn write_of(command: &[u8], partition: Option<PartitionId>) -> Result<Write, Clu
     match Command::decode(command) {
         Ok(Command::Execute(Execute { client_id, request_id, acked_below, operation })) => {
             let session = Session { client_id, request_id: request_id.0, acked_below: acked_below.0 };
-            Ok(Write { session, operation, hint: partition })
+            Ok(Write::new(session, operation, partition))
         }
         Ok(Command::Verify(_)) => Err(damaged("the queue holds something that is no write".to_owned())),
         Err(error) => Err(damaged(format!("a queued write cannot be read: {error}"))),

@@ -176,7 +176,7 @@ impl Queue {
     /// Where the operation was not taken.
     pub(crate) async fn take_own(&self, operation: GraphOperation) -> Result<ClientResponse, ClusterError> {
         let session = self.own_session()?;
-        self.send(Write { session, operation, hint: None })?.answer(self.coordinator.deadline).await
+        self.send(Write::new(session, operation, None))?.answer(self.coordinator.deadline).await
     }
 
     fn prepare(&self, request: ClientRequest) -> Result<Write, ClusterError> {
@@ -186,7 +186,12 @@ impl Queue {
         } else {
             request
         };
-        Ok(self.coordinator.prepare(request)?.write)
+        let write = self.coordinator.prepare(request)?.write;
+        if write.extras.are_optional() {
+            return Ok(write);
+        }
+        let what = "a write with labels, types, an edge's key or if_different cannot be queued: its consistency must be strong";
+        Err(ClusterError::new(ErrorCode::MalformedValue, what))
     }
 
     /// The session of a write that comes without one.

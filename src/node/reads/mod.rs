@@ -26,7 +26,7 @@ use self::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{Cid, Kind, Properties},
+    graph::{Cid, Marks, Properties},
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX},
     node::{
         routing::Coordinator,
@@ -53,6 +53,7 @@ pub(crate) struct Found<T> {
 #[derive(Clone, Debug)]
 pub(crate) struct Page {
     pub(crate) entities: Vec<Entity>,
+    pub(crate) marks: BTreeMap<Cid, Marks>,
     pub(crate) resume: Option<Bytes>,
 }
 
@@ -154,7 +155,7 @@ impl Reads {
     pub(crate) async fn page(
         &self,
         partition: PartitionId,
-        kind: Option<Kind>,
+        wanted: Wanted,
         resume: Bytes,
         limit: usize,
         terms: Terms<'_>,
@@ -162,9 +163,9 @@ impl Reads {
         let limit = if limit == 0 { PAGE_ENTITIES } else { limit.min(ANSWER_ENTITIES_MAX) };
         if self.answers_here(partition, terms)? {
             self.freshen(partition, terms).await?;
-            return self.local_page(partition, kind, resume, limit, terms).await;
+            return self.local_page(partition, wanted, resume, limit, terms).await;
         }
-        remote::page(self, partition, kind, resume, limit, terms).await
+        remote::page(self, partition, wanted, resume, limit, terms).await
     }
 
     /// Generations of nodes of one partition; 0 for one that does not live.
@@ -187,7 +188,7 @@ impl Reads {
         cids: &[Cid],
         terms: Terms<'_>,
     ) -> Result<Vec<u64>, ClusterError> {
-        let found = self.coordinator.lookup(partition, cids, terms.to_wire(partition)).await?;
+        let found = self.coordinator.lookup(partition, cids, Vec::new(), terms.to_wire(partition)).await?;
         terms.note_wire(found.staleness);
         Ok(found.generations)
     }
@@ -372,16 +373,15 @@ impl Reads {
     async fn local_page(
         &self,
         partition: PartitionId,
-        kind: Option<Kind>,
+        wanted: Wanted,
         resume: Bytes,
         limit: usize,
         terms: Terms<'_>,
     ) -> Result<Page, ClusterError> {
-        let wanted = kind.map_or(Wanted::All, Wanted::Kind);
         let mut limit = limit;
         loop {
             let mut page = self.whole_page(partition, wanted.clone(), resume.clone(), limit, terms).await?;
-            match fitting(&page.entities) {
+            match fitting(&page) {
                 // What does not fit is read again with the next page, which begins behind this one.
                 fits if fits < page.entities.len() => limit = fits,
                 _ => {
@@ -412,7 +412,11 @@ impl Reads {
         page: LocalPage,
         terms: Terms<'_>,
     ) -> Result<Page, ClusterError> {
-        Ok(Page { entities: self.shown(partition, page.entities, terms).await?, resume: page.resume })
+        Ok(Page {
+            entities: self.shown(partition, page.entities, terms).await?,
+            marks: page.marks,
+            resume: page.resume,
+        })
     }
 
     // ------------------------------------------------------------ all partitions
@@ -490,10 +494,11 @@ impl Reads {
 }
 
 /// How many of these entities fit into one answer: one at least.
-fn fitting(entities: &[Entity]) -> usize {
+fn fitting(Page { entities, marks, .. }: &Page) -> usize {
     let mut bytes = 0;
     let fits = entities.iter().take_while(|entity| {
         bytes += if entity.deleted { 0 } else { size::of_entity(entity) };
+        bytes += marks.get(&entity.cid).map_or(0, size::of_marks);
         bytes <= ANSWER_BYTES_MAX
     });
     fits.count().max(1)

@@ -12,13 +12,16 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Cid, Kind},
     net,
+    node::state::local::Wanted,
     placement::PartitionId,
     raft::Index,
     runtime::tasks,
     types::{Entity, Query, Version},
     wire::{
+        convert,
         entities::{
-            direction_to_wire, entity_from_wire, neighbor_from_wire, query_to_wire, version_from_wire,
+            direction_to_wire, entity_from_wire, marks_from_wire, neighbor_from_wire, query_to_wire,
+            version_from_wire,
         },
         errors,
     },
@@ -150,12 +153,18 @@ pub(super) async fn search(
 pub(super) async fn page(
     reads: &Reads,
     partition: PartitionId,
-    kind: Option<Kind>,
+    wanted: Wanted,
     resume: Bytes,
     limit: usize,
     terms: Terms<'_>,
 ) -> Result<Page, ClusterError> {
+    let (kind, keys) = match wanted {
+        Wanted::Kind(kind) => (Some(kind), Vec::new()),
+        Wanted::Keys(keys) => (Some(Kind::Node), keys.into_iter().collect()),
+        Wanted::All | Wanted::Property { .. } | Wanted::Label(_) => (None, Vec::new()),
+    };
     let request = v1::ScanRequest {
+        keys,
         partition: partition.0,
         resume,
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
@@ -165,7 +174,10 @@ pub(super) async fn page(
     let response = ask!(reads, partition, scan, request)?;
     terms.note_wire(response.staleness);
     let entities = response.entities.into_iter().map(|entity| entity_from_wire(entity, partition));
+    let marks =
+        response.marks.into_iter().map(|(cid, marks)| Ok((convert::cid(&cid)?, marks_from_wire(marks))));
     Ok(Page {
+        marks: marks.collect::<Result<_, ClusterError>>()?,
         entities: entities.collect::<Result<_, _>>()?,
         resume: (!response.done).then_some(response.resume),
     })

@@ -6,7 +6,7 @@
 use prost::{encoding::encoded_len_varint, length_delimiter_len};
 
 use crate::{
-    graph::{Properties, Value},
+    graph::{Marks, Properties, Value},
     types::{Entity, EntityKind},
 };
 
@@ -24,6 +24,13 @@ pub(super) fn of_entity(entity: &Entity) -> usize {
     let generation = if entity.generation == 0 { 0 } else { TAG + encoded_len_varint(entity.generation) };
     let deleted = if entity.deleted { TAG + 1 } else { 0 };
     field(2 * field(CID) + deleted + of_properties(&entity.properties) + kind + generation)
+}
+
+/// The same of an entity's marks.
+pub(super) fn of_marks(Marks { labels, types, edge_key }: &Marks) -> usize {
+    let names: usize = labels.iter().chain(edge_key).map(|name| text(name)).sum();
+    let types: usize = types.iter().map(|(name, kind)| field(text(name) + text(kind))).sum();
+    field(field(CID) + field(names + types))
 }
 
 /// Maps are lists of entries with a name and a value.

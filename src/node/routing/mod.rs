@@ -4,10 +4,14 @@
 //! depends on; what it remembers are hints ([`hints`]) and facts that never change ([`locations`]).
 
 pub(crate) mod barrier;
+pub(crate) mod errands;
 mod hints;
 pub(crate) mod locations;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use kotoba_db_cluster_proto::v1::{
@@ -41,6 +45,7 @@ pub(crate) struct Coordinator {
     pub(crate) locations: Locations,
     pub(crate) targets: Targets,
     pub(crate) deadline: Duration,
+    pub(crate) errands: OnceLock<tokio::sync::mpsc::UnboundedSender<(errands::Errand, errands::Reply)>>,
 }
 
 impl Coordinator {
@@ -65,12 +70,14 @@ impl Coordinator {
             locations: Locations::default(),
             targets: Targets::default(),
             deadline,
+            errands: OnceLock::new(),
         })
     }
 
     /// Adds to an answer what helps the client to route the next request.
     pub(crate) fn sign(&self, response: &mut ClientResponse) {
         let meta = self.routing.meta();
+        self.handle.shared.learn_number(crate::txn::Timestamp(response.number));
         response.map_epoch = meta.map.epoch;
         if response.leader_address.is_empty() {
             let leader = self.routing.leader(PartitionId(response.partition).group());
@@ -103,7 +110,22 @@ impl Coordinator {
             return self.reads.generations(partition, &cids);
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
-        Ok(self.lookup(partition, &cids, options).await?.generations)
+        Ok(self.lookup(partition, &cids, Vec::new(), options).await?.generations)
+    }
+
+    /// The same where there are transactions: see [`target_life`](crate::graph::single::target_life).
+    pub(crate) async fn target_lives(
+        &self,
+        partition: PartitionId,
+        targets: Vec<(Cid, u64)>,
+    ) -> Result<Vec<u64>, ClusterError> {
+        if self.routing.is_here(partition.group()) {
+            self.barriers.fresh(partition, ReadMode::Index).await?;
+            return self.reads.target_lives(partition, &targets);
+        }
+        let (cids, numbers): (Vec<_>, _) = targets.into_iter().unzip();
+        let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
+        Ok(self.lookup(partition, &cids, numbers, options).await?.generations)
     }
 
     /// Asks another node for the generations of living nodes: as many as were asked for.
@@ -111,11 +133,12 @@ impl Coordinator {
         &self,
         partition: PartitionId,
         cids: &[Cid],
+        numbers: Vec<u64>,
         options: ReadOptions,
     ) -> Result<LookupResponse, ClusterError> {
         let wanted = cids.len();
         let texts: Vec<String> = cids.iter().map(ToString::to_string).collect();
-        let request = LookupRequest { partition: partition.0, cids: texts, options: Some(options) };
+        let request = LookupRequest { partition: partition.0, cids: texts, numbers, options: Some(options) };
         let found = self
             .ask(partition, |address| {
                 let (client, request) = (self.channels.reads(&address), request.clone());

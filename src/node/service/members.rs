@@ -374,7 +374,7 @@ impl Services {
             AppliedOutcome::Meta(outcome) => {
                 outcome.map_err(|refusal| ClusterError::new(ErrorCode::ProtocolVersion, refusal.to_string()))
             }
-            AppliedOutcome::Graph(_) | AppliedOutcome::Verify | AppliedOutcome::Transaction(_) => {
+            AppliedOutcome::Graph(..) | AppliedOutcome::Verify | AppliedOutcome::Transaction(_) => {
                 let what = "the meta group answered like a partition".to_owned();
                 Err(ClusterError::new(ErrorCode::Internal, what))
             }

@@ -464,6 +464,13 @@ impl TransactionService for Services {
         answer(async { self.serving()?.transactions.answer_draw(request.into_inner()).await }.await)
     }
 
+    async fn begin_backup(
+        &self,
+        _request: Request<v1::BeginBackupRequest>,
+    ) -> Result<Response<v1::BeginBackupResponse>, Status> {
+        answer(async { self.serving()?.transactions.begin_backup().await }.await)
+    }
+
     async fn set_register(
         &self,
         request: Request<v1::SetRegisterRequest>,

@@ -20,13 +20,17 @@ use crate::{
             neighbors::{Place, Question},
             terms::{Terms, Wanted},
         },
+        state::local,
     },
     placement::PartitionId,
     raft::{GroupId, Index, ReadMode},
     runtime::tasks::JoinSet,
     wire::{
         convert,
-        entities::{direction_from_wire, entity_to_wire, neighbor_to_wire, query_from_wire, version_to_wire},
+        entities::{
+            direction_from_wire, entity_to_wire, marks_to_wire, neighbor_to_wire, query_from_wire,
+            version_to_wire,
+        },
         errors,
     },
 };
@@ -52,6 +56,7 @@ impl Services {
             });
         };
         Ok(v1::GetEntityResponse {
+            number: self.serving()?.coordinator.handle.shared.known().0,
             found: true,
             entity: Some(entity_to_wire(found.value)),
             partition: found.partition.0,
@@ -169,9 +174,19 @@ impl Services {
             }
         };
         let limit = request.limit as usize;
-        let page = serving.reads.page(partition, kind, request.resume, limit, wanted.terms()).await?;
+        let which = match kind {
+            _ if !request.keys.is_empty() => local::Wanted::Keys(request.keys.into_iter().collect()),
+            Some(kind) => local::Wanted::Kind(kind),
+            None => local::Wanted::All,
+        };
+        let page = serving.reads.page(partition, which, request.resume, limit, wanted.terms()).await?;
         Ok(v1::ScanResponse {
             entities: page.entities.into_iter().map(entity_to_wire).collect(),
+            marks: page
+                .marks
+                .into_iter()
+                .map(|(cid, marks)| (cid.to_string(), marks_to_wire(marks)))
+                .collect(),
             done: page.resume.is_none(),
             resume: page.resume.unwrap_or_default(),
             staleness: wanted.staleness_to_wire(),
@@ -229,7 +244,12 @@ impl Services {
         let wanted = self.wanted(request.options)?;
         let terms = Terms { forwarded: true, ..wanted.terms() };
         let cids = request.cids.iter().map(|text| convert::cid(text)).collect::<Result<Vec<_>, _>>()?;
-        let generations = serving.reads.generations(partition, &cids, terms).await?;
+        let mut generations = serving.reads.generations(partition, &cids, terms).await?;
+        if !request.numbers.is_empty() {
+            // The replica is here, and fresh by now.
+            let targets: Vec<_> = cids.into_iter().zip(request.numbers).collect();
+            generations = serving.coordinator.reads.target_lives(partition, &targets)?;
+        }
         Ok(v1::LookupResponse { generations, staleness: wanted.staleness_to_wire() })
     }
 

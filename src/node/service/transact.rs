@@ -74,11 +74,14 @@ impl Dialogue {
                     return;
                 }
             };
-            let last = answered.unwrap_or_else(|error| {
+            let mut last = answered.unwrap_or_else(|error| {
                 // A part of it may have been done.
                 self.session.roll_back();
                 Answer::Error(v1::StatementError { code: error.code.to_owned(), message: error.message })
             });
+            if let Answer::Summary(summary) = &mut last {
+                summary.number = self.transactions.known().0;
+            }
             self.say(last).await;
         }
     }
@@ -148,6 +151,7 @@ fn summary(summary: &Summary) -> Answer {
     };
     let plan = summary.plan.iter().flatten().map(line).collect();
     Answer::Summary(v1::Summary {
+        number: 0,
         r#type: summary.kind.code().to_owned(),
         counters: counters
             .map(|(name, count)| (name.to_owned(), i64::try_from(count).unwrap_or(i64::MAX)))

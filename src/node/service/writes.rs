@@ -15,8 +15,11 @@ use super::{Answers, Services, Serving};
 use crate::{
     error::ClusterError,
     limits::STREAM_IN_FLIGHT_MAX,
-    node::{queue::Queue, writes::Pipeline},
-    wire::{convert, errors},
+    node::{
+        queue::Queue,
+        writes::{Pipeline, Session},
+    },
+    wire::errors,
 };
 
 /// Answers that wait for the network, of one stream. When it does not take them the stream stops
@@ -33,10 +36,11 @@ impl Services {
             return Ok(coordinator.execute(request).await);
         }
         // A client that does not repeat requests needs no session: it goes under the node's own.
-        let operation = request.operation.ok_or_else(|| errors::malformed("the request has no operation"))?;
-        let operation = convert::operation_from_wire(operation)?;
-        let hint = request.partition.map(|partition| coordinator.checked_partition(partition)).transpose()?;
-        own_session.execute(coordinator, operation, hint).await
+        let turn = own_session.turn().await?;
+        let Session { client_id, request_id, acked_below } = turn.session();
+        let prepared =
+            coordinator.prepare(ClientRequest { client_id, request_id, acked_below, ..request })?;
+        Ok(coordinator.execute_prepared(prepared).await)
     }
 
     pub(super) fn do_execute_stream(

@@ -3,12 +3,14 @@
 //! The boundary to the graph store: everything above it speaks of partitions and entities, and
 //! decides itself how fresh a replica must be before it is asked.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use crate::{
     error::ClusterError,
     graph::{
-        Cid, Kind, Properties, Value,
+        Cid, Kind, Marks, Properties, Value,
         look::{Look, Looked, Question},
         read::{Page, PageOf},
         transaction::Left,
@@ -25,6 +27,8 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;
     /// Generations of nodes; 0 for one that does not live.
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError>;
+    /// What writers of edges have to know of their targets: see [`target_life`](crate::graph::single::target_life).
+    fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError>;
     /// For each life that a node of this partition has begun whether it goes on.
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError>;
     /// Whether the partition holds a block or entity with this CID.
@@ -93,6 +97,8 @@ pub(crate) enum Wanted {
     Property { name: String, value: Value },
     /// Edges of this label.
     Label(String),
+    /// Nodes with one of these keys.
+    Keys(BTreeSet<String>),
 }
 
 /// A snapshot, piece by piece. Reading the next one may take as long as a disk does.
@@ -137,6 +143,8 @@ pub(crate) struct LocalEdge {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LocalPage {
     pub(crate) entities: Vec<LocalEntity>,
+    /// Of those that have any, where all or all of a kind are wanted.
+    pub(crate) marks: BTreeMap<Cid, Marks>,
     /// Where the next page begins; `None` after the last one.
     pub(crate) resume: Option<Bytes>,
 }

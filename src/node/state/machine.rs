@@ -190,12 +190,15 @@ fn apply_graph<S: GraphStore>(
     let mut batch = Batch { digest: machine.digest(), clock: machine.clock(), ..Batch::default() };
     let done = skipped + effects.len();
     let mut answers = machine.take_answers().into_iter().peekable();
+    let mut reports = machine.take_reports();
     for (index, effect) in effects {
         if let Some((_, answer)) = answers.next_if(|(at, _)| *at == index) {
             batch.outcomes.push((index, AppliedOutcome::Transaction(answer)));
         }
         match effect {
-            Effect::Operation(outcome) => batch.outcomes.push((index, AppliedOutcome::Graph(outcome))),
+            Effect::Operation(outcome) => batch
+                .outcomes
+                .push((index, AppliedOutcome::Graph(outcome, reports.next().unwrap_or_default()))),
             Effect::Verify(id) => {
                 batch.outcomes.push((index, AppliedOutcome::Verify));
                 batch.verify = Some((index, id));

@@ -86,6 +86,15 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         })
     }
 
+    fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
+        self.at_once(partition, |view| {
+            let life = |&(node, number)| {
+                graph::single::target_life(view, partition.group(), node, crate::txn::Timestamp(number))
+            };
+            targets.iter().map(|target| Ok(life(target)?.0)).collect()
+        })
+    }
+
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
         self.directly(partition, |store| {
             let lives = lives.iter();
@@ -138,13 +147,19 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         let after = (!resume.is_empty()).then(|| resume.to_vec());
         let page = Page { after, limit, examine: ROWS_AT_A_TIME, bytes: READ_BYTES_MAX };
         let group = partition.group();
+        let mut marks = Default::default();
         let page = self.at_once(partition, |view| match wanted {
-            Wanted::All => read::living_of_kind(view, group, None, &page),
-            Wanted::Kind(kind) => read::living_of_kind(view, group, Some(*kind), &page),
-            Wanted::Property { name, value } => read::by_property(view, group, name, value, &page),
+            Wanted::All => read::marked_of_kind(view, group, None, &page, &mut marks),
+            Wanted::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
+            Wanted::Keys(keys) => read::by_keys(view, group, keys, &page),
+            Wanted::Property { name, value } => match self.0.by_index(group, name, value, &page)? {
+                Some(found) => Ok(found),
+                None => read::by_property(view, group, name, value, &page),
+            },
             Wanted::Label(label) => read::edges_with_label(view, group, label, &page),
         })?;
         Ok(LocalPage {
+            marks,
             entities: page.items.into_iter().map(LocalEntity::from).collect(),
             resume: page.resume.map(Bytes::from),
         })

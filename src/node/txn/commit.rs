@@ -8,10 +8,13 @@ use std::{
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{Transaction, Transactions, conflict, encounters::partition_of, reads::Asked};
+use super::{Transaction, Transactions, conflict, encounters::partition_of, enter::in_session, reads::Asked};
 use crate::{
     error::{ClusterError, Effect, ErrorCode},
-    graph::transaction::{Seen, Write},
+    graph::{
+        guard::Terms,
+        transaction::{Seen, Write},
+    },
     limits::TRANSACTION_BYTES_MAX,
     node::writes::Session,
     placement::PartitionId,
@@ -28,7 +31,21 @@ impl Transaction {
     /// [`ErrorCode::Conflict`] where another transaction was in the way: nothing has changed, and it can be run again. See
     /// [`ClusterError`] for others.
     pub(crate) async fn commit(mut self) -> Result<(), ClusterError> {
+        if self.changes.is_empty() {
+            return Ok(());
+        }
+        let catalogue = self.shell.catalogue()?;
+        self.check(&catalogue).await?;
         let writes = self.writes().await?;
+        self.commit_writes(writes, Terms { version: catalogue.version, operations: Vec::new() }).await
+    }
+
+    /// The same for writes that were checked against the constraints.
+    pub(super) async fn commit_writes(
+        self,
+        writes: BTreeMap<PartitionId, Vec<Write>>,
+        terms: Terms,
+    ) -> Result<(), ClusterError> {
         if writes.is_empty() {
             return Ok(());
         }
@@ -56,16 +73,25 @@ impl Transaction {
         };
         let (to, answer) = oneshot::channel();
         // It goes on when whoever waits for the answer is gone: locked rows are in everybody's way.
-        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, self.asked, to));
+        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, terms, self.asked, to));
         let unknown = || ClusterError::new(ErrorCode::Internal, "a commit ended without an answer");
         match answer.await.map_err(|_| unknown())?? {
-            Some(_) => Ok(()),
+            Some(number) => {
+                self.shell.coordinator.handle.shared.learn_number(number);
+                Ok(())
+            }
             None => Err(conflict()),
         }
     }
 }
 
-async fn carry_out(shell: Arc<Transactions>, plan: Plan<Write, Seen>, asked: Asked, answer: Answer) {
+async fn carry_out(
+    shell: Arc<Transactions>,
+    plan: Plan<Write, Seen>,
+    terms: Terms,
+    asked: Asked,
+    answer: Answer,
+) {
     let (attempt, mut answer) = (plan.attempt, Some(answer));
     let until = Instant::now() + shell.coordinator.deadline;
     let mut commit = Coordinator::new(plan);
@@ -88,10 +114,14 @@ async fn carry_out(shell: Arc<Transactions>, plan: Plan<Write, Seen>, asked: Ask
                             Err(error) => break 'steps Some(error),
                         },
                     };
-                    let shell = &shell;
+                    let (shell, bytes) = (&shell, in_session(&session, &entry));
+                    let bytes = match entry {
+                        Entry::Commit { .. } | Entry::Transact { .. } => terms.before(bytes),
+                        _ => Terms { version: terms.version, operations: Vec::new() }.before(bytes),
+                    };
                     under_way.push(async move {
                         let partition = partition_of(to)?;
-                        Ok((number, shell.enter(partition, &session, &entry, until).await?))
+                        Ok((number, shell.enter(partition, bytes, until).await?))
                     });
                 }
                 Output::Draw => match shell.draw(until).await {

@@ -38,19 +38,16 @@ impl Transactions {
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
         let turn = self.session.turn().await?;
-        self.enter(partition, &turn.session(), entry, until).await
+        self.enter(partition, in_session(&turn.session(), entry), until).await
     }
 
     /// Enters an entry as often as it takes to learn its outcome: whoever gets it again answers as the first time.
     pub(super) async fn enter(
         &self,
         partition: PartitionId,
-        session: &Session,
-        entry: &Entry,
+        bytes: bytes::Bytes,
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
-        let (id, acked) = (RequestId(session.request_id), RequestId(session.acked_below));
-        let bytes = entry_bytes(&session.client_id, id, acked, entry);
         let mut leaders = self.coordinator.handle.shared.changes.subscribe();
         for attempt in 0.. {
             leaders.mark_unchanged();
@@ -114,6 +111,11 @@ impl Transactions {
         }
         parse_answer(&answer.transaction)
     }
+}
+
+/// The bytes of an entry.
+pub(super) fn in_session(session: &Session, entry: &Entry) -> bytes::Bytes {
+    entry_bytes(&session.client_id, RequestId(session.request_id), RequestId(session.acked_below), entry)
 }
 
 /// Why a partition does not look at an entry.

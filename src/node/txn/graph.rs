@@ -148,33 +148,16 @@ impl Graph for Transaction {
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {
-        Ok(Schema { finds_any_value: true, ..Schema::default() })
+        let indexes = self.shell.catalogue().map_err(failure)?.indexes();
+        Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
     }
 
     async fn contents(&mut self) -> Result<Schema, Failure> {
         let names = self.names().await.map_err(failure)?;
-        Ok(Schema { finds_any_value: true, ..names })
+        Ok(Schema { indexes: self.schema().await?.indexes, finds_any_value: true, ..names })
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        let (code, message) = match change {
-            // Nodes with labels are found by all of their properties without.
-            SchemaChange::Create { index, .. } if !index.is_unique => return Ok(false),
-            SchemaChange::Drop { if_there: true, .. } => return Ok(false),
-            SchemaChange::Drop { name, .. } => {
-                let message =
-                    format!("there is no index or constraint {name}: with IF EXISTS that is no error");
-                ("Neo.DatabaseError.Schema.SchemaRuleNotFound", message)
-            }
-            SchemaChange::Create { index, .. } => {
-                let message = format!(
-                    "constraint {} cannot be created: this version has none. MERGE makes one node however many clients do \
-                     it at once",
-                    index.name
-                );
-                ("Neo.ClientError.Statement.NotSupported", message)
-            }
-        };
-        Err(Failure { code, message })
+        self.shell.change_schema(change).await
     }
 }

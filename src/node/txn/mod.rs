@@ -4,9 +4,12 @@
 //! a transaction changes until the commit, and enters the commit's steps into the partitions' logs. `docs/transactions.md` has
 //! the protocol.
 
+mod backup;
 mod blocks;
+mod catalogue;
 mod changes;
 mod commit;
+mod constraints;
 mod contended;
 mod encounters;
 mod enter;
@@ -23,6 +26,7 @@ mod remembered;
 mod scans;
 mod sent;
 pub(crate) mod session;
+mod singles;
 pub(crate) mod statements;
 pub(crate) mod terms;
 mod tidy;
@@ -101,6 +105,10 @@ impl Transactions {
             pool: Pool::new(NODE_MEMORY_BYTES_MAX),
         });
         tokio::spawn(numbers::provide(Arc::downgrade(&transactions), numbers_wanted));
+        let (errands, asked) = mpsc::unbounded_channel();
+        transactions.coordinator.errands.get_or_init(|| errands);
+        tokio::spawn(singles::run(Arc::downgrade(&transactions), asked));
+        tokio::spawn(catalogue::keep(Arc::downgrade(&transactions)));
         tokio::spawn(tidy::keep(Arc::downgrade(&transactions)));
         Ok(transactions)
     }

@@ -113,6 +113,7 @@ impl Transactions {
                 Route::Nobody => None,
             };
             if let Some(number) = number {
+                self.coordinator.handle.shared.learn_number(number);
                 return Ok(number);
             }
             if Instant::now() >= until {
@@ -125,7 +126,12 @@ impl Transactions {
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 
-    /// The same, where this node leads the meta group.
+    /// No transaction that this node has answered has a larger number.
+    pub(crate) fn known(&self) -> Timestamp {
+        self.coordinator.handle.shared.known()
+    }
+
+    /// A new one, where this node leads the meta group.
     async fn draw_here(&self) -> Option<Timestamp> {
         let (asker, answer) = oneshot::channel();
         self.numbers.send(asker).ok()?;

@@ -54,10 +54,15 @@ fn shared(name: &str) -> Arc<str> {
 
 /// A node as it was found.
 pub(super) fn node(found: &Found) -> Result<Arc<Node>, ClusterError> {
-    let (block, marks) = Block::decode_with_marks(&found.block).map_err(|_| damaged())?;
+    node_of(found.identity, &found.block)
+}
+
+/// A node with this block.
+pub(super) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, ClusterError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| damaged())?;
     let labels = marks.labels.iter().map(|label| shared(label)).collect();
     let properties = properties_of(block.into_properties(), &marks.types);
-    Ok(Arc::new(Node { id: NodeId(found.identity), labels, properties }))
+    Ok(Arc::new(Node { id: NodeId(identity), labels, properties }))
 }
 
 /// A relationship as it was found.

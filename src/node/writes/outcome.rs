@@ -5,13 +5,14 @@ use kotoba_db_cluster_proto::v1::ClientResponse;
 use super::prepare::Session;
 use crate::{
     error::{ClusterError, Effect, ErrorCode, Retry},
-    graph::{GraphError, Receipt, transaction::answer_bytes},
+    graph::{GraphError, Receipt, single::Report, transaction::answer_bytes},
     node::{
         handle::{Applied, AppliedOutcome, ProposalResult, RequestError, of_request},
         peers::{ForwardError, ForwardResult},
     },
     placement::PartitionId,
     raft::Refusal,
+    wire::entities::change_to_wire,
 };
 
 /// What became of one attempt of a write.
@@ -43,7 +44,7 @@ impl Attempt {
         Self::not_done(ErrorCode::NoLeader, format!("nobody leads partition {} at the moment", partition.0))
     }
 
-    fn not_done(code: ErrorCode, what: impl Into<String>) -> Self {
+    pub(super) fn not_done(code: ErrorCode, what: impl Into<String>) -> Self {
         Self::Again { failure: ClusterError::new(code, what), uncertain: false }
     }
 }
@@ -51,7 +52,7 @@ impl Attempt {
 /// What a proposal to this node's driver came to.
 pub(super) fn of_proposal(session: &Session, partition: PartitionId, result: ProposalResult) -> Attempt {
     match result {
-        Ok(Applied { outcome: AppliedOutcome::Graph(Err(error @ GraphError::Locked { .. })), .. }) => {
+        Ok(Applied { outcome: AppliedOutcome::Graph(Err(error @ GraphError::Locked { .. }), _), .. }) => {
             Attempt::Again { failure: of_graph(&error, partition), uncertain: false }
         }
         Ok(applied) => Attempt::Answered(answer(session, partition, &applied)),
@@ -68,7 +69,7 @@ pub(super) fn of_forward(session: &Session, partition: PartitionId, result: Forw
         Ok(response) => response,
         Err(error) => return of_forward_error(partition, &error),
     };
-    if !response.success {
+    if !response.success && response.transaction.is_empty() {
         let error = ClusterError::from_wire(&response.error_code, &response.error_message);
         if error.code().retry() == Retry::Same {
             let uncertain = error.code().effect() == Effect::Unknown;
@@ -103,7 +104,10 @@ fn of_graph(error: &GraphError, partition: PartitionId) -> ClusterError {
         GraphError::WrongKind { .. } => ErrorCode::WrongKind,
         GraphError::EndpointMissing { .. } | GraphError::EndpointDeleted { .. } => ErrorCode::EndpointMissing,
         GraphError::TooLarge { .. } => ErrorCode::TooLarge,
-        GraphError::TooManyClients | GraphError::Locked { .. } => ErrorCode::Busy,
+        GraphError::TooManyClients | GraphError::Locked { .. } | GraphError::Guarded { .. } => {
+            ErrorCode::Busy
+        }
+        GraphError::Constraint => ErrorCode::Constraint,
         GraphError::SessionExpired => ErrorCode::SessionExpired,
         GraphError::RequestReused => ErrorCode::RequestReused,
         GraphError::Malformed => ErrorCode::MalformedValue,
@@ -126,8 +130,11 @@ fn is_uncertain(error: &RequestError) -> bool {
 /// The answer to a write that was applied.
 pub(super) fn answer(session: &Session, partition: PartitionId, applied: &Applied) -> ClientResponse {
     let mut response = match &applied.outcome {
-        AppliedOutcome::Graph(Ok(receipt)) => receipt_response(session, receipt),
-        AppliedOutcome::Graph(Err(error)) => failed(session, &of_graph(error, partition)),
+        AppliedOutcome::Graph(Ok(receipt), report) => receipt_response(session, receipt, report),
+        AppliedOutcome::Graph(Err(error), report) => ClientResponse {
+            transaction: report.deferred.clone(),
+            ..failed(session, &of_graph(error, partition))
+        },
         AppliedOutcome::Transaction(answer) => ClientResponse {
             client_id: session.client_id.clone(),
             request_id: session.request_id,
@@ -147,7 +154,7 @@ pub(super) fn answer(session: &Session, partition: PartitionId, applied: &Applie
     response
 }
 
-fn receipt_response(session: &Session, receipt: &Receipt) -> ClientResponse {
+fn receipt_response(session: &Session, receipt: &Receipt, report: &Report) -> ClientResponse {
     ClientResponse {
         client_id: session.client_id.clone(),
         request_id: session.request_id,
@@ -155,6 +162,8 @@ fn receipt_response(session: &Session, receipt: &Receipt) -> ClientResponse {
         result_cid: receipt.cid.to_string(),
         version_cid: receipt.version.to_string(),
         log_index: receipt.index.0,
+        change: change_to_wire(report.change).into(),
+        number: report.number.0,
         ..ClientResponse::default()
     }
 }
@@ -171,9 +180,9 @@ pub(crate) fn failed(session: &Session, error: &ClusterError) -> ClientResponse 
     }
 }
 
-/// Whether the answer says that the partition has no such entity.
-pub(super) fn is_not_found(response: &ClientResponse) -> bool {
-    !response.success && ErrorCode::from_text(&response.error_code) == Some(ErrorCode::NotFound)
+/// Whether the answer is this refusal.
+pub(super) fn is(response: &ClientResponse, code: ErrorCode) -> bool {
+    !response.success && ErrorCode::from_text(&response.error_code) == Some(code)
 }
 
 /// Makes "not found" say what is there instead of a node, in this partition.

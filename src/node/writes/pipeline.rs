@@ -10,6 +10,8 @@
 //! deadline; so at most one attempt takes effect and the answer is the first outcome. Past the
 //! deadline the answer tells whether an attempt *may* still take effect.
 
+mod targets;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -23,20 +25,22 @@ use tokio::{
     time::{Instant, Interval, MissedTickBehavior},
 };
 
+use self::targets::{Target, TargetAnswer, TargetChecks};
 use super::{
     outcome::{self, Attempt},
     prepare::{Need, Prepared, Session, Write},
 };
 use crate::{
-    error::{ClusterError, Effect},
-    graph::Cid,
+    error::{ClusterError, Effect, ErrorCode},
+    graph::{Cid, single::Extras},
     node::{
         handle::{Command, ProposalResult, Responder},
         peers::{ForwardResponder, ForwardResult},
-        routing::{Coordinator, EdgePlace, Route},
+        routing::{Coordinator, EdgePlace, Route, errands::Errand},
     },
     placement::PartitionId,
     raft::PeerId,
+    txn::Timestamp,
     wire::errors,
 };
 
@@ -47,14 +51,13 @@ const NO_LEADER_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 
-/// Generations of edge targets by the writes that asked, or those writes and why there are none.
-type TargetAnswer = Result<Vec<(u64, u64)>, (Vec<u64>, ClusterError)>;
-
 /// A channel that belongs to this pipeline alone.
 type Channel<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 
 /// Something a write had to know first.
-pub(super) enum Event {
+enum Event {
+    /// What the node's transactions were asked for.
+    Errand(u64, Result<(), ClusterError>),
     /// Generations of edge targets in one partition; 0 for a node that is not alive.
     Targets(PartitionId, TargetAnswer),
     /// Where an edge is and the node it enters; `None` where no partition has it.
@@ -94,6 +97,7 @@ struct InFlight {
     last: Option<ClusterError>,
     /// The answer, unless the CID turns out to be no node's.
     refused: Option<ClientResponse>,
+    target: Option<Box<Target>>,
 }
 
 impl InFlight {
@@ -103,6 +107,7 @@ impl InFlight {
             partition: None,
             command: None,
             refused: None,
+            target: None,
             deadline,
             attempts: 0,
             sent_to: None,
@@ -110,14 +115,6 @@ impl InFlight {
             last: None,
         }
     }
-}
-
-/// Edge targets to be looked at: one question per partition under way, the rest waits and is asked
-/// together.
-#[derive(Default)]
-struct TargetChecks {
-    waiting: BTreeMap<PartitionId, Vec<(u64, Cid)>>,
-    asking: BTreeSet<PartitionId>,
 }
 
 impl std::fmt::Debug for Pipeline {
@@ -242,7 +239,12 @@ impl Pipeline {
             }
             Need::Target { partition, target, target_partition } => {
                 in_flight.partition = Some(partition);
-                self.targets.waiting.entry(target_partition).or_default().push((token, target));
+                self.look_at_target(token, target, target_partition);
+            }
+            Need::Number => self.ask_for(token, Errand::Draw),
+            Need::Level => {
+                let what = "the write needs feature level 4: a member runs an earlier version, is away, or holds the level down";
+                self.again(token, Attempt::not_done(ErrorCode::Unavailable, what));
             }
             Need::Edge { edge, hint } => {
                 let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
@@ -264,27 +266,12 @@ impl Pipeline {
         });
     }
 
-    fn ask_targets(&mut self) {
-        let ready: Vec<_> = self
-            .targets
-            .waiting
-            .keys()
-            .filter(|partition| !self.targets.asking.contains(*partition))
-            .copied()
-            .collect();
-        for partition in ready {
-            let Some(batch) = self.targets.waiting.remove(&partition) else { continue };
-            self.targets.asking.insert(partition);
-            let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
-            tokio::spawn(async move {
-                let (tokens, cids): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-                let answer = match coordinator.living(partition, cids).await {
-                    Ok(generations) => Ok(tokens.into_iter().zip(generations).collect()),
-                    Err(failure) => Err((tokens, failure)),
-                };
-                let _ = events.send(Event::Targets(partition, answer));
-            });
-        }
+    /// Asks the node's transactions.
+    fn ask_for(&self, token: u64, errand: Errand) {
+        let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+        tokio::spawn(async move {
+            let _ = events.send(Event::Errand(token, coordinator.errand(errand).await));
+        });
     }
 
     /// Sends a write to whoever leads its partition, or plans to try again.
@@ -337,10 +324,8 @@ impl Pipeline {
 
     fn on_event(&mut self, event: Event) {
         match event {
-            Event::Targets(partition, answer) => {
-                self.targets.asking.remove(&partition);
-                self.on_targets(answer);
-            }
+            Event::Targets(partition, answer) => self.on_targets(partition, answer),
+            Event::Errand(token, done) => self.on_errand(token, done),
             Event::Edge(token, found) => self.on_edge(token, found),
             Event::Kind(token, why) => self.on_kind(token, why),
         }
@@ -356,21 +341,19 @@ impl Pipeline {
         self.settle(token, attempt);
     }
 
-    fn on_targets(&mut self, answer: TargetAnswer) {
-        match answer {
-            Ok(generations) => {
-                for (token, generation) in generations {
-                    let Some(in_flight) = self.writes.get_mut(&token) else { continue };
-                    in_flight.command = Some(in_flight.write.command_for_target(generation));
-                    self.attempt(token);
-                }
+    /// Whatever came of it, the partition has the last word.
+    fn on_errand(&mut self, token: u64, done: Result<(), ClusterError>) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        match done {
+            // A number that this node does not know by now is of another cluster.
+            Ok(()) => in_flight.write.extras.after = Timestamp::ZERO,
+            Err(broken) if broken.code() == ErrorCode::Constraint => {
+                in_flight.write.extras.breaks_constraint = true;
+                (in_flight.command, in_flight.last) = (None, Some(broken));
             }
-            Err((tokens, failure)) => {
-                for token in tokens {
-                    self.not_known(token, failure.clone());
-                }
-            }
+            Err(failure) => return self.again(token, Attempt::Again { failure, uncertain: false }),
         }
+        self.resume(token);
     }
 
     fn on_edge(&mut self, token: u64, found: Result<Option<EdgePlace>, ClusterError>) {
@@ -381,7 +364,7 @@ impl Pipeline {
             }
             Ok(Some(EdgePlace { partition, target: None })) => {
                 // No edge: the state machine says so, in its session.
-                let command = in_flight.write.command();
+                let command = self.coordinator.entry(&in_flight.write, in_flight.write.command());
                 self.provide(token, Need::Nothing { partition, command });
             }
             Ok(None) => {
@@ -413,17 +396,32 @@ impl Pipeline {
 
     fn settle(&mut self, token: u64, attempt: Attempt) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
-        match attempt {
-            Attempt::Answered(response) => match in_flight.write.node_missing(&response) {
-                Some(cid) => {
-                    in_flight.sent_to = None;
-                    in_flight.refused = Some(response);
-                    self.ask_kind(token, cid);
-                }
-                None => self.answer(token, response),
-            },
-            attempt @ Attempt::Again { .. } => self.again(token, attempt),
+        let Attempt::Answered(mut response) = attempt else { return self.again(token, attempt) };
+        in_flight.sent_to = None;
+        if response.success {
+            return self.confirm_target(token, response);
         }
+        if !response.transaction.is_empty() {
+            in_flight.uncertain = true;
+            return self
+                .ask_for(token, Errand::CarryOut(PartitionId(response.partition), response.transaction));
+        }
+        if let Some(cid) = in_flight.write.node_missing(&response) {
+            in_flight.refused = Some(response);
+            return self.ask_kind(token, cid);
+        }
+        if outcome::is(&response, ErrorCode::MalformedValue)
+            && in_flight.command.as_deref().is_some_and(Extras::are_in)
+        {
+            // The cluster has the level, and the partition has yet to hear of it.
+            return self.provide(token, Need::Level);
+        }
+        if outcome::is(&response, ErrorCode::Constraint)
+            && let Some(broken) = in_flight.last.take_if(|last| last.code() == ErrorCode::Constraint)
+        {
+            response.error_message = broken.to_string();
+        }
+        self.answer(token, response);
     }
 
     fn answer(&mut self, token: u64, mut response: ClientResponse) {

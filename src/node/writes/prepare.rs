@@ -6,11 +6,15 @@ use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use super::outcome;
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{Cid, Command, Execute, Generation, GraphOperation, RequestId, RoutingKey, routing_key},
+    graph::{
+        Cid, Command, Execute, Generation, GraphOperation, RequestId, RoutingKey, routing_key, single::Extras,
+    },
+    level::FeatureLevel,
     limits::CLIENT_ID_BYTES_MAX,
     node::routing::Coordinator,
     placement::PartitionId,
-    wire::convert,
+    txn::Timestamp,
+    wire::{convert, entities::marks_from_wire, marks},
 };
 
 /// The key under which a write takes effect once.
@@ -28,6 +32,7 @@ pub(crate) struct Write {
     pub(crate) operation: GraphOperation,
     /// The partition the client says the entity is in.
     pub(crate) hint: Option<PartitionId>,
+    pub(crate) extras: Extras,
 }
 
 /// A write and what it lacks.
@@ -47,6 +52,10 @@ pub(crate) enum Need {
     /// The partition of an edge and the node it enters; the partition the client names is looked at
     /// first.
     Edge { edge: Cid, hint: Option<PartitionId> },
+    /// Whether the client's number was given out. A clock that is raised beyond them would hide writes from all readers.
+    Number,
+    /// A feature level that the cluster does not have yet.
+    Level,
 }
 
 impl Session {
@@ -72,6 +81,11 @@ impl Session {
 }
 
 impl Write {
+    /// One that says nothing beside its operation.
+    pub(crate) fn new(session: Session, operation: GraphOperation, hint: Option<PartitionId>) -> Self {
+        Self { session, operation, hint, extras: Extras::default() }
+    }
+
     /// The entry to propose for an operation that is complete.
     pub(crate) fn command(&self) -> Bytes {
         encode(&self.session, self.operation.clone())
@@ -97,7 +111,7 @@ impl Write {
 
     /// The CID that the answer does not find as a node's: something else may have it.
     pub(super) fn node_missing(&self, answer: &ClientResponse) -> Option<Cid> {
-        self.node_changed().filter(|_| outcome::is_not_found(answer))
+        self.node_changed().filter(|_| outcome::is(answer, ErrorCode::NotFound))
     }
 
     /// The node that is to be changed or deleted.
@@ -161,7 +175,14 @@ impl Coordinator {
         let operation = convert::operation_from_wire(operation)?;
         convert::known::<v1::Consistency>(request.consistency, "consistency")?;
         let hint = request.partition.map(|partition| self.checked_partition(partition)).transpose()?;
-        Ok(self.prepare_write(Write { session, operation, hint }))
+        let extras = Extras {
+            after: Timestamp(request.after),
+            marks: request.marks.map(marks_from_wire).unwrap_or_default(),
+            if_different: request.if_different,
+            breaks_constraint: false,
+        };
+        marks::check(&extras, &operation)?;
+        Ok(self.prepare_write(Write { session, operation, hint, extras }))
     }
 
     /// Finds out what a write needs.
@@ -170,17 +191,41 @@ impl Coordinator {
         Prepared { write, need }
     }
 
+    /// The number that writes come after: the largest that this node knows of, once all members can be told.
+    pub(super) fn after(&self) -> Option<Timestamp> {
+        (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.shared.known())
+    }
+
+    /// The entry for a write's command. In a cluster without transactions that is mostly the command itself.
+    pub(super) fn entry(&self, write: &Write, command: Bytes) -> Bytes {
+        match self.after().unwrap_or_default() {
+            Timestamp::ZERO if write.extras.are_optional() => command,
+            after => Extras { after, ..write.extras.clone() }.before(&command),
+        }
+    }
+
     pub(super) fn need(&self, write: &Write) -> Need {
+        match self.after() {
+            None if !write.extras.are_optional() => return Need::Level,
+            Some(known) if write.extras.after > known => return Need::Number,
+            Some(_) | None => {}
+        }
+        let key = match &write.operation {
+            GraphOperation::CreateNode { block } if !write.extras.marks.is_empty() => {
+                RoutingKey::Identity(Cid::of(&write.extras.mark(block)))
+            }
+            operation => routing_key(operation),
+        };
         let meta = self.routing.meta();
         let partition_of = |cid: &Cid| meta.map.partition_of(&cid.to_bytes());
-        match (routing_key(&write.operation), &write.operation) {
+        match (key, &write.operation) {
             (RoutingKey::Identity(source), GraphOperation::CreateEdge { target, .. }) => Need::Target {
                 partition: partition_of(&source),
                 target: *target,
                 target_partition: partition_of(target),
             },
             (RoutingKey::Identity(cid), _) => {
-                Need::Nothing { partition: partition_of(&cid), command: write.command() }
+                Need::Nothing { partition: partition_of(&cid), command: self.entry(write, write.command()) }
             }
             (RoutingKey::Edge(edge), _) => match (self.locations.get(&edge), self.targets.get(&edge)) {
                 (Some(partition), Some(target)) => {

@@ -74,7 +74,7 @@ impl OwnSession {
         hint: Option<PartitionId>,
     ) -> Result<ClientResponse, ClusterError> {
         let turn = self.turn().await?;
-        Ok(coordinator.execute_write(Write { session: turn.session(), operation, hint }).await)
+        Ok(coordinator.execute_write(Write::new(turn.session(), operation, hint)).await)
     }
 
     /// The name.

@@ -40,7 +40,7 @@ impl Coordinator {
         self.execute_prepared(self.prepare_write(write)).await
     }
 
-    async fn execute_prepared(self: &Arc<Self>, prepared: Prepared) -> ClientResponse {
+    pub(crate) async fn execute_prepared(self: &Arc<Self>, prepared: Prepared) -> ClientResponse {
         let pipeline = || Pipeline::new(Arc::clone(self));
         let leads = |partition: &PartitionId| self.routing.route(partition.group(), 0) == Route::Here;
         let (write, partition, command) = match prepared {
@@ -77,7 +77,7 @@ impl Coordinator {
             Err(mpsc::error::TrySendError::Closed(_)) => Attempt::stopping(),
         };
         match attempt {
-            Attempt::Answered(mut response) if write.node_missing(&response).is_none() => {
+            Attempt::Answered(mut response) if response.success => {
                 self.sign(&mut response);
                 response
             }

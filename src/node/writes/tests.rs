@@ -56,6 +56,11 @@ impl LocalReads for Living {
         self.questions.fetch_add(1, Ordering::Relaxed);
         Ok(cids.iter().map(|cid| u64::from(!self.dead.contains(cid)) * 3).collect())
     }
+    /// Nodes live until the number 9.
+    fn target_lives(&self, _: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
+        self.questions.fetch_add(1, Ordering::Relaxed);
+        Ok(targets.iter().map(|(_, number)| 3 + u64::from(*number >= 9)).collect())
+    }
     fn live(&self, _: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
         Ok(lives.iter().map(|(_, life)| *life == 1).collect())
     }
@@ -94,7 +99,7 @@ impl LocalReads for Living {
         _: &[u8],
         _: usize,
     ) -> Result<LocalPage, ClusterError> {
-        Ok(LocalPage { entities: Vec::new(), resume: None })
+        Ok(LocalPage { entities: Vec::new(), marks: BTreeMap::new(), resume: None })
     }
     fn look(&self, _: PartitionId, _: &Look<&Question>) -> Result<Looked, ClusterError> {
         Ok(Looked::default())
@@ -134,6 +139,7 @@ fn shared(nodes: &[&str]) -> Arc<Shared> {
         meta: RwLock::new(Arc::new(meta)),
         level: FeatureLevel::FIRST.number().into(),
         numbers: 0.into(),
+        known: 0.into(),
         registers: tokio::sync::watch::channel(Arc::default()).0,
         numbers_wanted: mpsc::unbounded_channel().0,
         hints: RwLock::new(hints),
@@ -197,7 +203,7 @@ fn coordinator(
 fn applied() -> ProposalResult {
     let cid = Cid::of(b"entity");
     let receipt = Receipt { cid, version: cid, index: Index(7) };
-    Ok(Applied { index: Index(7), outcome: AppliedOutcome::Graph(Ok(receipt)) })
+    Ok(Applied { index: Index(7), outcome: AppliedOutcome::Graph(Ok(receipt), Default::default()) })
 }
 
 fn refused(reason: Refusal) -> ProposalResult {
@@ -382,4 +388,51 @@ fn requests_for_a_replica_out_of_service_go_to_other_nodes() {
     routing.learn(damaged, "127.0.0.1:3");
     assert_eq!(routing.route(damaged, 0), Route::Peer(PeerId(3)), "who leads is learnt from answers");
     assert_eq!(routing.route(sound, 0), Route::Here, "other groups are as before");
+}
+
+/// One at the current feature level that knows this number, and whose partitions write at that one.
+fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Coordinator>, Proposals) {
+    let (coordinator, proposals) = coordinator(Duration::from_secs(20), reads, move |_| {
+        let mut applied = applied()?;
+        if let AppliedOutcome::Graph(_, report) = &mut applied.outcome {
+            (report.change, report.number) =
+                (Some(crate::graph::Change::Created), crate::txn::Timestamp(written));
+        }
+        Ok(applied)
+    });
+    coordinator.handle.shared.level.store(crate::level::FeatureLevel::CURRENT.number(), Ordering::Relaxed);
+    coordinator.handle.shared.known.store(known, Ordering::Relaxed);
+    (coordinator, proposals)
+}
+
+#[tokio::test]
+async fn an_edge_with_a_new_number_looks_at_its_target_again() {
+    for (known, written, looks, code) in [(0, 0, 1, ""), (5, 5, 1, ""), (0, 5, 2, ""), (5, 9, 2, "KDB-0007")]
+    {
+        let reads = Arc::new(Living::default());
+        let (coordinator, _) = numbered(known, written, Arc::clone(&reads));
+        let response = coordinator.execute(edge(1, Cid::of(b"target"))).await;
+        assert_eq!((reads.questions.load(Ordering::Relaxed), response.error_code.as_str()), (looks, code));
+    }
+}
+
+#[tokio::test]
+async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
+    let (coordinator, proposals) = numbered(5, 0, Arc::default());
+    let ((errands, mut asked), shared) = (mpsc::unbounded_channel(), Arc::clone(&coordinator.handle.shared));
+    coordinator.errands.set(errands).expect("the first");
+    tokio::spawn(async move {
+        while let Some((_, reply)) = asked.recv().await {
+            shared.known.fetch_add(10, Ordering::Relaxed);
+            reply.send(Ok(())).expect("it waits");
+        }
+    });
+    for (id, after) in (1..).zip([4, 9, u64::MAX]) {
+        assert!(coordinator.execute(ClientRequest { after, ..create(id) }).await.success);
+    }
+    let proposals = proposals.lock().expect("no holder of this lock panics");
+    assert_eq!(
+        proposals.iter().map(|(_, entry)| &entry[1..3]).collect::<Vec<_>>(),
+        [[4, 5], [4, 15], [4, 25]]
+    );
 }

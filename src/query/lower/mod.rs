@@ -57,7 +57,7 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
         Body::Schema(command) => {
             let is_constraint = matches!(
                 command,
-                SchemaCommand::CreateUnique { .. } | SchemaCommand::Drop { is_constraint: true, .. }
+                SchemaCommand::CreateConstraint { .. } | SchemaCommand::Drop { is_constraint: true, .. }
             );
             let change = schema_change(command);
             let plan = vec![Operator::ChangeSchema { change, is_constraint }];
@@ -149,26 +149,34 @@ impl<'a> Lowering<'a> {
 }
 
 fn schema_change(command: &SchemaCommand) -> SchemaChange {
-    let create =
-        |name: &Option<Arc<str>>, label: &Arc<str>, properties: &[Arc<str>], is_unique, if_missing| {
-            let kind = if is_unique { "constraint" } else { "index" };
-            let name =
-                name.clone().unwrap_or_else(|| format!("{kind}_{label}_{}", properties.join("_")).into());
-            let index = Index {
-                name,
-                label: Arc::clone(label),
-                properties: properties.to_vec(),
-                is_unique,
-                progress: 0.0,
-            };
-            SchemaChange::Create { index, if_missing }
+    let create = |name: &Option<Arc<str>>,
+                  label: &Arc<str>,
+                  properties: &[Arc<str>],
+                  (is_unique, is_required),
+                  if_missing| {
+        let kind = match (is_unique, is_required) {
+            (false, false) => "index",
+            (true, false) => "constraint",
+            (false, true) => "required",
+            (true, true) => "key",
         };
+        let name = name.clone().unwrap_or_else(|| format!("{kind}_{label}_{}", properties.join("_")).into());
+        let index = Index {
+            name,
+            label: Arc::clone(label),
+            properties: properties.to_vec(),
+            is_unique,
+            is_required,
+            progress: 0.0,
+        };
+        SchemaChange::Create { index, if_missing }
+    };
     match command {
         SchemaCommand::CreateIndex { name, label, properties, if_missing } => {
-            create(name, label, properties, false, *if_missing)
+            create(name, label, properties, (false, false), *if_missing)
         }
-        SchemaCommand::CreateUnique { name, label, properties, if_missing } => {
-            create(name, label, properties, true, *if_missing)
+        SchemaCommand::CreateConstraint { name, label, properties, is_unique, is_required, if_missing } => {
+            create(name, label, properties, (*is_unique, *is_required), *if_missing)
         }
         SchemaCommand::Drop { name, if_there, .. } => {
             SchemaChange::Drop { name: Arc::clone(name), if_there: *if_there }

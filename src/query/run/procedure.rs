@@ -56,9 +56,9 @@ impl Stage {
         }
         if let SchemaChange::Drop { name, .. } = change {
             let known = session.run.schema.indexes.iter().find(|index| index.name == *name);
-            if let Some(index) = known.filter(|index| index.is_unique != is_constraint) {
-                let kind = if index.is_unique { "a constraint" } else { "an index" };
-                let command = if index.is_unique { "DROP CONSTRAINT" } else { "DROP INDEX" };
+            if let Some(index) = known.filter(|index| index.is_constraint() != is_constraint) {
+                let kind = if index.is_constraint() { "a constraint" } else { "an index" };
+                let command = if index.is_constraint() { "DROP CONSTRAINT" } else { "DROP INDEX" };
                 let message = format!("{name} is {kind}: use {command}");
                 return Err(Error::run("Neo.DatabaseError.Schema.SchemaRuleNotFound", "", message));
             }

@@ -35,9 +35,25 @@ pub(crate) enum Body {
 
 #[derive(Clone, Debug)]
 pub(crate) enum SchemaCommand {
-    CreateIndex { name: Option<Arc<str>>, label: Arc<str>, properties: Vec<Arc<str>>, if_missing: bool },
-    CreateUnique { name: Option<Arc<str>>, label: Arc<str>, properties: Vec<Arc<str>>, if_missing: bool },
-    Drop { name: Arc<str>, is_constraint: bool, if_there: bool },
+    CreateIndex {
+        name: Option<Arc<str>>,
+        label: Arc<str>,
+        properties: Vec<Arc<str>>,
+        if_missing: bool,
+    },
+    CreateConstraint {
+        name: Option<Arc<str>>,
+        label: Arc<str>,
+        properties: Vec<Arc<str>>,
+        is_unique: bool,
+        is_required: bool,
+        if_missing: bool,
+    },
+    Drop {
+        name: Arc<str>,
+        is_constraint: bool,
+        if_there: bool,
+    },
 }
 
 /// Single queries that are joined by UNION.

@@ -103,14 +103,16 @@ impl Cursor<'_> {
             self.expect_word("ASSERT")?;
         }
         let properties = self.properties_of(&variable)?;
-        let at = self.offset();
         self.expect_word("IS")?;
-        if !self.eat_word("UNIQUE") && !self.eat_words(&["NODE", "UNIQUE"]) {
-            let message = "Only uniqueness can be required: write REQUIRE n.name IS UNIQUE";
-            return Err(Error::syntax("UnexpectedSyntax", at, message));
-        }
+        let _ = self.eat_word("NODE");
+        let (is_unique, is_required) = match () {
+            () if self.eat_word("UNIQUE") => (true, false),
+            () if self.eat_word("KEY") => (true, true),
+            () if self.eat_words(&["NOT", "NULL"]) => (false, true),
+            () => return Err(self.unexpected("UNIQUE, NODE KEY or NOT NULL")),
+        };
         self.skip_options()?;
-        Ok(SchemaCommand::CreateUnique { name, label, properties, if_missing })
+        Ok(SchemaCommand::CreateConstraint { name, label, properties, is_unique, is_required, if_missing })
     }
 
     fn labelled_node(&mut self) -> Result<(Arc<str>, Arc<str>), Error> {

@@ -13,6 +13,7 @@ fn update(client: u64, request_id: u64, entity: u8) -> Write {
     let set = [("n".to_owned(), Value::Int(request_id.cast_signed()))].into();
     let cid = Cid::of(&[entity]);
     Write {
+        extras: Default::default(),
         session: Session { client_id: format!("client {client}"), request_id, acked_below: 0 },
         operation: GraphOperation::UpdateNode { cid, changes: Changes { set, ..Changes::default() } },
         hint: Some(PartitionId(u32::from(entity % 3))),

@@ -1,0 +1,108 @@
+//! A partition's snapshot as it was below a number: what makes the files of a backup one state of the cluster.
+//!
+//! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that number was
+//! let in and had waited for the rows that were locked then.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+};
+
+use bytes::Bytes;
+
+use crate::{
+    graph::{
+        command::Fingerprint,
+        content,
+        guard::Defined,
+        rows::{self, CLOCK, GUARD, HELD, INTENT, KEY_PREFIX, OUTCOME, RECORD, SESSION},
+        session,
+        single::Report,
+        snapshot::{self, ImportError},
+        transaction::parse_clock,
+    },
+    raft::{GroupId, Index},
+    storage::graph_store::StoreError,
+    txn::Timestamp,
+};
+
+/// What is left out of a snapshot.
+#[derive(Debug, Default)]
+pub struct Cut {
+    /// The partition's clock.
+    pub clock: Timestamp,
+    /// The version of the constraints that it knows.
+    pub constraints: u64,
+    /// Without it everything stays.
+    below: Option<Timestamp>,
+    /// Where the clock came to there.
+    unseen: Option<Index>,
+    /// Outcomes of operations that are left out, and how many of them each client has: their repeats are carried out.
+    outcomes: BTreeSet<Vec<u8>>,
+    clients: BTreeMap<Vec<u8>, u32>,
+}
+
+impl Cut {
+    /// Reads a whole snapshot.
+    ///
+    /// # Errors
+    /// Where it is damaged.
+    pub fn survey(
+        group: GroupId,
+        reader: &mut impl Read,
+        below: Option<Timestamp>,
+    ) -> Result<Self, ImportError> {
+        let (mut cut, mut outcomes) = (Self { below, ..Self::default() }, Vec::new());
+        snapshot::each_item(group, reader, |key, value| {
+            match rows::table_of(&key) {
+                Some(OUTCOME) => {
+                    // Those of transactions are of no client.
+                    let outcome = value.get(size_of::<Fingerprint>()..).and_then(Report::decode);
+                    outcomes.extend(outcome.map(|outcome| (key, outcome)));
+                }
+                Some(CLOCK) => {
+                    cut.clock = parse_clock(value)?;
+                    if cut.unseen.is_none() && below.is_some_and(|below| cut.clock >= below) {
+                        cut.unseen = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
+                    }
+                }
+                Some(GUARD) => cut.constraints = Defined::parse(value)?.guard.version,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        for (key, (outcome, report)) in outcomes {
+            if outcome.is_ok_and(|receipt| cut.is_later(receipt.index, report.change.map(|_| report.number)))
+            {
+                let client = key.get(KEY_PREFIX..KEY_PREFIX + 16).unwrap_or_default();
+                *cut.clients.entry(client.to_vec()).or_default() += 1;
+                cut.outcomes.insert(key);
+            }
+        }
+        Ok(cut)
+    }
+
+    fn is_later(&self, index: Index, number: Option<Timestamp>) -> bool {
+        match number {
+            Some(number) => self.below.is_some_and(|below| number >= below),
+            None => self.unseen.is_some_and(|unseen| index >= unseen),
+        }
+    }
+
+    /// What is left of an item.
+    pub(super) fn keep(&self, key: &[u8], value: Bytes) -> Result<Option<Bytes>, StoreError> {
+        if self.below.is_none() {
+            return Ok(Some(value));
+        }
+        let stays = match (content::split_key(key), rows::table_of(key)) {
+            (Some((_, index)), _) => !self.is_later(index, rows::split_history_row(&value)?.0),
+            (None, Some(INTENT | HELD | RECORD)) => false,
+            (None, Some(OUTCOME)) => !self.outcomes.contains(key),
+            (None, Some(SESSION)) if let Some(lost) = self.clients.get(&key[KEY_PREFIX..]) => {
+                return session::row_without(&value, *lost).map(Some);
+            }
+            (None, _) => true,
+        };
+        Ok(stays.then_some(value))
+    }
+}

@@ -1,0 +1,186 @@
+//! What a partition does for constraints: it takes no write that nobody has checked against them.
+//!
+//! Coordinators check, by reads of their transactions. Each partition knows the version of the constraints and which properties
+//! they are about. It refuses transactions that were checked against an earlier version, and hands single operations that
+//! change such a property back, to be carried out by a transaction.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    graph::{
+        Block, Change, Cid, Receipt, RequestId,
+        command::{self, Fingerprint, KIND_DEFINE, KIND_TERMS},
+        machine::Applying,
+        rows::{self, GUARD, INTENT},
+        session::{Admission, Request, Sessions},
+        single::Report,
+        transaction::{Entry, Intent},
+    },
+    raft::GroupId,
+    storage::graph_store::{KeyRange, ReadView, StoreError},
+    txn::{self, Outcome},
+};
+
+/// What a partition knows of constraints.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guard {
+    /// Rises whenever they change.
+    pub version: u64,
+    /// Labels, each with a property.
+    pub watched: Vec<(String, String)>,
+}
+
+/// A row of [`GUARD`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Defined {
+    pub(super) guard: Guard,
+    /// The entry that brought it.
+    since: u64,
+}
+
+/// What stands before an entry of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// The version of the constraints that its writes were checked against.
+    pub version: u64,
+    /// With the entry that commits: the single operations that it carries out.
+    pub operations: Vec<Operation>,
+}
+
+/// A single operation, and its outcome if a transaction carries it out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    pub(super) client_id: String,
+    pub(super) request_id: u64,
+    pub(super) print: Fingerprint,
+    /// The node.
+    pub identity: [u8; 32],
+    pub(super) version: [u8; 32],
+    pub(super) change: Change,
+}
+
+/// What a partition hands back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deferred {
+    /// The operation.
+    pub operation: Operation,
+    /// The version that it would write.
+    pub block: Vec<u8>,
+}
+
+impl Operation {
+    /// What names its request.
+    #[must_use]
+    pub fn name(&self) -> (&str, u64) {
+        (&self.client_id, self.request_id)
+    }
+
+    fn request(&self) -> Request {
+        Request::new(self.client_id.clone(), RequestId(self.request_id), RequestId(0), self.print)
+    }
+}
+
+impl Terms {
+    /// An entry's bytes with them. Without constraints they are those of feature level 3.
+    #[must_use]
+    pub fn before(&self, entry: Bytes) -> Bytes {
+        if *self == Self::default() { entry } else { command::prefixed(KIND_TERMS, self, &entry) }
+    }
+}
+
+impl Guard {
+    /// The entry that tells a partition, any number of times. It is [`Outcome::Done`] once no row is locked that was locked
+    /// before.
+    #[must_use]
+    pub fn entry(&self) -> Bytes {
+        command::prefixed(KIND_DEFINE, self, &[])
+    }
+
+    /// Whether a node's next block has to be checked.
+    pub(super) fn stops(&self, before: Option<&[u8]>, next: &[u8]) -> Result<bool, StoreError> {
+        if self.watched.is_empty() {
+            return Ok(false);
+        }
+        let values = |block| {
+            let (block, marks) =
+                Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+            let properties = block.into_properties();
+            let value = |(label, name): &(String, String)| {
+                marks
+                    .labels
+                    .contains(label)
+                    .then(|| (properties.get(name).cloned(), marks.types.get(name).cloned()))
+            };
+            Ok::<Vec<_>, StoreError>(self.watched.iter().map(value).collect())
+        };
+        let next = values(next)?;
+        Ok(next.iter().any(Option::is_some) && before.map(values).transpose()? != Some(next))
+    }
+}
+
+impl Defined {
+    pub(super) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+        view.get(&rows::key(group, GUARD, &[]))?.map_or_else(|| Ok(Self::default()), |row| Self::parse(&row))
+    }
+
+    pub(super) fn parse(row: &[u8]) -> Result<Self, StoreError> {
+        postcard::from_bytes(row).map_err(|_| StoreError::Damaged("a partition's constraints"))
+    }
+}
+
+impl<S: ReadView> Applying<'_, S> {
+    pub(super) fn define(&mut self, guard: Guard) -> Result<Outcome, StoreError> {
+        if guard.version > self.defined.guard.version {
+            *self.defined = Defined { guard, since: self.index.0 };
+            let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
+            self.overlay.replace(rows::key(self.group, GUARD, &[]), row.into())?;
+        }
+        // Such a transaction was not checked, and may commit at a number that is drawn much later.
+        for (_, row) in
+            self.overlay.scan(&KeyRange::prefix(&rows::key(self.group, INTENT, &[])), usize::MAX)?
+        {
+            let intent = Intent::parse(&row)?;
+            if intent.since < self.defined.since {
+                return Ok(Outcome::Met(intent.holder));
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Applies an entry of a transaction, where its terms allow it.
+    pub(super) fn on_terms(
+        &mut self,
+        sessions: &mut Sessions,
+        terms: &Terms,
+        entry: Entry,
+    ) -> Result<Outcome, StoreError> {
+        let writes = matches!(entry, Entry::Write { .. } | Entry::Transact { .. } | Entry::Lock { .. });
+        if writes && terms.version < self.defined.guard.version {
+            return Ok(Outcome::Refused);
+        }
+        let index = self.index;
+        for operation in &terms.operations {
+            // Exactly once: its client may have repeated it through another node.
+            if let Admission::Answer(_) = sessions.admit(&mut self.overlay, &operation.request(), index)? {
+                let Entry::Commit { attempt, .. } = entry else { return Ok(Outcome::Refused) };
+                return txn::apply(self, self.group, Entry::Abort(attempt));
+            }
+        }
+        let outcome = txn::apply(self, self.group, entry)?;
+        let (Outcome::Committed(number) | Outcome::Decided(Some(number))) = outcome else {
+            return Ok(outcome);
+        };
+        for operation in &terms.operations {
+            let request = operation.request();
+            // The one before it may have filled the session.
+            if let Admission::New = sessions.admit(&mut self.overlay, &request, index)? {
+                let [cid, version] = [operation.identity, operation.version].map(Cid::from_digest);
+                let report = Report { change: Some(operation.change), number, ..Report::default() };
+                let encode = |out: &mut Vec<u8>| report.encode(&Ok(Receipt { cid, version, index }), out);
+                sessions.remember(&mut self.overlay, &request, index, encode);
+            }
+        }
+        Ok(outcome)
+    }
+}

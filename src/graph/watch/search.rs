@@ -1,0 +1,52 @@
+//! Searching all entities for a value. The index has only nodes with labels: a census tells whether those are all.
+
+use super::{Census, Watched, lock, read_some};
+use crate::{
+    graph::{
+        Value, index,
+        read::{Entity, Page, PageOf, by_index},
+        rows::{self, NODE},
+    },
+    raft::GroupId,
+    storage::graph_store::{GraphStore, KeyRange, StoreError},
+};
+
+impl<S: GraphStore> Watched<S> {
+    /// Like [`by_property`](crate::graph::read::by_property). `None`: the index cannot tell.
+    pub(crate) fn by_index(
+        &self,
+        group: GroupId,
+        name: &str,
+        value: &Value,
+        page: &Page,
+    ) -> Result<Option<PageOf<Entity>>, StoreError> {
+        let is_among_nodes = page.after.as_ref().is_none_or(|after| rows::table_of(after) == Some(NODE));
+        let prefix = index::brief(value, None).and_then(|value| index::valued(group, name, &value));
+        let Some(prefix) = prefix.filter(|_| is_among_nodes) else { return Ok(None) };
+        // Where nothing is indexed a census would only cost.
+        let any_value = KeyRange::prefix(&prefix[..prefix.len() - size_of::<index::Brief>()]);
+        if read_some(&self.store, &any_value, 0, |_, _| {})?.is_none() {
+            return Ok(None);
+        }
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let view = self.store.group_view(group);
+        held.begin(&view, group)?;
+        let (is_still, begun) = (held.under_way == 0, held.begun);
+        let Some(watch) = held.watch.as_mut().filter(|watch| is_still || watch.census.is_some()) else {
+            return Ok(None);
+        };
+        let (mut census, clock) =
+            (watch.census.get_or_insert_with(|| Census::new(group)).clone(), watch.clock);
+        drop(held);
+        if census.read_on(&view, group, clock)? {
+            let mut post = lock(&post);
+            if post.begun == begun
+                && let Some(known) = post.watch.as_mut().and_then(|watch| watch.census.as_mut())
+            {
+                known.take(&census);
+            }
+        }
+        census.is_indexed(name).then(|| by_index(&view, group, &prefix, (name, value), page)).transpose()
+    }
+}

@@ -1,0 +1,40 @@
+//! A backup is a reader: the snapshots that follow it hold one state of all partitions below its number.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use kotoba_db_cluster_proto::v1;
+use tokio::time::timeout;
+
+use super::{Transactions, enter::ANSWER, reads::Ask};
+use crate::{
+    error::ClusterError,
+    graph::look::{Filter, Question},
+    level::FeatureLevel,
+    node::handle::ReadUntil,
+    raft::{GroupId, ReadMode},
+};
+
+impl Transactions {
+    /// Returns when everything below a new number is written, and nothing more will be.
+    pub(crate) async fn begin_backup(self: &Arc<Self>) -> Result<v1::BeginBackupResponse, ClusterError> {
+        let shared = &self.coordinator.handle.shared;
+        let latest = self.coordinator.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
+        let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));
+        // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
+        let is_unused = shared.numbers.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
+        if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
+            return Ok(v1::BeginBackupResponse::default());
+        }
+        // Before the number: a constraint that is ready by now holds below it.
+        self.draw(self.deadline()).await?;
+        let registers = shared.registers().encode().into();
+        let mut reader = self.begin().await?;
+        reader.only_reads();
+        // Every locked row is in the way of one of these.
+        for question in [Question::NodesLike(vec![Filter::default()]), Question::EdgesLike(Vec::new())] {
+            let ask = |partition| Ask { limit: 1, ..Ask::new(partition, question.clone()) };
+            reader.ask(self.partitions().map(ask).collect()).await?;
+        }
+        Ok(v1::BeginBackupResponse { number: reader.number.0, registers })
+    }
+}

@@ -1,0 +1,115 @@
+//! Checking nodes against constraints.
+//!
+//! That no other node has a value is a read like any other: it is repeated at the commit, so of two transactions that want the
+//! same value one is aborted.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{Transaction, values};
+use crate::{
+    error::{ClusterError, ErrorCode, of_statement},
+    graph::Cid,
+    query::{Graph as _, Index, Key, Node, NodeFilter, NodeId, Value, show},
+    types::catalogue::Catalogue,
+};
+
+impl Transaction {
+    /// Checks what the transaction has changed.
+    pub(super) async fn check(&mut self, catalogue: &Catalogue) -> Result<(), ClusterError> {
+        for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
+            let has_label = |node: &&Arc<Node>| node.labels.contains(&constraint.label);
+            let mut nodes: Vec<_> = self.changes.living_nodes().filter(has_label).cloned().collect();
+            if constraint.is_unique {
+                // Who keeps its values asks one partition for that, not all of them for others.
+                let is_old = |node: &&Arc<Node>| self.changes.nodes[&node.id.0].first.is_none();
+                let old: BTreeSet<_> = nodes.iter().filter(is_old).map(|node| node.id.0).collect();
+                let mut before = BTreeMap::new();
+                for found in self.living(old).await? {
+                    before.insert(found.identity, values::node(&found)?);
+                }
+                nodes.retain(|node| {
+                    let before = before.get(&node.id.0).and_then(|before| constraint.values_of(before));
+                    before.is_none() || before != constraint.values_of(node)
+                });
+            }
+            if let Some(breach) = self.breaches(&constraint, &nodes).await?.into_iter().flatten().next() {
+                return Err(breach);
+            }
+        }
+        Ok(())
+    }
+
+    /// For each node why it cannot be in the graph that the transaction sees.
+    pub(super) async fn breaches(
+        &mut self,
+        constraint: &Index,
+        nodes: &[Arc<Node>],
+    ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
+        let mut breaches: Vec<_> = nodes.iter().map(|node| lacking(constraint, node)).collect();
+        let (mut places, mut filters) = (Vec::new(), Vec::new());
+        for (place, node) in nodes.iter().enumerate() {
+            if let Some(values) = unique(constraint, node) {
+                let equal = constraint.properties.iter().cloned().zip(values.0.iter().cloned()).collect();
+                filters.push(NodeFilter { equal, ..labelled(constraint) });
+                places.push(place);
+            }
+        }
+        for (place, found) in places.into_iter().zip(self.nodes_like_each(&filters).await?) {
+            let other = found.iter().find(|other| other.id != nodes[place].id);
+            breaches[place] = other.map(|other| shared(constraint, &nodes[place], other.id));
+        }
+        Ok(breaches)
+    }
+
+    /// Reads all nodes that a constraint is about.
+    pub(super) async fn first_breach(
+        &mut self,
+        constraint: &Index,
+    ) -> Result<Option<ClusterError>, ClusterError> {
+        let (mut seen, mut after) = (BTreeMap::new(), None);
+        loop {
+            let page = self.scan_nodes(&labelled(constraint), after.as_deref()).await;
+            let page = page.map_err(|failure| of_statement(failure.code, &failure.message))?;
+            for node in &page.items {
+                let other = unique(constraint, node).and_then(|values| seen.insert(values, node.id));
+                let breach = lacking(constraint, node).or_else(|| Some(shared(constraint, node, other?)));
+                if breach.is_some() {
+                    return Ok(breach);
+                }
+            }
+            after = page.resume;
+            if after.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+/// The values that a node must have to itself.
+pub(super) fn unique(constraint: &Index, node: &Node) -> Option<Key> {
+    constraint.values_of(node).filter(|_| constraint.is_unique).map(|values| Key(values.into()))
+}
+
+fn labelled(constraint: &Index) -> NodeFilter {
+    NodeFilter { labels: vec![Arc::clone(&constraint.label)], ..NodeFilter::default() }
+}
+
+fn lacking(constraint: &Index, node: &Node) -> Option<ClusterError> {
+    let (Index { name, label, .. }, cid) = (constraint, Cid::from_digest(node.id.0));
+    let what =
+        format!("constraint {name}: node {cid} has label {label} and no {}", constraint.lacking(node)?);
+    Some(ClusterError::new(ErrorCode::Constraint, what))
+}
+
+fn shared(constraint: &Index, node: &Node, other: NodeId) -> ClusterError {
+    let Index { name, label, properties, .. } = constraint;
+    let value =
+        |name: &Arc<str>| format!("{name} = {}", show(node.properties.get(name).unwrap_or(&Value::Null)));
+    let values = properties.iter().map(value).collect::<Vec<_>>().join(", ");
+    let [one, other] = [other.0, node.id.0].map(Cid::from_digest);
+    let what = format!("constraint {name}: nodes {one} and {other} both have label {label} and {values}");
+    ClusterError::new(ErrorCode::Constraint, what)
+}

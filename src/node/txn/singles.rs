@@ -1,0 +1,135 @@
+//! What transactions do for single writes: those that a constraint is about are carried out here.
+//!
+//! All that wait for one partition make one transaction with its home there, whose commit gives them their outcomes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{Arc, Weak},
+};
+
+use tokio::sync::mpsc;
+
+use super::{Transactions, conflict, constraints::unique, values};
+use crate::{
+    error::ClusterError,
+    graph::{
+        Cid,
+        guard::{Deferred, Terms},
+        transaction::{Place, Write},
+    },
+    limits::ENTITY_BYTES_MAX,
+    node::routing::errands::{Errand, Reply},
+    placement::PartitionId,
+    wire::errors,
+};
+
+/// Operations of one transaction, at most.
+const OPERATIONS_MAX: usize = 256;
+/// Transactions at a time. Each looks at what the others have locked.
+const AT_ONCE: usize = 4;
+
+/// Runs errands as long as the node does. What arrives meanwhile is done together.
+pub(super) async fn run(
+    transactions: Weak<Transactions>,
+    mut asked: mpsc::UnboundedReceiver<(Errand, Reply)>,
+) {
+    let (ended, mut endings) = mpsc::unbounded_channel();
+    let (mut arrived, mut running) = (Vec::new(), 0);
+    let mut waiting: VecDeque<(PartitionId, Vec<(Deferred, Reply)>)> = VecDeque::new();
+    loop {
+        tokio::select! {
+            biased;
+            _ = endings.recv() => running -= 1,
+            count = asked.recv_many(&mut arrived, 4096) => if count == 0 { return; },
+        }
+        let Some(transactions) = transactions.upgrade() else { return };
+        let mut drawing = Vec::new();
+        for (errand, reply) in arrived.drain(..) {
+            let Errand::CarryOut(partition, bytes) = errand else {
+                drawing.push(reply);
+                continue;
+            };
+            let Ok(deferred) = postcard::from_bytes(&bytes) else {
+                tell([reply], &Err(errors::malformed("what a partition handed back cannot be read")));
+                continue;
+            };
+            let has_room = |batch: &[(Deferred, Reply)]| {
+                let size: usize = batch.iter().map(|(deferred, _)| deferred.block.len()).sum();
+                batch.len() < OPERATIONS_MAX && size + bytes.len() < ENTITY_BYTES_MAX
+            };
+            match waiting.iter_mut().find(|(of, batch)| *of == partition && has_room(batch)) {
+                Some((_, batch)) => batch.push((deferred, reply)),
+                None => waiting.push_back((partition, vec![(deferred, reply)])),
+            }
+        }
+        while running < AT_ONCE
+            && let Some((partition, mut batch)) = waiting.pop_front()
+        {
+            running += 1;
+            let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
+            tokio::spawn(async move {
+                let done = transactions.carry_out(partition, &mut batch).await;
+                tell(batch.into_iter().map(|(_, reply)| reply), &done);
+                let _ = ended.send(());
+            });
+        }
+        if !drawing.is_empty() {
+            tokio::spawn(async move {
+                tell(drawing, &transactions.draw(transactions.deadline()).await.map(drop))
+            });
+        }
+    }
+}
+
+fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError>) {
+    // One who no longer waits does not want the answer.
+    replies.into_iter().for_each(|reply| _ = reply.send(done.clone()));
+}
+
+impl Transactions {
+    /// Answers those that cannot be a part of the transaction, and commits the rest.
+    async fn carry_out(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        batch: &mut Vec<(Deferred, Reply)>,
+    ) -> Result<(), ClusterError> {
+        batch.retain(|(_, reply)| !reply.is_closed());
+        let mut transaction = self.begin().await?;
+        // It writes, so all that it reads is asked of the partitions, and again at the commit.
+        transaction.settle().await?;
+        let catalogue = self.catalogue()?;
+        let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
+        let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
+        for (Deferred { operation, block }, _) in batch.iter() {
+            nodes.push(values::node_of(operation.identity, block)?);
+            // Of two that want the same, the second comes again.
+            let is_first = identities.insert(operation.identity) && requests.insert(operation.name());
+            refusals.push((!is_first).then(conflict));
+        }
+        for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
+            let (breaches, mut taken) = (transaction.breaches(&constraint, &nodes).await?, BTreeSet::new());
+            for ((refusal, breach), node) in refusals.iter_mut().zip(breaches).zip(&nodes) {
+                let second =
+                    || unique(&constraint, node).is_some_and(|values| !taken.insert(values)).then(conflict);
+                *refusal = refusal.take().or(breach).or_else(second);
+            }
+        }
+        let (mut writes, mut operations) = (Vec::new(), Vec::new());
+        for ((mut deferred, reply), refusal) in std::mem::take(batch).into_iter().zip(refusals) {
+            if let Some(refusal) = refusal {
+                tell([reply], &Err(refusal));
+                continue;
+            }
+            let place = Place::node(Cid::from_digest(deferred.operation.identity));
+            writes.push(Write { place, block: std::mem::take(&mut deferred.block), then: None });
+            operations.push(deferred.operation.clone());
+            batch.push((deferred, reply));
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        transaction.settle().await?;
+        let terms = Terms { version: catalogue.version, operations };
+        transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
+    }
+}

@@ -1,0 +1,60 @@
+//! Checking what a client says beside an operation.
+//!
+//! Indexes and constraints know a value by its type and its text. So a type must fit, and the text be the one that a statement
+//! would store.
+
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::{Block, GraphOperation, Properties, Value, single::Extras},
+    query::{self, temporal},
+};
+
+/// Types of properties that stand for times.
+pub(crate) const TEMPORAL: [&str; 6] = ["date", "localtime", "time", "localdatetime", "datetime", "duration"];
+
+/// # Errors
+/// Names what does not fit the operation.
+pub(crate) fn check(extras: &Extras, operation: &GraphOperation) -> Result<(), ClusterError> {
+    extras.check(operation)?;
+    if extras.marks.types.is_empty() {
+        return Ok(());
+    }
+    let properties = match operation {
+        GraphOperation::CreateNode { block } => {
+            &Block::decode(block).map(Block::into_properties).unwrap_or_default()
+        }
+        GraphOperation::CreateEdge { properties, .. } => properties,
+        GraphOperation::UpdateNode { changes, .. } | GraphOperation::UpdateEdge { changes, .. } => {
+            &changes.set
+        }
+        GraphOperation::DeleteNode { .. } | GraphOperation::DeleteEdge { .. } => &Properties::new(),
+    };
+    let mut types = extras.marks.types.iter();
+    match types.find(|(name, kind)| !properties.get(*name).is_some_and(|value| fits(value, kind))) {
+        Some((name, kind)) => {
+            let what = format!("the property {name:?} is no {kind} as `export` writes it");
+            Err(ClusterError::new(ErrorCode::MalformedValue, what))
+        }
+        None => Ok(()),
+    }
+}
+
+fn fits(value: &Value, kind: &str) -> bool {
+    match (value, kind) {
+        (Value::Array(items), "point") if let [Value::Int(_), place @ ..] = &items[..] => {
+            matches!(place.len(), 2 | 3) && place.iter().all(|it| matches!(it, Value::Float(_)))
+        }
+        (Value::Array(items), _) => !items.is_empty() && items.iter().all(|item| fits(item, kind)),
+        (Value::String(text), "float") => matches!(text.as_str(), "NaN" | "inf" | "-inf"),
+        (Value::String(text), _) => {
+            TEMPORAL.contains(&kind) && stored_time(kind, text).as_ref() == Some(text)
+        }
+        _ => false,
+    }
+}
+
+/// The text that is stored for a time of ISO 8601.
+pub(crate) fn stored_time(kind: &str, text: &str) -> Option<String> {
+    let epoch = query::DateTime { seconds: 0, nanoseconds: 0, zone: query::Zone::Offset(0) };
+    temporal::to_text(&temporal::call(kind, &[query::Value::String(text.into())], &epoch)?.ok()?)
+}
