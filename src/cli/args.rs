@@ -256,8 +256,8 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: RefusedCommand,
     },
-    /// Loads a graph. Repeating the command resumes an interrupted import.
-    Import(ImportArgs),
+    /// Loads CSV, JSON, GraphML or edge lists, and updates nodes by key. Repeating the command resumes an interrupted import.
+    Import(super::import::ImportArgs),
     /// Writes the whole graph as JSON lines.
     Export(ExportArgs),
     /// Saves the state of every partition, with all history, while the cluster serves.
@@ -519,6 +519,9 @@ pub(super) struct CreateNodeArgs {
     /// A part of the node's identity, to keep nodes with equal properties apart.
     #[arg(long)]
     pub(super) key: Option<String>,
+    /// A label, by which statements find it.
+    #[arg(long)]
+    pub(super) label: Vec<String>,
     /// `name=text` or `name:=JSON`.
     #[arg(value_name = "K=V")]
     pub(super) properties: Vec<String>,
@@ -532,12 +535,15 @@ pub(super) struct CreateNodeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct CreateEdgeArgs {
-    /// CID of the node the edge leaves.
+    /// A part of the edge's identity, to keep equal edges apart.
+    #[arg(long)]
+    pub(super) key: Option<String>,
+    /// CID or key of the node the edge leaves.
     #[arg(value_name = "SRC")]
     pub(super) source: String,
     /// The edge's label.
     pub(super) label: String,
-    /// CID of the node the edge enters.
+    /// CID or key of the node the edge enters.
     #[arg(value_name = "DST")]
     pub(super) target: String,
     /// `name=text` or `name:=JSON`.
@@ -553,7 +559,7 @@ pub(super) struct CreateEdgeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
-    /// The entity's CID.
+    /// The entity's CID, or a node's key.
     pub(super) cid: String,
     /// The entity's partition, from its receipt. Saves a look-up.
     #[arg(long, value_name = "N")]
@@ -568,7 +574,7 @@ pub(super) struct GetArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct UpdateArgs {
-    /// The entity's CID.
+    /// The entity's CID, or a node's key.
     pub(super) cid: String,
     /// `name=text` or `name:=JSON`; the other properties stay.
     #[arg(value_name = "K=V", required_unless_present = "unset")]
@@ -589,7 +595,7 @@ pub(super) struct UpdateArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// The entity's CID.
+    /// The entity's CID, or a node's key.
     pub(super) cid: String,
     /// The entity's partition, from its receipt. Saves a look-up.
     #[arg(long, value_name = "N")]
@@ -616,7 +622,7 @@ pub(super) enum Direction {
 
 #[derive(Debug, Args)]
 pub(super) struct NeighborsArgs {
-    /// The node's CID.
+    /// The node's CID or key.
     pub(super) cid: String,
     /// Which edges.
     #[arg(long, value_enum, default_value_t)]
@@ -648,31 +654,11 @@ pub(super) struct BlockArgs {
     pub(super) consistency: ConsistencyArgs,
 }
 
-/// What an import reads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(super) enum Format {
-    /// One node or edge a line, as JSON.
-    #[default]
-    Graph,
-    /// The output of `cargo metadata --format-version 1`.
-    CargoMetadata,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ImportArgs {
-    /// The file to read; `-` for standard input.
-    pub(super) file: PathBuf,
-    /// The file's format.
-    #[arg(long, value_enum, default_value_t)]
-    pub(super) format: Format,
-    #[command(flatten)]
-    pub(super) connect: ConnectArgs,
-    #[command(flatten)]
-    pub(super) output: OutputArgs,
-}
-
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
+    /// What to write.
+    #[arg(long, value_enum, default_value_t)]
+    pub(super) format: super::export::Format,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
     #[command(flatten)]

@@ -4,29 +4,29 @@ use std::process::ExitCode;
 
 use super::{
     args::EdgeCommand,
-    connect::{cid, partition},
+    connect::partition,
     entity::{self, Update},
     properties,
 };
 use crate::{
     client::v1::{self, operation::Kind as Operation},
     error::ClusterError,
-    graph::Kind,
+    graph::{Kind, Marks},
 };
 
 pub(super) async fn run(command: EdgeCommand) -> Result<ExitCode, ClusterError> {
     match command {
         EdgeCommand::Create(args) => {
             let create = v1::CreateEdge {
-                source_cid: cid(&args.source)?.to_string(),
-                target_cid: cid(&args.target)?.to_string(),
+                source_cid: args.source,
+                target_cid: args.target,
                 properties: properties::to_wire(properties::parse(&args.properties)?),
                 label: args.label,
             };
             entity::write(
                 (args.connect, args.request),
                 args.output.output,
-                Operation::CreateEdge(create),
+                (Operation::CreateEdge(create), Marks { edge_key: args.key, ..Marks::default() }),
                 None,
             )
             .await
@@ -36,8 +36,13 @@ pub(super) async fn run(command: EdgeCommand) -> Result<ExitCode, ClusterError> 
             let Update { cid, set, unset } = Update::read(&args)?;
             let update = v1::UpdateEdge { cid, properties: properties::to_wire(set), unset };
             let at = partition(args.partition);
-            entity::write((args.connect, args.request), args.output.output, Operation::UpdateEdge(update), at)
-                .await
+            entity::write(
+                (args.connect, args.request),
+                args.output.output,
+                (Operation::UpdateEdge(update), Marks::default()),
+                at,
+            )
+            .await
         }
         EdgeCommand::Delete(args) => {
             entity::delete(args, |cid| Operation::DeleteEdge(v1::DeleteEdge { cid })).await

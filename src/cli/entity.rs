@@ -6,14 +6,15 @@ use serde_json::{Value as Json, json};
 
 use super::{
     args::{ConnectArgs, DeleteArgs, GetArgs, Output, RequestArgs, UpdateArgs, WriteConsistency},
-    connect::{cid, connect, connect_to_write, partition},
+    connect::{connect, connect_to_write, partition},
+    names::resolve,
     output::{self, columns, row},
     properties,
 };
 use crate::{
     client::{Client, ReadFrom, Receipt, v1},
     error::{ClusterError, ErrorCode},
-    graph::{Block, Kind},
+    graph::{Block, Change, Kind, Marks},
     placement::PartitionId,
     types::Staleness,
     wire::convert::staleness_from_wire,
@@ -23,12 +24,21 @@ use crate::{
 pub(super) async fn write(
     (connect, request): (ConnectArgs, RequestArgs),
     output: Output,
-    operation: v1::operation::Kind,
+    (mut operation, marks): (v1::operation::Kind, Marks),
     partition: Option<PartitionId>,
 ) -> Result<ExitCode, ClusterError> {
     let client = connect_to_write(connect, &request).await?;
+    for (kind, name) in names_in(&mut operation) {
+        *name = resolve(&client, kind, name).await?;
+    }
     let operation = v1::Operation { kind: Some(operation) };
     if request.consistency == WriteConsistency::Eventual {
+        if !marks.is_empty() {
+            return Err(ClusterError::new(
+                ErrorCode::Usage,
+                "a write with labels or an edge's key cannot be eventual",
+            ));
+        }
         let queued = match request.request_id {
             Some(request_id) => client.queue_as(request_id, operation, partition).await?,
             None => client.queue(operation, partition).await?,
@@ -37,12 +47,33 @@ pub(super) async fn write(
         output::print(output, &json, || queued.cid.unwrap_or_default())?;
         return Ok(ExitCode::SUCCESS);
     }
-    let receipt = match request.request_id {
-        Some(request_id) => client.execute_as(request_id, operation, partition).await?,
-        None => client.execute(operation, partition).await?,
-    };
-    output::print(output, &receipt_json(&receipt), || receipt.cid.clone())?;
+    let (receipt, change) = client.execute_marked(request.request_id, operation, marks, partition).await?;
+    if change == Some(Change::ChangedSince) {
+        let what = format!("{receipt} was created with this content, and has changed since");
+        return Err(ClusterError::new(ErrorCode::ChangedSince, what));
+    }
+    if change == Some(Change::Unchanged) && matches!(output, Output::Table) {
+        output::message("it was there already: nothing was created");
+    }
+    let mut json = receipt_json(&receipt);
+    json["change"] = change.map(Change::name).into();
+    output::print(output, &json, || receipt.cid.clone())?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Where an operation names entities.
+fn names_in(operation: &mut v1::operation::Kind) -> Vec<(Kind, &mut String)> {
+    use v1::operation::Kind as Of;
+    match operation {
+        Of::CreateNode(_) => Vec::new(),
+        Of::CreateEdge(edge) => vec![(Kind::Node, &mut edge.source_cid), (Kind::Node, &mut edge.target_cid)],
+        Of::UpdateNode(v1::UpdateNode { cid, .. }) | Of::DeleteNode(v1::DeleteNode { cid }) => {
+            vec![(Kind::Node, cid)]
+        }
+        Of::UpdateEdge(v1::UpdateEdge { cid, .. }) | Of::DeleteEdge(v1::DeleteEdge { cid }) => {
+            vec![(Kind::Edge, cid)]
+        }
+    }
 }
 
 pub(super) fn receipt_json(receipt: &Receipt) -> Json {
@@ -55,11 +86,15 @@ pub(super) fn receipt_json(receipt: &Receipt) -> Json {
 }
 
 pub(super) async fn get(args: GetArgs, kind: Kind) -> Result<ExitCode, ClusterError> {
-    let text = cid(&args.cid)?.to_string();
     let from = read_from(&args);
     let client = connect(args.connect).await?;
-    let (entity, staleness) = entity_of_kind(&client, &text, kind, from).await?;
+    let text = resolve(&client, kind, &args.cid).await?;
+    let (entity, staleness) = entity_of_kind(&client, &text, kind, from.clone()).await?;
+    let labels = marks_of(&client, &entity, from).await?.labels;
     let mut json = entity_json(entity)?;
+    if !labels.is_empty() {
+        json["labels"] = json!(labels);
+    }
     if let Some(staleness) = staleness {
         output::message(&format!("this answer is {staleness}"));
         let age = staleness.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
@@ -67,6 +102,24 @@ pub(super) async fn get(args: GetArgs, kind: Kind) -> Result<ExitCode, ClusterEr
     }
     output::print(args.output.output, &json, || entity_table(&json))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// What a node's block says beside its properties.
+pub(super) async fn marks_of(
+    client: &Client,
+    entity: &v1::Entity,
+    from: ReadFrom,
+) -> Result<Marks, ClusterError> {
+    if entity.kind != Kind::Node.name() {
+        return Ok(Marks::default());
+    }
+    let node = super::connect::cid(&entity.cid)?.to_bytes();
+    let partition = client.partition_count().map(|count| crate::placement::partition_of(&node, count));
+    let block = client.block(&entity.version, ReadFrom { partition, ..from }).await?;
+    Ok(block
+        .and_then(|block| Block::decode_with_marks(&block).ok())
+        .map(|(_, marks)| marks)
+        .unwrap_or_default())
 }
 
 async fn entity_of_kind(
@@ -103,7 +156,7 @@ pub(super) fn entity_json(entity: v1::Entity) -> Result<Json, ClusterError> {
 
 fn entity_table(json: &Json) -> String {
     let text = |name: &str| json[name].as_str().map_or_else(|| json[name].to_string(), str::to_owned);
-    let mut rows: Vec<Vec<String>> = ["cid", "version", "deleted", "label", "source", "target"]
+    let mut rows: Vec<Vec<String>> = ["cid", "version", "deleted", "labels", "label", "source", "target"]
         .into_iter()
         .filter(|name| json.get(name).is_some())
         .map(|name| row![name, text(name)])
@@ -115,9 +168,9 @@ fn entity_table(json: &Json) -> String {
 }
 
 pub(super) async fn history(args: GetArgs, kind: Kind) -> Result<ExitCode, ClusterError> {
-    let text = cid(&args.cid)?.to_string();
     let from = read_from(&args);
     let client = connect(args.connect).await?;
+    let text = resolve(&client, kind, &args.cid).await?;
     entity_of_kind(&client, &text, kind, from.clone()).await?;
     let versions = client.history(&text, from).await?.ok_or_else(|| not_found(kind, &text))?;
     let rows = versions.into_iter().map(version_json).collect::<Result<Vec<_>, _>>()?;
@@ -154,7 +207,7 @@ pub(super) struct Update {
 
 impl Update {
     pub(super) fn read(args: &UpdateArgs) -> Result<Self, ClusterError> {
-        let cid = cid(&args.cid)?.to_string();
+        let cid = args.cid.clone();
         let set = properties::parse(&args.properties)?;
         if let Some(name) = args.unset.iter().find(|name| set.contains_key(*name)) {
             let what = format!("the property {name:?} is both set and removed");
@@ -168,9 +221,8 @@ pub(super) async fn delete(
     args: DeleteArgs,
     operation: impl FnOnce(String) -> v1::operation::Kind,
 ) -> Result<ExitCode, ClusterError> {
-    let text = cid(&args.cid)?.to_string();
     let to = (args.connect, args.request);
-    write(to, args.output.output, operation(text), partition(args.partition)).await
+    write(to, args.output.output, (operation(args.cid), Marks::default()), partition(args.partition)).await
 }
 
 fn read_from(args: &GetArgs) -> ReadFrom {

@@ -1,4 +1,4 @@
-//! `find`: nodes and edges by a property, edges by their label. There is no index: the whole graph is read.
+//! `find`: nodes and edges by a property, edges by their label.
 
 use std::{collections::BTreeSet, process::ExitCode};
 
@@ -26,9 +26,11 @@ pub(super) async fn run(args: FindArgs) -> Result<ExitCode, ClusterError> {
     };
     let (mut found, mut known) = (Vec::new(), BTreeSet::new());
     let limit = args.limit as usize;
+    let mut progress = super::progress::Count::new("found");
     loop {
         request.limit = u32::try_from(limit - found.len()).unwrap_or(u32::MAX);
         let answer = client.query(request.clone()).await?;
+        progress.add(answer.entities.len());
         for entity in answer.entities {
             // A node comes with each page of its edges.
             if known.insert(entity.cid.clone()) {

@@ -6,14 +6,15 @@ use serde_json::{Value as Json, json};
 
 use super::{
     args::{Direction, NeighborsArgs},
-    connect::{cid, connect},
+    connect::connect,
+    names::resolve,
     output::{self, columns, row},
 };
-use crate::{client::v1, error::ClusterError};
+use crate::{client::v1, error::ClusterError, graph::Kind};
 
 pub(super) async fn run(args: NeighborsArgs) -> Result<ExitCode, ClusterError> {
-    let text = cid(&args.cid)?.to_string();
     let client = connect(args.connect).await?;
+    let text = resolve(&client, Kind::Node, &args.cid).await?;
     let direction = match args.direction {
         Direction::Out => v1::Direction::Out,
         Direction::In => v1::Direction::In,

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     client::v1::{self, operation::Kind as Operation},
     error::{ClusterError, ErrorCode},
-    graph::{Cid, Kind},
+    graph::{Cid, Kind, Marks},
 };
 
 pub(super) async fn run(command: NodeCommand) -> Result<ExitCode, ClusterError> {
@@ -29,7 +29,10 @@ pub(super) async fn run(command: NodeCommand) -> Result<ExitCode, ClusterError> 
             entity::write(
                 (args.connect, args.request),
                 args.output.output,
-                Operation::CreateNode(create),
+                (
+                    Operation::CreateNode(create),
+                    Marks { labels: args.label.into_iter().collect(), ..Marks::default() },
+                ),
                 None,
             )
             .await
@@ -39,8 +42,13 @@ pub(super) async fn run(command: NodeCommand) -> Result<ExitCode, ClusterError> 
             let Update { cid, set, unset } = Update::read(&args)?;
             let update = v1::UpdateNode { cid, properties: properties::to_wire(set), unset };
             let at = partition(args.partition);
-            entity::write((args.connect, args.request), args.output.output, Operation::UpdateNode(update), at)
-                .await
+            entity::write(
+                (args.connect, args.request),
+                args.output.output,
+                (Operation::UpdateNode(update), Marks::default()),
+                at,
+            )
+            .await
         }
         NodeCommand::Delete(args) => {
             entity::delete(args, |cid| Operation::DeleteNode(v1::DeleteNode { cid })).await

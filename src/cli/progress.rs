@@ -76,6 +76,32 @@ impl Drop for Progress {
     }
 }
 
+/// Counts where nobody knows how many there will be: a line every two seconds.
+#[derive(Debug)]
+pub(super) struct Count {
+    what: &'static str,
+    done: u64,
+    told: tokio::time::Instant,
+}
+
+impl Count {
+    pub(super) fn new(what: &'static str) -> Self {
+        Self { what, done: 0, told: tokio::time::Instant::now() }
+    }
+
+    pub(super) fn one_more(&mut self) {
+        self.add(1);
+    }
+
+    pub(super) fn add(&mut self, more: usize) {
+        self.done += more as u64;
+        if self.told.elapsed() >= Duration::from_secs(2) {
+            self.told = tokio::time::Instant::now();
+            output::message(&format!("{}: {} so far", self.what, self.done));
+        }
+    }
+}
+
 fn bar(what: String, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total).with_message(what);
     let template = "{msg:>8} {bar:40} {human_pos}/{human_len} {per_sec} eta {eta}";

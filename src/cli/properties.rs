@@ -51,11 +51,6 @@ pub(super) fn wire_to_json(properties: HashMap<String, v1::Value>) -> Result<Jso
     Ok(json::properties_to_json(&convert::properties_from_wire(properties)?))
 }
 
-/// The same as text.
-pub(super) fn wire_to_text(properties: HashMap<String, v1::Value>) -> Result<String, ClusterError> {
-    Ok(json::properties_to_text(&convert::properties_from_wire(properties)?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

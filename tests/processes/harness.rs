@@ -124,6 +124,16 @@ impl Cluster {
         cluster
     }
 
+    /// Ends all nodes. The first one is alone from now on, and has no directory yet.
+    pub(crate) fn begin_anew(&mut self) {
+        self.running().into_iter().for_each(|node| self.kill(node));
+        for node in 0..self.nodes.len() {
+            assert!(!self.log_of(node).contains("panicked"), "{}", self.log_of(node));
+        }
+        self.nodes.truncate(1);
+        self.wipe(0);
+    }
+
     /// Nodes that have addresses and directories, and do not run yet.
     pub(crate) fn prepare(nodes: usize, partitions: u32) -> Self {
         static TURN: Mutex<()> = Mutex::new(());

@@ -1,4 +1,4 @@
-//! Money moves between accounts on all partitions while nodes are killed: nobody ever sees another total.
+//! Money moves between accounts on all partitions while nodes are killed: nobody ever sees another total, and no backup has one.
 
 use std::{
     sync::{
@@ -15,7 +15,10 @@ use kotoba_db_cluster::{
     query::Value,
 };
 
-use crate::harness::{Cluster, Draws, Group, PATIENCE, eventually};
+use crate::{
+    backup::restore,
+    harness::{Cluster, Draws, Group, PATIENCE, eventually},
+};
 
 const PARTITIONS: u32 = 8;
 const ACCOUNTS: i64 = 24;
@@ -23,7 +26,7 @@ const MONEY: i64 = 100;
 const KILLS: usize = 6;
 
 /// What a statement returns, as a transaction of its own.
-async fn rows(
+pub(crate) async fn rows(
     client: &Client,
     statement: &str,
     parameters: &Parameters,
@@ -127,11 +130,23 @@ async fn the_total_is_right_in_every_snapshot_while_nodes_are_killed() {
         cluster.until_caught_up(leader).await;
         counts.until_more().await;
     }
+    cluster.command(&["query", "CREATE CONSTRAINT FOR (a:Account) REQUIRE a.id IS UNIQUE"]).await.success();
+    let backup = cluster.path("backup");
+    cluster.command(&["backup", &backup.to_string_lossy()]).await.success();
     counts.is_over.store(true, Ordering::Relaxed);
     for client in clients {
         client.await.expect("nobody saw another total");
     }
     let rows = total(&client).await.expect("a serving cluster");
     assert_eq!(rows, [[Value::Integer(ACCOUNTS), Value::Integer(ACCOUNTS * MONEY)]]);
+
+    cluster.begin_anew();
+    restore(&backup, &cluster, 0).await.success();
+    cluster.launch(0);
+    cluster.until_serving().await;
+    assert_eq!(total(&cluster.client(PATIENCE).await).await, Ok(rows));
+    cluster.command(&["query", "CREATE (:Account {id: 0})"]).await.refused(2, "KDB-0046");
+    cluster.command(&["query", "CREATE (:Account {id: -1})"]).await.success();
+    cluster.check_digests().await;
     cluster.finish();
 }

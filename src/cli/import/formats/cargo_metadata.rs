@@ -56,7 +56,7 @@ struct DependencyKind {
 }
 
 /// The graph's lines, sorted, so that the same dependencies give the same file.
-pub(super) fn to_lines(text: &str) -> Result<String, ClusterError> {
+pub(in crate::cli) fn to_lines(text: &str) -> Result<String, ClusterError> {
     let metadata: Metadata = serde_json::from_str(text)
         .map_err(|error| malformed(&format!("this is no output of `cargo metadata`: {error}")))?;
     if metadata.version != 1 {

@@ -1,5 +1,7 @@
-//! `export`: the whole graph as the lines an import reads.
+//! `export`: the whole graph in a form that `import` reads.
 #![expect(clippy::disallowed_types, reason = "names are only looked up")]
+
+mod table;
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -9,21 +11,34 @@ use std::{
 };
 
 use bytes::Bytes;
+use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::{args::ExportArgs, connect::connect, output, properties};
+use super::{args::ExportArgs, connect::connect, output, progress::Count};
 use crate::{
     client::{Client, ReadFrom, v1},
     error::ClusterError,
-    graph::Kind,
+    graph::{Kind, Marks, Properties, json::properties_to_text},
     limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
     placement::PartitionId,
+    wire::{convert::properties_from_wire, entities::marks_from_wire},
 };
 
 /// As many as an answer may hold.
 const PAGE: u32 = ANSWER_ENTITIES_MAX as u32;
 /// Partitions that are read ahead of the one that is written down.
 const AHEAD: usize = 3;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Format {
+    /// A node or an edge a line, as JSON.
+    #[default]
+    Graph,
+    /// One table with the typed header of Neo4j's import.
+    Csv,
+    /// JSON lines as APOC writes them.
+    Apoc,
+}
 
 pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
     let client = connect(args.connect).await?;
@@ -32,6 +47,8 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     // Edges name their ends by keys, and an end may live in any partition: nodes first.
     let mut names = Names::default();
+    let mut table = (args.format == Format::Csv).then(table::Table::new).transpose()?;
+    let mut progress = Count::new("nodes and edges read");
     for kind in [Kind::Node, Kind::Edge] {
         let mut scans = (0..partitions).map(|partition| {
             Scan { client: client.clone(), partition: PartitionId(partition), kind, from: from.clone() }
@@ -41,12 +58,19 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         while let Some(mut pages) = ahead.pop_front() {
             ahead.extend(scans.next());
             while let Some(page) = pages.recv().await {
-                for line in page? {
-                    output::whole(line.write(&mut names, &mut out))?;
+                let page = page?;
+                progress.add(page.len());
+                for line in page {
+                    match (&mut table, args.format) {
+                        (Some(table), _) => table.add(line, &mut names)?,
+                        (None, Format::Apoc) => output::whole(line.write_apoc(&mut names, &mut out))?,
+                        (None, _) => output::whole(line.write(&mut names, &mut out))?,
+                    }
                 }
             }
         }
     }
+    table.map_or(Ok(()), |table| table.write(&mut out))?;
     output::whole(out.flush())?;
     Ok(ExitCode::SUCCESS)
 }
@@ -70,9 +94,12 @@ impl Scan {
             while let Some(at) = resume.take() {
                 let page =
                     self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await;
-                let page = page.and_then(|page| {
+                let page = page.and_then(|mut page| {
                     resume = (!page.done).then_some(page.resume);
-                    page.entities.into_iter().map(Line::of).collect()
+                    page.entities
+                        .into_iter()
+                        .map(|entity| Line::of(page.marks.remove(&entity.cid), entity))
+                        .collect()
                 });
                 // Nobody waits for more once an export has failed.
                 if pages.send(page).await.is_err() {
@@ -116,18 +143,43 @@ impl Names {
 /// An entity whose line is written when its names are known.
 struct Line {
     entity: v1::Entity,
-    properties: String,
+    properties: Properties,
+    marks: Marks,
 }
 
 impl Line {
-    fn of(mut entity: v1::Entity) -> Result<Self, ClusterError> {
-        let properties = properties::wire_to_text(take(&mut entity.properties))?;
-        Ok(Self { entity, properties })
+    fn of(marks: Option<v1::Marks>, mut entity: v1::Entity) -> Result<Self, ClusterError> {
+        let properties = properties_from_wire(take(&mut entity.properties))?;
+        Ok(Self { entity, properties, marks: marks.map(marks_from_wire).unwrap_or_default() })
+    }
+
+    /// The properties as JSON, and behind them the members for its marks.
+    fn content(&self) -> String {
+        let (mut text, Marks { labels, types, edge_key }) =
+            (properties_to_text(&self.properties), &self.marks);
+        text.extend((!labels.is_empty()).then(|| format!(",\"labels\":{}", json!(labels))));
+        text.extend((!types.is_empty()).then(|| format!(",\"types\":{}", json!(types))));
+        text.extend(edge_key.as_ref().map(|key| format!(",\"key\":{}", json!(key))));
+        text
+    }
+
+    fn write_apoc(self, names: &mut Names, out: &mut impl Write) -> io::Result<()> {
+        let (properties, entity) = (self.content(), self.entity);
+        if entity.kind == Kind::Node.name() {
+            let id = json!(names.call(entity.cid, entity.key));
+            return writeln!(out, r#"{{"type":"node","id":{id},"properties":{properties}}}"#);
+        }
+        let [start, end] = [&entity.source, &entity.target].map(|end| json!({ "id": names.of(end) }));
+        let (id, label) = (json!(entity.cid), json!(entity.label));
+        writeln!(
+            out,
+            r#"{{"type":"relationship","id":{id},"label":{label},"properties":{properties},"start":{start},"end":{end}}}"#
+        )
     }
 
     /// Writes it down. Notes the names of nodes.
     fn write(self, names: &mut Names, out: &mut impl Write) -> io::Result<()> {
-        let Self { entity, properties } = self;
+        let (properties, entity) = (self.content(), self.entity);
         let mut member = |before: &str, text: &str| {
             out.write_all(before.as_bytes())?;
             serde_json::to_writer(&mut *out, text).map_err(io::Error::from)
@@ -158,7 +210,7 @@ mod tests {
         };
         let mut line_of = |entity| {
             let mut line = Vec::new();
-            Line::of(entity).unwrap().write(&mut keys, &mut line).unwrap();
+            Line::of(None, entity).unwrap().write(&mut keys, &mut line).unwrap();
             String::from_utf8(line).unwrap()
         };
         assert_eq!(line_of(node("b1", "one")), "{\"node\":\"one\",\"properties\":{}}\n");

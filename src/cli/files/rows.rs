@@ -1,0 +1,103 @@
+//! The rows of a CSV file, cell by cell: what stands in quotes is taken as it is, all else without blanks around it.
+
+use std::io::BufRead;
+
+use csv_core::ReadFieldResult;
+
+use super::{at, text::too_long, unreadable, wrong};
+use crate::{error::ClusterError, limits::IMPORT_LINE_BYTES_MAX};
+
+/// What may stand between cells. Of those that explain a header equally well the last one is taken.
+pub(in crate::cli) const SEPARATORS: [u8; 4] = *b"|\t;,";
+
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct Cell {
+    pub(in crate::cli) text: String,
+    pub(in crate::cli) is_quoted: bool,
+}
+
+/// One that is not blank.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct Row {
+    /// Where it begins.
+    pub(in crate::cli) line: u64,
+    pub(in crate::cli) cells: Vec<Cell>,
+}
+
+pub(in crate::cli) struct Rows<'r> {
+    from: Box<dyn BufRead + 'r>,
+    parser: csv_core::Reader,
+    room: Vec<u8>,
+    line: u64,
+}
+
+impl<'r> Rows<'r> {
+    pub(in crate::cli) fn new(from: impl BufRead + 'r, separator: u8) -> Self {
+        let parser = csv_core::ReaderBuilder::new().delimiter(separator).build();
+        Self { from: Box::new(from), parser, room: vec![0; 4096], line: 1 }
+    }
+
+    /// Returns the first other byte.
+    fn skip(&mut self, blanks: &[u8]) -> Result<Option<u8>, ClusterError> {
+        loop {
+            match self.from.fill_buf().map_err(unreadable)?.first() {
+                Some(byte) if blanks.contains(byte) => self.line += u64::from(*byte == b'\n'),
+                other => return Ok(other.copied()),
+            }
+            self.from.consume(1);
+        }
+    }
+
+    /// The next cell, and whether it is the last of its row.
+    fn cell(&mut self, row_bytes: &mut u64) -> Result<(Cell, bool), ClusterError> {
+        let is_quoted = self.skip(b" ")? == Some(b'"');
+        let (mut text, mut quotes) = (Vec::new(), 0);
+        let is_last = loop {
+            let bytes = self.from.fill_buf().map_err(unreadable)?;
+            let (result, read, written) = self.parser.read_field(bytes, &mut self.room);
+            let count = |wanted| memchr::memchr_iter(wanted, &bytes[..read]).count() as u64;
+            self.line += count(b'\n');
+            quotes += if is_quoted { count(b'"') } else { 0 };
+            self.from.consume(read);
+            text.extend_from_slice(&self.room[..written]);
+            *row_bytes += read as u64;
+            match result {
+                _ if *row_bytes >= IMPORT_LINE_BYTES_MAX => return Err(too_long()),
+                ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => {}
+                ReadFieldResult::Field { record_end } => break record_end,
+                ReadFieldResult::End => break true,
+            }
+        };
+        if quotes % 2 == 1 {
+            return Err(wrong("a quotation mark is not closed: within a cell it is written twice"));
+        }
+        let mut text = String::from_utf8(text).map_err(unreadable)?;
+        if !is_quoted {
+            text.truncate(text.trim_end().len());
+        }
+        Ok((Cell { text, is_quoted }, is_last))
+    }
+
+    fn row(&mut self) -> Result<Option<Row>, ClusterError> {
+        while self.skip(b" \r\n")?.is_some() {
+            let (line, mut cells, mut bytes, mut is_whole) = (self.line, Vec::new(), 0, false);
+            while !is_whole {
+                let (cell, is_last) = self.cell(&mut bytes).map_err(at(format_args!("line {line}")))?;
+                cells.push(cell);
+                is_whole = is_last;
+            }
+            if cells.iter().any(|cell| !cell.text.is_empty()) {
+                return Ok(Some(Row { line, cells }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for Rows<'_> {
+    type Item = Result<Row, ClusterError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.row().transpose()
+    }
+}

@@ -1,0 +1,129 @@
+//! Finding the header of a table, and what its columns mean.
+
+use super::{Options, Shape, cells::Type};
+use crate::{
+    cli::files::{
+        rows::{Row, Rows, SEPARATORS},
+        wrong,
+    },
+    error::ClusterError,
+};
+
+/// A header is among so many rows: titles and notes may stand above it.
+const ROWS: usize = 20;
+
+#[derive(Clone, Debug)]
+pub(super) struct Header {
+    pub(super) line: u64,
+    pub(super) separator: u8,
+    pub(super) columns: Vec<Column>,
+    /// It is one of Neo4j's import: a column without a type holds texts, and `""` is one.
+    pub(super) is_typed: bool,
+    /// `export` wrote it: a `'` stands before texts that a spreadsheet would run.
+    pub(super) is_guarded: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) role: Role,
+    /// Without it the cells tell.
+    pub(super) holds: Option<Type>,
+    /// That of its keys.
+    pub(super) space: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Property,
+    Key,
+    Labels,
+    From,
+    To,
+    Type,
+    EdgeKey,
+    Ignored,
+}
+
+impl Header {
+    /// The first row that names a key or two ends, by the separator that gives it most columns.
+    pub(super) fn find(head: &str, options: &Options) -> Option<Result<Self, ClusterError>> {
+        let by = |separator| {
+            Rows::new(head.as_bytes(), separator)
+                .map_while(Result::ok)
+                .take(ROWS)
+                .find_map(|row| Self::of(&row, separator, options))
+        };
+        let header = SEPARATORS
+            .into_iter()
+            .filter_map(by)
+            .max_by_key(|header| (u64::MAX - header.line, header.columns.len()))?;
+        let is_unknown = |column: &&Column| {
+            header.is_typed
+                && column.role == Role::Property
+                && column.holds.is_none()
+                && column.name.contains(':')
+        };
+        Some(match header.columns.iter().find(is_unknown) {
+            Some(column) => Err(wrong(format!(
+                "line {}: the type of column {:?} is unknown: write :string behind it for a text",
+                header.line, column.name
+            ))),
+            None => Ok(header),
+        })
+    }
+
+    fn of(row: &Row, separator: u8, options: &Options) -> Option<Self> {
+        let is_guarded = row.cells.iter().any(|cell| cell.text == ":KEY");
+        let column = |text: &str| {
+            Column::of(if is_guarded { text.strip_prefix('\'').unwrap_or(text) } else { text.trim() })
+        };
+        let mut columns: Vec<Column> = row.cells.iter().map(|cell| column(&cell.text)).collect();
+        let has = |role| columns.iter().any(|column| column.role == role);
+        let is_typed = has(Role::Key) || (has(Role::From) && has(Role::To));
+        if !is_typed {
+            match options.shape(&columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>())? {
+                Shape::Node { key } => columns[key].role = Role::Key,
+                Shape::Edge { from, to, kind } => {
+                    (columns[from].role, columns[to].role) = (Role::From, Role::To);
+                    if let Some(kind) = kind {
+                        columns[kind].role = Role::Type;
+                    }
+                }
+            }
+        }
+        Some(Self { line: row.line, separator, columns, is_typed, is_guarded })
+    }
+}
+
+impl Column {
+    /// `name`, `name:type`, `name:ID(space)`, with options in braces that say nothing here.
+    fn of(text: &str) -> Self {
+        let plain = Self { name: text.to_owned(), role: Role::Property, holds: None, space: None };
+        let text = match text {
+            // APOC and Gremlin.
+            "_id" => ":ID",
+            "_labels" | "~label" => ":LABEL",
+            "_start" => ":START_ID",
+            "_end" => ":END_ID",
+            "_type" => ":TYPE",
+            _ => text.strip_suffix('}').and_then(|text| text.rsplit_once('{')).map_or(text, |(text, _)| text),
+        };
+        let spaced = text.strip_suffix(')').and_then(|text| text.rsplit_once('('));
+        let (text, space) = spaced.map_or((text, None), |(text, space)| (text, Some(space.to_owned())));
+        let Some((name, kind)) = text.rsplit_once(':') else { return plain };
+        let (role, holds) = match kind.to_lowercase().as_str() {
+            "id" => (Role::Key, None),
+            "label" => return Self { role: Role::Labels, ..plain },
+            "start_id" => (Role::From, None),
+            "end_id" => (Role::To, None),
+            "type" => (Role::Type, None),
+            "key" if name.is_empty() => (Role::EdgeKey, None),
+            "ignore" => (Role::Ignored, None),
+            "json" => (Role::Property, Some(Type::Json(space.clone()))),
+            kind if let Some(holds) = Type::named(kind) => (Role::Property, Some(holds)),
+            _ => return plain,
+        };
+        Self { name: name.to_owned(), role, holds, space }
+    }
+}

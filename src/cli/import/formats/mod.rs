@@ -1,0 +1,205 @@
+//! Telling a file's format, and what all formats have in common.
+
+pub(super) mod cargo_metadata;
+mod cells;
+mod edge_list;
+mod graphml;
+mod header;
+pub(super) mod json;
+mod table;
+
+use std::path::{Path, PathBuf};
+
+use self::header::Header;
+use super::{
+    args::{Format, Missing, Options},
+    load::{Content, Ends, Load},
+};
+use crate::{
+    cli::{
+        files::{at, text::Text, unreadable, wrong},
+        output,
+    },
+    error::ClusterError,
+    graph::Value,
+};
+
+const CONVERT: &str = "save it as GraphML, which Gephi and NetworkX can";
+/// Formats that are not read: ends of their names, how they begin in small letters, their name, what to do.
+const OTHERS: [(&[&str], &[&str], &str, &str); 6] = [
+    (
+        &["cypher", "cql", "cyp"],
+        &["create (", "create constraint", "merge (", ":begin"],
+        "Cypher",
+        "run it with `query --file`",
+    ),
+    (
+        &["ttl", "nt", "nq", "n3", "rdf", "owl"],
+        &["@prefix", "@base", "<http"],
+        "RDF",
+        "write it as CSV with source, type and target",
+    ),
+    (&["gml"], &["graph [", "graph\n[", "creator \""], "GML", CONVERT),
+    (&["dot", "gv"], &["digraph ", "graph {", "strict "], "Graphviz", CONVERT),
+    (&["paj"], &["*vertices", "*network"], "Pajek", CONVERT),
+    (
+        &["mtx"],
+        &["%%matrixmarket"],
+        "Matrix Market",
+        "remove the line with its size, and use --format edge-list",
+    ),
+];
+
+/// Reads and checks all files.
+pub(super) fn read_all(paths: &[PathBuf], options: &Options) -> Result<Load, ClusterError> {
+    let (mut load, mut lone) = (Load::new()?, None);
+    for path in paths {
+        let name =
+            if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
+        load.begin(name.clone());
+        read(path, options, &mut lone, &mut load).map_err(at(name))?;
+    }
+    if load.names.count() == 0 {
+        output::message("the files have no nodes and no edges");
+    }
+    Ok(load)
+}
+
+/// `lone` is the last header, where it had no rows: it is that of files which have none.
+fn read(
+    path: &Path,
+    options: &Options,
+    lone: &mut Option<Header>,
+    load: &mut Load,
+) -> Result<(), ClusterError> {
+    let text = Text::open(path, options.encoding.as_deref())?;
+    let (head, ending) =
+        (text.head()?, path.extension().unwrap_or_default().to_string_lossy().to_lowercase());
+    let header = Header::find(&head, options);
+    let format =
+        options.format.map_or_else(|| format_of(&head, &ending, header.is_some() || lone.is_some()), Ok)?;
+    match (format, header) {
+        (Format::Graph, _) => json::read(&text, options, load),
+        (Format::Graphml, _) => graphml::read(&text, options, load),
+        (Format::EdgeList, _) => edge_list::read(&text, options, load),
+        (Format::CargoMetadata, _) => {
+            let lines =
+                cargo_metadata::to_lines(&std::io::read_to_string(text.reader()?).map_err(unreadable)?)?;
+            json::read(&Text::of(&mut lines.as_bytes())?, options, load)
+        }
+        (Format::Csv, Some(header)) => {
+            let header = header?;
+            let rows = table::read(&text, &header, options, load)?;
+            *lone = (rows == 0).then_some(Header { line: 0, ..header });
+            Ok(())
+        }
+        (Format::Csv, None) => {
+            let first: String =
+                head.trim_start().lines().next().unwrap_or_default().chars().take(200).collect();
+            let what = format!(
+                "this looks like a table that begins with {first:?}, and no header names a key or the ends of edges: name their columns with --key, or --from and --to (without a header: --format edge-list)"
+            );
+            table::read(&text, lone.as_ref().ok_or_else(|| wrong(what))?, options, load).map(drop)
+        }
+    }
+}
+
+fn format_of(head: &str, ending: &str, has_header: bool) -> Result<Format, ClusterError> {
+    let begins = head.trim_start().to_lowercase();
+    for (endings, beginnings, name, next) in OTHERS {
+        if endings.contains(&ending) || (!has_header && beginnings.iter().any(|it| begins.starts_with(it))) {
+            return Err(wrong(format!("this looks like {name}: {next}")));
+        }
+    }
+    Ok(match begins.chars().next() {
+        _ if begins.starts_with("{\"packages\":") => Format::CargoMetadata,
+        _ if has_header && matches!(ending, "csv" | "tsv") => Format::Csv,
+        None | Some('{' | '[') => Format::Graph,
+        Some('<') => Format::Graphml,
+        _ if matches!(ending, "json" | "jsonl" | "ndjson") => Format::Graph,
+        _ if !has_header && edge_list::is_one(head, ending) => Format::EdgeList,
+        Some(_) => Format::Csv,
+    })
+}
+
+/// Where the columns are that mean something.
+#[derive(Clone, Copy, Debug)]
+enum Shape {
+    Node { key: usize },
+    Edge { from: usize, to: usize, kind: Option<usize> },
+}
+
+/// A key within its space.
+fn spaced(space: Option<&str>, key: &str) -> String {
+    space.map_or_else(|| key.to_owned(), |space| format!("{space}:{key}"))
+}
+
+impl Options {
+    /// What a row or an object with these names is.
+    fn shape(&self, names: &[&str]) -> Option<Shape> {
+        let place = |wanted: &str| {
+            let like = || names.iter().position(|name| name.eq_ignore_ascii_case(wanted));
+            names.iter().position(|name| *name == wanted).or_else(like)
+        };
+        let find = |given: &Option<String>, usual: &[&str]| {
+            given.as_deref().map_or_else(|| usual.iter().find_map(|name| place(name)), place)
+        };
+        let key = find(&self.key, &["id", "key", "~id"]);
+        let from = find(&self.from, &["source", "from", "src", "source_id", "from_id", "~from"]);
+        let to = find(&self.to, &["target", "to", "dst", "target_id", "to_id", "~to"]);
+        // What is named on the command line comes before what is usual.
+        let is_node = key.is_some() && self.key.is_some() && self.from.is_none();
+        match from.zip(to) {
+            Some((from, to)) if !is_node => {
+                Some(Shape::Edge { from, to, kind: find(&self.type_column, &["type", "label", "~label"]) })
+            }
+            None if from.or(to).is_some() && self.from.is_some() && self.key.is_none() => None,
+            _ => key.map(|key| Shape::Node { key }),
+        }
+    }
+
+    fn node(
+        &self,
+        load: &mut Load,
+        number: u64,
+        key: &str,
+        mut content: Content,
+    ) -> Result<(), ClusterError> {
+        content.marks.labels.extend(self.label.iter().cloned());
+        load.node(number, spaced(self.space.as_deref(), key), content)
+    }
+
+    fn edge(
+        &self,
+        load: &mut Load,
+        number: u64,
+        ends: [&str; 2],
+        kind: Option<String>,
+        content: Content,
+    ) -> Result<(), ClusterError> {
+        if self.missing_nodes == Some(Missing::Create) {
+            self.imply(load, number, ends)?;
+        }
+        let label = kind.or_else(|| self.kind.clone()).unwrap_or_else(|| "RELATED_TO".to_owned());
+        let [from, to] = self.ends(ends);
+        load.edge(number, Ends { label, from, to }, content)
+    }
+
+    fn ends(&self, [from, to]: [&str; 2]) -> [String; 2] {
+        [spaced(self.space.as_deref(), from), spaced(self.to_space.as_deref().or(self.space.as_deref()), to)]
+    }
+
+    /// Makes the ends of an edge where they are missing. Statements find them by the property `id`.
+    fn imply(&self, load: &mut Load, number: u64, ends: [&str; 2]) -> Result<(), ClusterError> {
+        for (key, id) in self.ends(ends).iter().zip(ends) {
+            load.imply(number, key, || {
+                let whole = id.parse::<i64>().ok().filter(|whole| whole.to_string() == id);
+                let mut content = Content::default();
+                content.properties.insert("id".to_owned(), whole.map_or_else(|| id.into(), Value::Int));
+                content.marks.labels.extend(self.label.iter().cloned());
+                content
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! Finding the nodes that the cluster has for the names in the files.
+//!
+//! A key does not tell its partition, so each is asked for all keys. Where a partition has fewer nodes than that, reading them
+//! is cheaper.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::{
+    IN_FLIGHT,
+    load::{Load, Named},
+    notes::{Notes, subject},
+};
+use crate::{
+    cli::{connect::cid, files::at, names::shared_key, progress::Count},
+    client::{Client, ReadFrom, v1},
+    error::{ClusterError, ErrorCode},
+    graph::{Cid, Kind},
+    placement::{PartitionId, partition_of},
+};
+
+/// Keys of one question, and nodes of one page.
+const AT_ONCE: usize = 1024;
+/// Partitions that are asked at a time.
+const PARTITIONS: usize = 8;
+
+/// Notes for each name what the cluster has.
+pub(super) async fn find(client: &Client, load: &mut Load, partitions: u32) -> Result<(), ClusterError> {
+    let mut progress = Count::new("keys compared with the cluster's");
+    let mut unread: BTreeMap<_, _> =
+        (0..partitions).map(|partition| (PartitionId(partition), Bytes::new())).collect();
+    for _ in 0..load.names.count() / AT_ONCE as u64 {
+        let page = |(partition, resume)| async move {
+            let page = client.scan_kind(partition, Kind::Node, resume, AT_ONCE as u32, ReadFrom::default());
+            page.await.map(|page| (partition, page))
+        };
+        let mut pages = stream::iter(std::mem::take(&mut unread)).map(page).buffer_unordered(PARTITIONS);
+        while let Some((partition, page)) = pages.try_next().await? {
+            unread.extend((!page.done).then_some((partition, page.resume)));
+            for node in &page.entities {
+                progress.one_more();
+                note(&mut load.named, node)?;
+            }
+        }
+    }
+    let mut names = load.names.read()?.peekable();
+    while !unread.is_empty() && names.peek().is_some() {
+        let keys = names
+            .by_ref()
+            .take(AT_ONCE)
+            .inspect(|_| progress.one_more())
+            .map(|name| name.map(|(_, name)| name));
+        let keys = &keys.collect::<Result<BTreeSet<_>, _>>()?;
+        let asked: Vec<PartitionId> = unread.keys().copied().collect();
+        let by_keys =
+            stream::iter(asked).map(|partition| client.nodes_by_keys(partition, keys, ReadFrom::default()));
+        let cids = keys.iter().filter_map(|key| key.parse::<Cid>().ok());
+        let cids: Vec<Cid> =
+            cids.filter(|cid| unread.contains_key(&partition_of(&cid.to_bytes(), partitions))).collect();
+        let by_cids = stream::iter(cids).map(|cid| async move {
+            client.entity(&cid.to_string(), ReadFrom::default()).await.map(Vec::from_iter)
+        });
+        let mut found = by_keys.buffer_unordered(PARTITIONS).chain(by_cids.buffer_unordered(IN_FLIGHT));
+        while let Some(nodes) = found.try_next().await? {
+            nodes.iter().try_for_each(|node| note(&mut load.named, node))?;
+        }
+    }
+    Ok(())
+}
+
+fn note(named: &mut Notes<Named>, node: &v1::Entity) -> Result<(), ClusterError> {
+    if node.deleted || node.kind != Kind::Node.name() {
+        return Ok(());
+    }
+    for name in [&node.key, &node.cid].map(|name| subject(name.as_bytes())) {
+        let Some(mut known) = named.get(name)? else { continue };
+        let identity = *cid(&node.cid)?.digest();
+        match known.there {
+            // Of several, the one that was created from the same content is meant.
+            Some((there, _)) if there == identity || known.new == Some(there) => continue,
+            Some(_) if known.new != Some(identity) => known.is_shared = true,
+            Some(_) | None => (known.there, known.is_shared) = (Some((identity, node.generation)), false),
+        }
+        named.set(name, known)?;
+    }
+    Ok(())
+}
+
+/// Every name must mean one node, but for those of edges that may be left out.
+pub(super) fn check(load: &mut Load, may_lack: bool) -> Result<(), ClusterError> {
+    if !load.has_cids {
+        return each_is_known(load, may_lack);
+    }
+    // An edge may name a node of the files by the CID that it is going to have.
+    for node in load.nodes.read()? {
+        let known = load.named.get(subject(node?.name.as_bytes()))?.unwrap_or_default();
+        let Some(name) = known.new.map(|new| subject(Cid::from_digest(new).to_string().as_bytes())) else {
+            continue;
+        };
+        if load.named.get(name)?.is_some_and(|alias| alias.cid().is_none()) {
+            load.named.set(name, known)?;
+        }
+    }
+    each_is_known(load, may_lack)
+}
+
+fn each_is_known(load: &mut Load, may_lack: bool) -> Result<(), ClusterError> {
+    for name in load.names.read()? {
+        let (place, name) = name?;
+        let known = load.named.get(subject(name.as_bytes()))?.unwrap_or_default();
+        let error = match known.cid() {
+            Some(one) if known.is_shared => shared_key(&name, &one.to_string()),
+            None if !may_lack => {
+                let what = format!(
+                    "{name:?} is neither the key nor the CID of a node in the files or in the cluster (--missing-nodes creates such nodes, or skips their edges)"
+                );
+                ClusterError::new(ErrorCode::EndpointMissing, what)
+            }
+            Some(_) | None => continue,
+        };
+        return Err(at(load.files.name(place))(error));
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Constraints hold against statements and single writes at any node, from the moment their creation is answered.
+
+use std::{collections::HashMap, time::Duration};
+
+use futures_util::future::join_all;
+use kotoba_db_cluster::{
+    ErrorCode, Parameters,
+    client::{Client, v1},
+    error::ClusterError,
+    graph::Marks,
+    query::Value,
+};
+
+use crate::{
+    harness::{Cluster, PATIENCE, eventually},
+    transfers::rows,
+};
+
+async fn run(client: &Client, statement: &str) -> Result<Vec<Vec<Value>>, ClusterError> {
+    rows(client, statement, &Parameters::new()).await
+}
+
+/// Creates a node with this value, by a statement or a single write. Tells whether it may.
+async fn create(client: &Client, value: i64, who: usize) -> bool {
+    let properties =
+        HashMap::from([("v".to_owned(), v1::Value { kind: Some(v1::value::Kind::IntValue(value)) })]);
+    let kind = Some(v1::operation::Kind::CreateNode(v1::CreateNode { properties, key: who.to_string() }));
+    let marks = Marks { labels: ["U".to_owned()].into(), ..Marks::default() };
+    let done = match who % 2 {
+        0 => run(client, &format!("CREATE (:U {{v: {value}.0}})")).await.map(drop),
+        _ => client.execute_marked(None, v1::Operation { kind }, marks, None).await.map(drop),
+    };
+    done.inspect_err(|error| assert_eq!(error.code(), ErrorCode::Constraint, "{error}")).is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_those_who_want_one_value_one_gets_it() {
+    let cluster = Cluster::start(4).await;
+    let connect = |address| Client::connect(vec![address], Default::default());
+    let clients: Vec<_> = join_all(cluster.addresses().into_iter().map(connect))
+        .await
+        .into_iter()
+        .map(Result::unwrap)
+        .collect();
+    let (client, unique) = (&clients[0], "CREATE CONSTRAINT one FOR (u:U) REQUIRE u.v IS UNIQUE");
+    let race = async |value| {
+        let created = join_all((0..6).map(|who| create(&clients[who % 3], value, who))).await;
+        created.into_iter().filter(|created| *created).count()
+    };
+    // Whatever comes first: the constraint and one node, or no constraint.
+    for value in 0..6 {
+        let later = async {
+            tokio::time::sleep(Duration::from_millis(value * value)).await;
+            race(value.cast_signed()).await
+        };
+        match tokio::join!(run(client, unique), later) {
+            (Ok(_), created) => assert_eq!(created, 1),
+            (Err(error), created) => {
+                assert!(created > 1 && error.what().contains("both have"), "{created}: {error}")
+            }
+        }
+        run(client, "DROP CONSTRAINT one IF EXISTS").await.unwrap();
+        run(client, "MATCH (u:U) DELETE u").await.unwrap();
+    }
+    assert_eq!(race(10).await, 6);
+    assert!(run(client, unique).await.unwrap_err().what().contains("v = 10"));
+    assert_eq!(run(&clients[1], "SHOW CONSTRAINTS").await.unwrap().len(), 0);
+    run(client, "MATCH (u:U) DELETE u").await.unwrap();
+    run(client, unique).await.unwrap();
+    assert_eq!([race(11).await, race(12).await], [1, 1]);
+    run(&clients[2], "MATCH (u:U) SET u.v = 23 - u.v").await.expect("two nodes may swap their values");
+
+    run(&clients[1], "CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS NOT NULL").await.unwrap();
+    cluster.command(&["node", "create", "--label=U", "--key=k", "v:=13"]).await.success();
+    for wrong in [
+        &["node", "update", "k", "v:=12"][..],
+        &["node", "update", "k", "--unset=v"],
+        &["query", "CREATE (:U)"],
+    ] {
+        cluster.command(wrong).await.refused(2, "KDB-0046");
+    }
+    cluster.command(&["node", "update", "k", "v:=14"]).await.success();
+    assert_eq!([race(13).await, race(14).await], [1, 0]);
+    cluster.check_digests().await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_constraint_whose_client_is_gone_is_completed() {
+    let mut cluster = Cluster::prepare(1, 16);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    let client = cluster.client(PATIENCE).await;
+    run(&client, "UNWIND range(1, 1000) AS v CREATE (:U {v: v})").await.unwrap();
+    let mut statements = client.statements().await.unwrap();
+    statements.run("CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS NODE KEY", &Parameters::new()).await.unwrap();
+    let states = async || run(&client, "SHOW INDEXES YIELD state").await.unwrap();
+    tokio::time::timeout(PATIENCE, async { while states().await.is_empty() {} }).await.expect("it is begun");
+    drop(statements);
+    eventually("the constraint", PATIENCE, async || match states().await {
+        states if states == [[Value::String("ONLINE".into())]] => Ok(()),
+        states => Err(format!("{states:?}")),
+    })
+    .await;
+    assert!(!create(&client, 7, 1).await);
+    cluster.finish();
+}
