@@ -14,6 +14,15 @@ CREATE = "UNWIND range($first, $last) AS id CREATE (:Person {id: id, name: 'pers
 BATCH, LOOK_UPS = 5000, 3000
 
 
+def rest(server):
+    """Waits until the stores have merged what was loaded, which they begin after three quiet seconds."""
+    for _ in range(30):
+        before = server.processor_seconds()
+        time.sleep(7)
+        if server.processor_seconds() - before < 0.5 * len(server.processes):
+            return
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="kotoba-cluster, built with --release")
@@ -26,6 +35,7 @@ def main():
         for known, size in zip([0] + options.sizes, options.sizes):
             for first in range(known, size, BATCH):
                 server.run(CREATE, first=first, last=min(first + BATCH, size) - 1)
+            rest(server)
             times, before = [], server.processor_seconds()
             for id in random.Random(size).sample(range(size), min(size, LOOK_UPS)):
                 begun = time.perf_counter()

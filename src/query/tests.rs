@@ -506,7 +506,7 @@ fn a_hop_leaves_out_only_what_nobody_misses() {
 
 #[test]
 fn rows_that_share_a_subquery_see_what_those_before_have_written() {
-    check(&[
+    check(&[("MATCH (n:Old) UNWIND [1, 2] AS i CALL (n, i) { MERGE (:M {i: i}) ON CREATE SET n.age = n.age + i } RETURN n.age", &["53", "53"]),
         ("UNWIND [1, 1, 2] AS i CALL (i) { MERGE (m:M {i: i}) ON CREATE SET m.c = 1 ON MATCH SET m.c = m.c + 1 }
           WITH count(*) AS all MATCH (m:M) RETURN all, m.c", &["3 | 2", "3 | 1"]),
         ("MATCH (n:Person)--() CALL { WITH n DETACH DELETE n } WITH count(*) AS all MATCH (m) RETURN all, m.name", &["7 | 'Rome'"]),

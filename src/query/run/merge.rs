@@ -42,6 +42,8 @@ impl Stage {
             }
             pipeline.close(&mut session.run);
             for (row, mut matches) in rows.iter_mut().zip(found) {
+                // The rows before it may have changed what it has in common with them.
+                session.run.changes.refresh(&mut row.values);
                 let identity = merge.identity.as_ref();
                 let key =
                     identity.map(|parts| all(parts, &mut row.values, &session.run.env())).transpose()?;
