@@ -300,9 +300,9 @@ pub(super) struct QueryArgs {
     /// What $NAME stands for: NAME=TEXT, NAME:=JSON, or NAME=@FILE.csv for the rows of a CSV file, as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(super) parameters: Vec<String>,
-    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis.
-    #[arg(long, value_name = "NAME", default_value = "utf-8")]
-    pub(super) encoding: String,
+    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: told by content].
+    #[arg(long, value_name = "NAME")]
+    pub(super) encoding: Option<String>,
     /// How results are printed.
     #[arg(long, value_name = "FORM", value_enum, default_value_t)]
     pub(super) output: QueryOutput,

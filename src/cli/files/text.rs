@@ -170,6 +170,18 @@ impl Text {
     }
 }
 
+/// What messages call a file.
+pub(in crate::cli) fn name_of(path: &Path) -> String {
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
+}
+
+/// All of a file.
+pub(in crate::cli) fn read(path: &Path, encoding: Option<&str>) -> Result<String, ClusterError> {
+    let text =
+        Text::open(path, encoding).and_then(|text| io::read_to_string(text.reader()?).map_err(unreadable));
+    text.map_err(at(name_of(path)))
+}
+
 /// UTF-16 without its mark, or what a declaration of XML names.
 fn told_by(head: &[u8]) -> Option<&'static Encoding> {
     match head {

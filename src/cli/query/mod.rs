@@ -6,7 +6,6 @@ mod prompt;
 mod sheet;
 mod show;
 mod split;
-mod text;
 
 use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
 
@@ -29,12 +28,12 @@ use crate::{
 const PROGRESS: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
-    let encoding = text::encoding(&args.encoding)?;
+    let encoding = args.encoding.as_deref();
     let parameters = parameters::read(&args.parameters, encoding)?;
     let text = match (args.statement, args.file) {
         (Some(statement), _) => Some(statement),
         (None, None) if std::io::stdin().is_terminal() => None,
-        (None, file) => Some(text::read(file.as_deref(), encoding)?),
+        (None, file) => Some(super::files::text::read(file.as_deref().unwrap_or("-".as_ref()), encoding)?),
     };
     let client = connect(args.connect).await?;
     match text {

@@ -2,17 +2,19 @@
 
 use std::{path::Path, sync::Arc};
 
-use encoding_rs::Encoding;
 use serde_json::Value as Json;
 
-use super::{super::output, sheet, text};
+use super::{
+    super::{files::text, output},
+    sheet,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     query::{Map, Value},
 };
 
 /// Reads `NAME=TEXT`, `NAME:=JSON` and `NAME=@FILE.csv`.
-pub(super) fn read(arguments: &[String], encoding: &'static Encoding) -> Result<Map, ClusterError> {
+pub(super) fn read(arguments: &[String], encoding: Option<&str>) -> Result<Map, ClusterError> {
     let mut parameters = Map::new();
     for argument in arguments {
         let Some((name, text)) = argument.split_once('=') else {
@@ -62,8 +64,8 @@ fn of_json(json: Json) -> Value {
 }
 
 /// The rows of a CSV file with a header, each a map of texts. What is blank is not there.
-fn rows(path: &Path, encoding: &'static Encoding) -> Result<Value, ClusterError> {
-    let sheet = sheet::read(&text::read(Some(path), encoding)?);
+fn rows(path: &Path, encoding: Option<&str>) -> Result<Value, ClusterError> {
+    let sheet = sheet::read(&text::read(path, encoding)?);
     let sheet = sheet.map_err(|why| usage(format!("cannot read {} as CSV: {why}", path.display())))?;
     if let Some(line) = sheet.below_titles {
         output::message(&format!(
@@ -85,7 +87,7 @@ mod tests {
         std::fs::write(&file, "\u{feff}id;name\r\n1;\"a;b\"\r\n2;\r\n").expect("it can be written");
         let arguments =
             ["a=x=y".to_owned(), "$b:=[1, 2.5, null]".to_owned(), format!("rows=@{}", file.display())];
-        let parameters = read(&arguments, encoding_rs::UTF_8).expect("they can be read");
+        let parameters = read(&arguments, None).expect("they can be read");
         assert_eq!(parameters["a"], Value::String("x=y".into()));
         let list = vec![Value::Integer(1), Value::Float(2.5), Value::Null];
         assert_eq!(parameters["b"], Value::List(Arc::new(list)));
@@ -96,7 +98,7 @@ mod tests {
         let rows = vec![row(&[("id", "1"), ("name", "a;b")]), row(&[("id", "2")])];
         assert_eq!(parameters["rows"], Value::List(Arc::new(rows)));
         for wrong in ["a", "=1", "a:=x", "a=@/nowhere.csv"] {
-            assert!(read(&[wrong.to_owned()], encoding_rs::UTF_8).is_err(), "{wrong}");
+            assert!(read(&[wrong.to_owned()], None).is_err(), "{wrong}");
         }
     }
 }

@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use csv::StringRecord;
-
-use crate::query::{Map, Value};
+use crate::{
+    cli::files::rows::{Row, Rows, SEPARATORS},
+    query::{Map, Value},
+};
 
 /// Lines by which the separator and the header are found.
 const SAMPLE: usize = 50;
-/// A last line that no text has. The reader takes a quote that is never closed for one that reaches to the end.
-const END: &str = "\0";
 
 /// What a file holds.
 #[derive(Debug)]
@@ -17,7 +16,7 @@ pub(super) struct Sheet {
     /// Maps of texts by the names in the header. What is blank is not there.
     pub(super) rows: Vec<Value>,
     /// The header's line, where titles above it were left out.
-    pub(super) below_titles: Option<usize>,
+    pub(super) below_titles: Option<u64>,
 }
 
 /// Reads a text, or says what is wrong in which line.
@@ -28,30 +27,22 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         [b's', b'e', b'p', b'=', separator, b'\n', ..] => (*separator, &text[5..]),
         _ => (separator(&text), &text[..]),
     };
-    let text = format!("{text}\n{END}");
-    let line = |record: &StringRecord| {
-        // A record begins with the empty lines before it.
-        let rest = text[record.position().map_or(0, |at| at.byte() as usize)..].trim_start_matches('\n');
-        text[..text.len() - rest.len()].split('\n').count()
-    };
-    let mut records: Vec<_> = records(&text, separator).collect();
-    if let Some(open) = records.pop().filter(|last| last.as_slice() != END) {
-        return Err(format!("a quote in line {} is never closed", line(&open)));
-    }
+    let records: Vec<_> =
+        Rows::new(text.as_bytes(), separator).collect::<Result<_, _>>().map_err(|error| error.what())?;
     let titles = records.iter().take(SAMPLE).position(|record| width(record) > 1);
     let titles = titles.filter(|titles| *titles == 0 || is_table(&records)).unwrap_or(0);
     let (header, records) =
         records[titles..].split_first().ok_or("it is empty: its first line must name the columns")?;
-    let names: Vec<Arc<str>> = header.iter().map(|name| cell(name).into()).collect();
+    let names: Vec<Arc<str>> = header.cells.iter().map(|name| name.text.trim().into()).collect();
     let mut seen = BTreeSet::new();
     if let Some(twice) = names.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
-        return Err(format!("the header in line {} names {twice:?} twice: rename one", line(header)));
+        return Err(format!("the header in line {} names {twice:?} twice: rename one", header.line));
     }
-    let row = |record: &StringRecord| {
+    let row = |record: &Row| {
         if width(record) > width(header) {
             return Err(format!(
                 "line {} has {} cells, the header {}: name each column, and put quotes around a cell with {:?} in it",
-                line(record),
+                record.line,
                 width(record),
                 width(header),
                 char::from(separator)
@@ -59,56 +50,40 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         }
         let cells = names
             .iter()
-            .zip(record.iter().map(cell))
+            .zip(record.cells.iter().map(|cell| cell.text.trim()))
             .filter(|(name, cell)| !name.is_empty() && !cell.is_empty());
         let row: Map = cells.map(|(name, cell)| (Arc::clone(name), Value::String(cell.into()))).collect();
         Ok(Value::Map(Arc::new(row)))
     };
     Ok(Sheet {
         rows: records.iter().map(row).collect::<Result<_, _>>()?,
-        below_titles: (titles > 0).then(|| line(header)),
+        below_titles: (titles > 0).then_some(header.line),
     })
 }
 
-/// Those that are not blank.
-fn records(text: &str, separator: u8) -> impl Iterator<Item = StringRecord> {
-    let reader = csv::ReaderBuilder::new()
-        .delimiter(separator)
-        .has_headers(false)
-        .flexible(true)
-        .from_reader(text.as_bytes());
-    let records =
-        reader.into_records().map(|record| record.expect("a text in memory, with lines of any length"));
-    records.filter(|record| width(record) > 0)
-}
-
 /// Cells up to the last one that is not blank.
-fn width(record: &StringRecord) -> usize {
-    record.len() - record.iter().rev().take_while(|cell| cell.trim().is_empty()).count()
+fn width(record: &Row) -> usize {
+    record.cells.iter().rposition(|cell| !cell.text.trim().is_empty()).map_or(0, |last| last + 1)
 }
 
 /// Whether most lines have several cells. Else there is one column, and its name is no title.
-fn is_table(records: &[StringRecord]) -> bool {
+fn is_table(records: &[Row]) -> bool {
     2 * records.iter().filter(|record| width(record) > 1).count() > records.len()
-}
-
-/// Without the blanks around it. Behind those the reader has not seen quotes as such.
-fn cell(raw: &str) -> &str {
-    let quoted = raw.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    quoted.filter(|_| raw.starts_with(' ')).unwrap_or(raw.trim())
 }
 
 /// The one that divides most lines like the first that it divides: where the comma is in numbers, it is not in the header.
 fn separator(text: &str) -> u8 {
     let fit = |separator: &u8| {
-        let sample: Vec<_> = records(text, *separator).take(SAMPLE).collect();
-        let first =
-            sample.iter().position(|record| record.len() > 1).filter(|at| *at == 0 || is_table(&sample))?;
-        let cells = sample[first].len();
-        Some((sample.iter().filter(|record| (2..=cells).contains(&record.len())).count(), cells))
+        let sample: Vec<_> =
+            Rows::new(text.as_bytes(), *separator).map_while(Result::ok).take(SAMPLE).collect();
+        let first = sample
+            .iter()
+            .position(|record| record.cells.len() > 1)
+            .filter(|at| *at == 0 || is_table(&sample))?;
+        let cells = sample[first].cells.len();
+        Some((sample.iter().filter(|record| (2..=cells).contains(&record.cells.len())).count(), cells))
     };
-    // Of equal ones the last.
-    b"|\t;,".iter().copied().max_by_key(fit).unwrap_or(b',')
+    SEPARATORS.into_iter().max_by_key(fit).unwrap_or(b',')
 }
 
 #[cfg(test)]
@@ -138,7 +113,7 @@ mod tests {
     #[test]
     fn what_cannot_be_read_is_named_by_its_line() {
         for (text, expected) in [
-            ("a,b\n\n1,\"2\n3,4\n", "line 3 is never closed"),
+            ("a,b\n\n1,\"2\n3,4\n", "line 3: a quotation mark"),
             ("a,b\r\n1,2,3\r\n", "line 2 has 3 cells"),
             ("name\nAnn\nLee, Bo\n", "line 3 has 2 cells"),
             ("a,a\n", "twice"),

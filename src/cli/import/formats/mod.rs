@@ -17,7 +17,11 @@ use super::{
 };
 use crate::{
     cli::{
-        files::{at, text::Text, unreadable, wrong},
+        files::{
+            at,
+            text::{Text, name_of},
+            unreadable, wrong,
+        },
         output,
     },
     error::ClusterError,
@@ -54,8 +58,7 @@ const OTHERS: [(&[&str], &[&str], &str, &str); 6] = [
 pub(super) fn read_all(paths: &[PathBuf], options: &Options) -> Result<Load, ClusterError> {
     let (mut load, mut lone) = (Load::new()?, None);
     for path in paths {
-        let name =
-            if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
+        let name = name_of(path);
         load.begin(name.clone());
         read(path, options, &mut lone, &mut load).map_err(at(name))?;
     }
