@@ -260,10 +260,10 @@ codes! {
     Statement = 45, Usage, InvalidArgument, Nothing, AfterChange,
         "a statement cannot be carried out", next "correct the statement; docs/cypher.md shows the language";
     /// A change would break a constraint.
-    Constraint = 46, Usage, FailedPrecondition, Nothing, AfterChange,
+    Constraint = 46, Error, FailedPrecondition, Nothing, AfterChange,
         "a constraint would be broken", next "change the values; SHOW CONSTRAINTS lists the constraints";
     /// What was to be created is there, and has changed since.
-    ChangedSince = 47, Usage, FailedPrecondition, Nothing, AfterChange,
+    ChangedSince = 47, Error, FailedPrecondition, Nothing, AfterChange,
         "it exists, and has changed since", next "update that one, or create another one with a --key of its own";
     /// The cluster has users, and the client is none of them.
     Unauthenticated = 48, Error, Unauthenticated, Nothing, AfterChange,

@@ -77,7 +77,7 @@ async fn of_those_who_want_one_value_one_gets_it() {
         &["node", "update", "k", "--unset=v"],
         &["query", "CREATE (:U)"],
     ] {
-        cluster.command(wrong).await.refused(2, "KDB-0046");
+        cluster.command(wrong).await.refused(1, "KDB-0046");
     }
     cluster.command(&["node", "update", "k", "v:=14"]).await.success();
     assert_eq!([race(13).await, race(14).await], [1, 0]);

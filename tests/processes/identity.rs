@@ -38,7 +38,7 @@ async fn files_update_by_key_and_answers_say_what_they_did() {
         json(&["node", "update", john["cid"].as_str().unwrap(), "name=Jon"]).await["change"],
         "changed"
     );
-    cluster.command(&["node", "create", "name=John"]).await.refused(2, "KDB-0047");
+    cluster.command(&["node", "create", "name=John"]).await.refused(1, "KDB-0047");
 
     assert_eq!(import(&cluster, "id,name,age\nann,Ann,30").await, [1, 0, 0]);
     assert_eq!(import(&cluster, "id,age\nann,31\nbob,").await, [1, 1, 0]);

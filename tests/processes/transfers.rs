@@ -145,7 +145,7 @@ async fn the_total_is_right_in_every_snapshot_while_nodes_are_killed() {
     cluster.launch(0);
     cluster.until_serving().await;
     assert_eq!(total(&cluster.client(PATIENCE).await).await, Ok(rows));
-    cluster.command(&["query", "CREATE (:Account {id: 0})"]).await.refused(2, "KDB-0046");
+    cluster.command(&["query", "CREATE (:Account {id: 0})"]).await.refused(1, "KDB-0046");
     cluster.command(&["query", "CREATE (:Account {id: -1})"]).await.success();
     cluster.check_digests().await;
     cluster.finish();

@@ -120,9 +120,9 @@ fn a_directory_of_another_node_is_refused() {
 #[test]
 fn another_format_is_named_before_anything_else_is_read() {
     let dir = temporary();
-    fs::write(dir.path().join(FILE), br#"{"format": 4, "anything": []}"#).expect("writes");
+    fs::write(dir.path().join(FILE), br#"{"format": 99, "anything": []}"#).expect("writes");
     let error = Identity::open(dir.path(), &node("n1")).expect_err("another format");
-    assert!(matches!(error, IdentityError::Version { found: 4, .. }), "{error}");
+    assert!(matches!(error, IdentityError::Version { found: 99, .. }), "{error}");
     assert_eq!(code(error), ErrorCode::DataDirVersion);
 }
 
@@ -136,13 +136,13 @@ fn a_marked_directory_says_so_and_is_the_same_otherwise() {
     Identity::mark(dir.path(), FeatureLevel::CONTENTS).expect("marks");
     assert_eq!(format(), 2);
     Identity::mark(dir.path(), FeatureLevel::CURRENT).expect("marks");
-    assert_eq!(format(), 3);
+    assert_eq!(format(), 4);
     // The cluster is written by one who opened the directory before it was marked.
     let genesis = genesis_with(&identity);
     let membership = identity.found(genesis).expect("founds").clone();
-    assert_eq!(format(), 3);
+    assert_eq!(format(), 4);
     Identity::mark(dir.path(), FeatureLevel::CONTENTS).expect("changes nothing");
-    assert_eq!(format(), 3);
+    assert_eq!(format(), 4);
     let again = Identity::open(dir.path(), &node("n1")).expect("opens");
     assert_eq!((again.incarnation(), again.membership()), (identity.incarnation(), Some(&membership)));
 }
