@@ -3,10 +3,14 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
+    sync::Arc,
 };
+
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::harness::{Cluster, PATIENCE};
 
+const GREETING: [[u8; 4]; 5] = [[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]];
 const RESET: u8 = 0x0F;
 const BEGIN: u8 = 0x11;
 const COMMIT: u8 = 0x12;
@@ -24,9 +28,7 @@ impl Driver {
     pub(crate) fn log_on(address: &str, user: &str, password: &str) -> Result<Self, String> {
         let mut stream = TcpStream::connect(address).expect("it listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        stream
-            .write_all(&[[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]].concat())
-            .expect("it reads");
+        stream.write_all(&GREETING.concat()).expect("it reads");
         stream.read_exact(&mut [0; 4]).expect("a version");
         let hello =
             map(&[("scheme", text("basic")), ("principal", text(user)), ("credentials", text(password))]);
@@ -128,5 +130,26 @@ async fn results_stream_and_terms_and_bounds_are_kept() {
         (2..FILES / 8).map(|_| Driver::log_on(address, "", "").expect("there is a place")).collect();
     let refused = Driver::log_on(address, "", "").unwrap_err();
     assert!(refused.contains("TransientError") && refused.contains("connections"), "{refused}");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_a_certificate_only_tls_is_spoken() {
+    let mut cluster = Cluster::prepare(1, 1);
+    let made = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
+    let file = cluster.path("bolt.pem");
+    std::fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    cluster.launch_with_settings(0, &format!("bolt_tls_cert = {file:?}\nbolt_tls_key = {file:?}\n"));
+    cluster.until_serving().await;
+    let address = cluster.status().await.expect("it serves").nodes[0].bolt.clone();
+    assert!(Driver::log_on(&address, "", "").unwrap_err().contains("TLS only"));
+
+    let mut trusted = RootCertStore::empty();
+    trusted.add(made.cert.der().clone()).unwrap();
+    let config = ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth();
+    let tls = ClientConnection::new(Arc::new(config), "node".try_into().unwrap()).unwrap();
+    let (mut stream, mut version) = (StreamOwned::new(tls, TcpStream::connect(address).unwrap()), [0; 4]);
+    stream.write_all(&GREETING.concat()).and_then(|()| stream.read_exact(&mut version)).unwrap();
+    assert_eq!(version, GREETING[1]);
     cluster.finish();
 }
