@@ -122,6 +122,12 @@ pub const EVENTS_MAX: usize = 4096;
 /// How long a node keeps the view that a verification asked for.
 pub const VERIFY_VIEW_LIFETIME: Duration = Duration::from_secs(60);
 
+/// Bytes of a statement's text, without its parameters.
+pub const STATEMENT_BYTES_MAX: usize = 1 << 20;
+/// Items of the lists that one comprehension, quantifier or `reduce` goes through, with those inside it.
+pub const EXPRESSION_ITEMS_MAX: usize = 20_000_000;
+/// Bytes of a text or list that `+` or `replace` makes.
+pub const EXPRESSION_BYTES_MAX: usize = 64 << 20;
 /// Bytes of rows that wait for one client: of a statement that has committed, or unread when the next statement came.
 pub const STATEMENT_ROWS_BYTES_MAX: usize = 64 << 20;
 /// Drivers' connections that have logged on to one node, or an eighth of the files it may open where that is less.

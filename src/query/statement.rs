@@ -14,6 +14,7 @@ use super::{
     syntax::{self, ast::Mode},
     value::{Map, Value},
 };
+use crate::limits::STATEMENT_BYTES_MAX;
 
 /// A statement that makes sense. It can run as often as wanted, with other parameters.
 #[derive(Clone, Debug)]
@@ -38,6 +39,12 @@ impl Statement {
     ///
     /// Like [`Statement::parse`].
     pub fn parse_with(text: &str, procedures: &Procedures) -> Result<Self, Error> {
+        if text.len() > STATEMENT_BYTES_MAX {
+            let message = format!(
+                "The statement is longer than {STATEMENT_BYTES_MAX} bytes: send its data as parameters"
+            );
+            return Err(Error::syntax("", 0, message).locate(text));
+        }
         let parse = || {
             let tree = syntax::parse(text)?;
             Ok(Self { lowered: lower(&tree, procedures)?, mode: tree.mode })

@@ -153,9 +153,10 @@ def bad_input(cluster):
     for message, words in [
         (run("RETURN $p", b"\x91" * 100_000 + b"\xc0"), "nested too deeply"),
         (run("RETURN " + "(" * 100_000), "SyntaxError"),
+        (run("RETURN [" + "1," * 3_000_000 + "1]"), "send its data as parameters"),
         (run("RETURN $p", text("x" * (17 << 20))), "is longer than"),
         (run("RETURN $p", struct.pack(">BI", 0xD6, 15 << 20) + bytes(15 << 20)), "too much memory"),
-        (run(f"{ENDLESS} CREATE ({{text: $p + toString(c)}})", text("x" * 20_000)), "Neo.ClientError"),
+        (run(f"{ENDLESS} CREATE ({{text: $p + toString(c)}})", text("x" * 20_000)), "OutOfMemory"),
     ]:
         Wire(port).log_on().say(message).expect(words).close()
     before = cluster.memory()

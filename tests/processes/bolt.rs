@@ -104,6 +104,18 @@ async fn results_stream_and_terms_and_bounds_are_kept() {
         assert!(refused.contains(code), "{code}: {refused}");
         driver.ask(RESET, &[]).unwrap();
     }
+    for (expression, words) in [
+        ("reduce(s = 'x', i IN range(1, 27) | s + s)", "+ would make"),
+        ("reduce(s = 'xxxxxxxxxx', i IN range(1, 3) | replace(s, 'x', s))", "replace() would make"),
+        ("[i IN list WHERE any(j IN list WHERE true)]", "items of lists"),
+    ] {
+        let refused =
+            driver.run(&format!("WITH range(1, 5000) AS list RETURN size({expression})"), &[]).unwrap_err();
+        assert!(refused.contains(words), "{refused}");
+        driver.ask(RESET, &[]).unwrap();
+    }
+    let in_rows = "WITH range(1, 5000) AS list UNWIND list AS i RETURN count(any(j IN list WHERE true))";
+    driver.run(in_rows, &[]).expect("each row has a bound of its own");
     let counted =
         driver.run("MATCH (a:A) RETURN 'nodes: ' + toString(count(a))", &[after(bookmark)]).unwrap();
     assert!(counted.contains("nodes: 3"), "{counted}");

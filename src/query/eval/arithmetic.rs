@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     super::{error::Error, syntax::ast::Arithmetic, temporal, value::Value},
-    lists, text,
+    bounds, lists, text,
 };
 
 #[expect(
@@ -22,7 +22,10 @@ pub(super) fn apply(operator: Arithmetic, left: Value, right: Value) -> Result<V
         (Value::Integer(a), Value::Float(b)) => Ok(floats(operator, to_float(*a), *b)),
         (Value::Float(a), Value::Integer(b)) => Ok(floats(operator, *a, to_float(*b))),
         (Value::Float(a), Value::Float(b)) => Ok(floats(operator, *a, *b)),
-        _ if operator == Arithmetic::Add => add(left, right),
+        _ if operator == Arithmetic::Add => {
+            bounds::check_bytes("+", bounds::length(&left) + bounds::length(&right))?;
+            add(left, right)
+        }
         _ => {
             let result = match operator {
                 Arithmetic::Subtract => temporal::subtract(&left, &right),

@@ -38,6 +38,7 @@ pub(crate) struct Environment<'a> {
 /// What evaluations leave for the next ones.
 #[derive(Debug, Default)]
 pub(crate) struct Memo {
+    pub(super) loops: super::bounds::Loops,
     draws: Cell<u64>,
     patterns: RefCell<BTreeMap<Arc<str>, Regex>>,
 }

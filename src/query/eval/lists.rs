@@ -142,6 +142,7 @@ pub(super) fn comprehension(
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
     let Some(items) = items(list, row, env)? else { return Ok(Value::Null) };
+    let _loop = env.memo.loops.enter(items.len())?;
     let mut results = Vec::new();
     for item in items.iter() {
         put(row, slot, item.clone());
@@ -161,6 +162,7 @@ pub(super) fn quantifier(
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
     let Some(items) = items(list, row, env)? else { return Ok(Value::Null) };
+    let _loop = env.memo.loops.enter(items.len())?;
     let (mut hits, mut unknown) = (0, 0);
     for item in items.iter() {
         put(row, slot, item.clone());
@@ -198,6 +200,7 @@ pub(super) fn reduce(
 ) -> Result<Value, Error> {
     let mut result = evaluate(start, row, env)?;
     let Some(items) = items(list, row, env)? else { return Ok(Value::Null) };
+    let _loop = env.memo.loops.enter(items.len())?;
     for item in items.iter() {
         put(row, accumulator, result);
         put(row, slot, item.clone());

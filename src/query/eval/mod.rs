@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod arithmetic;
+mod bounds;
 mod compare;
 mod environment;
 pub(super) mod functions;

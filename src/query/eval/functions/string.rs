@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{
     super::super::{error::Error, value::Value},
+    super::bounds,
     Environment, Function, Kind, mismatch,
 };
 
@@ -31,7 +32,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("split", (2, 2), |a, _| split(&a[0], &a[1])).of(Kind::STRING).gives(Kind::LIST),
     Function::new("replace", (3, 3), |a, _| {
         let (from, to) = (text("replace", &a[1])?, text("replace", &a[2])?);
-        Ok(Value::String(text("replace", &a[0])?.replace(from, to).into()))
+        let whole = text("replace", &a[0])?;
+        let growth = whole.matches(from).count().saturating_mul(to.len().saturating_sub(from.len()));
+        bounds::check_bytes("replace()", growth.saturating_add(whole.len()))?;
+        Ok(Value::String(whole.replace(from, to).into()))
     })
     .of(Kind::STRING)
     .gives(Kind::STRING),
