@@ -2,7 +2,7 @@
 //!
 //! A range scan looks into every table of the store, also where it finds nothing, and most scans of a transaction find nothing:
 //! no later clock, no locked row, no node with that value in this partition. A *watch* spares them. It begins when a transaction
-//! first reads a partition, so clusters without transactions pay nothing, and nothing of it is ever stored.
+//! first reads a partition, so batches cost only its lock until then, and nothing of it is ever stored.
 //!
 //! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
 
