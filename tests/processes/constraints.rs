@@ -1,6 +1,6 @@
 //! Constraints hold against statements and single writes at any node, from the moment their creation is answered.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kotoba_db_cluster::{
@@ -22,8 +22,7 @@ async fn run(client: &Client, statement: &str) -> Result<Vec<Vec<Value>>, Cluste
 
 /// Creates a node with this value, by a statement or a single write. Tells whether it may.
 async fn create(client: &Client, value: i64, who: usize) -> bool {
-    let properties =
-        HashMap::from([("v".to_owned(), v1::Value { kind: Some(v1::value::Kind::IntValue(value)) })]);
+    let properties = [("v".to_owned(), v1::Value { kind: Some(v1::value::Kind::IntValue(value)) })].into();
     let kind = Some(v1::operation::Kind::CreateNode(v1::CreateNode { properties, key: who.to_string() }));
     let marks = Marks { labels: ["U".to_owned()].into(), ..Marks::default() };
     let done = match who % 2 {
@@ -56,7 +55,7 @@ async fn of_those_who_want_one_value_one_gets_it() {
         match tokio::join!(run(client, unique), later) {
             (Ok(_), created) => assert_eq!(created, 1),
             (Err(error), created) => {
-                assert!(created > 1 && error.what().contains("both have"), "{created}: {error}")
+                assert!(created > 1 && error.what().contains("both have"), "{created}: {error}");
             }
         }
         run(client, "DROP CONSTRAINT one IF EXISTS").await.unwrap();

@@ -158,10 +158,10 @@ impl Text {
         for byte in self.reader()?.bytes() {
             match byte.map_err(unreadable)? {
                 0x80 | 0x85 | 0x91..=0x94 | 0x96 | 0x97 | 0xa0 | 0xa7 | 0xb0 | 0xb5 | 0xc0.. if run < 2 => {
-                    run += 1
+                    run += 1;
                 }
                 byte @ 1..0x80 if run < 2 || before.is_ascii_alphabetic() || byte.is_ascii_alphabetic() => {
-                    (run, before) = (0, byte)
+                    (run, before) = (0, byte);
                 }
                 _ => return Ok(false),
             }

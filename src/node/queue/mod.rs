@@ -80,6 +80,7 @@ struct Counts {
 
 /// What is asked of the keeper.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all are writes")]
 enum Ask {
     Take {
         write: Write,

@@ -83,7 +83,7 @@ pub(crate) struct Machine<S> {
 }
 
 enum Kind {
-    Graph(GraphMachine),
+    Graph(Box<GraphMachine>),
     Meta { state: Box<MetaGroup>, applied: Position, digest: u128 },
 }
 
@@ -98,7 +98,7 @@ impl<S: GraphStore> Machine<S> {
             let state = stored_meta(&store)?.ok_or(StoreError::NoState(group.0))?;
             Kind::Meta { state: Box::new(state), applied: applied.position, digest: applied.digest }
         } else {
-            Kind::Graph(GraphMachine::open(&store, group)?)
+            Kind::Graph(Box::new(GraphMachine::open(&store, group)?))
         };
         Ok(Self { store, kind })
     }

@@ -75,7 +75,7 @@ pub(super) async fn run(
         }
         if !drawing.is_empty() {
             tokio::spawn(async move {
-                tell(drawing, &transactions.draw(transactions.deadline()).await.map(drop))
+                tell(drawing, &transactions.draw(transactions.deadline()).await.map(drop));
             });
         }
     }

@@ -111,7 +111,7 @@ impl Graph<'_> {
             ("data", Some(owner)) => _ = owner.data.insert(element.required("key")?.to_owned(), element.text),
             // What yEd shows is all that its nodes are called.
             ("NodeLabel" | "EdgeLabel", Some(owner)) => {
-                _ = owner.data.entry("label".to_owned()).or_insert(element.text.trim().to_owned())
+                _ = owner.data.entry("label".to_owned()).or_insert(element.text.trim().to_owned());
             }
             ("node" | "edge", _) => self.entity(&element)?,
             ("hyperedge", _) => self.load.skip(self.number + 1, "an edge between more than two nodes"),
@@ -143,7 +143,7 @@ impl Graph<'_> {
                         .as_deref()
                         .map_or(matches!(name, "label" | "labelE"), |it| it == name) =>
                 {
-                    kind = Some(text)
+                    kind = Some(text);
                 }
                 (name, _) => holds.unwrap_or(Type::Text).put(name, text, Decimal::Point, &mut content)?,
             }
