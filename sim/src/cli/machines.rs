@@ -31,7 +31,7 @@ pub(super) enum MachineName {
     Graph,
     /// Meta groups of clusters during a rolling upgrade.
     Upgrades,
-    /// Transactions over several partitions, whose replication is not simulated.
+    /// Transactions over several partitions: the protocol without replication, or Cypher with --engine madsim.
     Transactions,
 }
 

@@ -23,7 +23,7 @@ use crate::{
     choice::Seeded,
     madsim::{
         launch::Build,
-        outcome::{EXPECTED, Outcome},
+        outcome::{EXPECTED, EXPECTED_OF_TRANSACTIONS, Outcome},
     },
     runner::cpu_time,
 };
@@ -79,6 +79,7 @@ struct Failure {
 fn expected(subject: &Subject, engine: Engine) -> Vec<(&'static str, u64)> {
     match engine {
         Engine::World => subject.machine().expected(),
+        Engine::Madsim if subject.has_transactions() => [&EXPECTED[..], EXPECTED_OF_TRANSACTIONS].concat(),
         Engine::Madsim => EXPECTED.to_vec(),
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Subject {
     #[arg(long, value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) engine: Option<Engine>,
-    /// The replicated state machine, with --engine world [default: registers].
+    /// The replicated state machine; --engine madsim takes only transactions [default: registers].
     #[arg(long, value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) machine: Option<MachineName>,
@@ -63,11 +63,16 @@ impl Subject {
             ("--mutant", self.mutant.is_some()),
         ])?;
         let own = [
-            ("--machine", self.machine.is_some()),
+            ("a --machine other than transactions", self.machine.is_some() && !self.has_transactions()),
             ("--short", self.short),
             ("--clocks", self.clocks.is_some()),
         ];
         self.engine.unwrap_or_default().with(&[&own, others].concat())
+    }
+
+    /// Whether clients run transactions.
+    pub(super) fn has_transactions(&self) -> bool {
+        self.machine == Some(MachineName::Transactions)
     }
 
     /// What is replicated.

@@ -17,7 +17,8 @@ const RUNS: u64 = 80;
 /// The engine for what was asked, built.
 pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandError> {
     let settings = Settings { mutant: subject.mutant.clone(), setup: subject.setup(), build };
-    Engine::build(&settings, output::message).map_err(CommandError::new)
+    let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
+    Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })
 }
 
 /// Prints what happens in a run, a line a fault.

@@ -147,6 +147,13 @@ impl Engine {
         Ok(Self { program, options })
     }
 
+    /// The same, with clients that run transactions beside the others.
+    #[must_use]
+    pub fn with_transactions(mut self) -> Self {
+        self.options.push("--transactions".to_owned());
+        self
+    }
+
     fn unstarted(&self, error: io::Error) -> LaunchError {
         LaunchError::Unstarted { program: self.program.clone(), error }
     }

@@ -106,3 +106,17 @@ pub const EXPECTED: [(&str, u64); 28] = [
     ("torn-tails-cut", 100),
     ("truncations", 100),
 ];
+
+/// The same, of clients that run transactions.
+pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
+    ("accounts-stamped", 10),
+    ("appends-committed", 10),
+    ("deletions-committed", 10),
+    ("deletions-refused", 10),
+    ("edges-committed", 10),
+    ("merges-committed", 10),
+    ("totals-seen", 10),
+    ("transactions-in-conflict", 10),
+    ("transactions-of-unknown-outcome", 20),
+    ("transfers-committed", 10),
+];

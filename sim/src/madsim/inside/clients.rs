@@ -233,7 +233,8 @@ struct One {
     insisting: Chooser,
 }
 
-fn now() -> TrueTime {
+/// The simulator's own time.
+pub(super) fn now() -> TrueTime {
     nanos(TimeHandle::current().elapsed())
 }
 

@@ -20,6 +20,7 @@ use super::{
     host::Ears,
     overseer::Overseer,
     profile::Profile,
+    transactions::leftovers::Stores,
     wire::Wires,
 };
 use crate::situations::Situation;
@@ -42,6 +43,8 @@ pub(super) struct Cluster {
     /// What else happened.
     events: Mutex<Counts>,
     troubles: Troubles,
+    /// In runs with transactions.
+    pub(super) stores: Stores,
     ears: Ears,
     overseer: Overseer,
 }
@@ -90,7 +93,7 @@ impl Cluster {
         (ears, overseer): (Ears, Overseer),
         certificates: &Certificates,
     ) -> Arc<Self> {
-        let troubles = Troubles::default();
+        let (troubles, stores) = (Troubles::default(), Stores::default());
         let addresses: Vec<SocketAddr> = (1..=profile.nodes()).map(address).collect();
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
@@ -100,6 +103,7 @@ impl Cluster {
                 peers: addresses.iter().filter(|other| **other != address).map(ToString::to_string).collect(),
                 profile: profile.clone(),
                 troubles: Arc::clone(&troubles),
+                stores: stores.clone(),
             };
             let machine =
                 handle.create_node().name(format!("n{number}")).init(move || live(plan.clone())).build();
@@ -116,6 +120,7 @@ impl Cluster {
             faults: Mutex::default(),
             events: Mutex::default(),
             troubles,
+            stores,
             ears,
             overseer,
         })
@@ -148,6 +153,11 @@ impl Cluster {
     pub(super) fn note(&self, class: &'static str, what: &str) {
         *lock(&self.events).entry(class).or_default() += 1;
         self.tell(class, what);
+    }
+
+    /// Such things happened, and were counted elsewhere.
+    pub(super) fn count(&self, counts: Counts) {
+        lock(&self.events).extend(counts);
     }
 
     /// The run goes on to something else: that is part of the trace, and counted nowhere.
@@ -337,12 +347,13 @@ struct Plan {
     peers: Vec<String>,
     profile: Profile,
     troubles: Troubles,
+    stores: Stores,
 }
 
 /// A life of a node.
 async fn live(plan: Plan) {
     let ended = match start(&plan).await {
-        Ok(mut node) => {
+        Ok((mut node, _shown)) => {
             node.until_ended().await;
             node.stop().await
         }
@@ -355,7 +366,7 @@ async fn live(plan: Plan) {
     }
 }
 
-async fn start(plan: &Plan) -> Result<KotobaCluster, ClusterError> {
+async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), ClusterError> {
     let partition_count = usize::try_from(plan.profile.shared.groups).expect("few");
     let failure_rate = plan.profile.shared.network.failure_rate();
     let mut builder = KotobaCluster::builder(NodeId(format!("n{}", plan.number)))
@@ -369,9 +380,11 @@ async fn start(plan: &Plan) -> Result<KotobaCluster, ClusterError> {
     }
     let mut node = builder.build().await?;
     let store = RedbStore::open(&Path::new(DATA).join("graph"), STORE_CACHE_BYTES);
-    node.add_database(store.map_err(|error| ClusterError::Unavailable(error.to_string()))?).await?;
+    let store = store.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
+    let shown = plan.profile.transactions.then(|| plan.stores.show(format!("n{}", plan.number), &store));
+    node.add_database(store).await?;
     node.start(plan.address).await?;
-    Ok(node)
+    Ok((node, shown))
 }
 
 fn tuning(profile: &Profile, node: u8) -> Tuning {

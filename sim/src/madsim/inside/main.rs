@@ -25,6 +25,9 @@ struct Arguments {
     /// Five nodes, one partition, a minute of faults: what speed is measured with.
     #[arg(long)]
     benchmark: bool,
+    /// With clients that run transactions.
+    #[arg(long)]
+    transactions: bool,
     /// The share of messages that replicate something and are lost.
     #[arg(long, default_value = "0")]
     failure_rate: FailureRate,
@@ -42,7 +45,7 @@ struct Arguments {
 /// Runs the program.
 #[must_use]
 pub fn main() -> ExitCode {
-    let Arguments { seed, mutant, benchmark, failure_rate, history, scheduled, tell_choices } =
+    let Arguments { seed, mutant, benchmark, transactions, failure_rate, history, scheduled, tell_choices } =
         Arguments::parse();
     log_to_stderr();
     if let Some(mutant) = mutant
@@ -63,7 +66,7 @@ pub fn main() -> ExitCode {
         }
     };
     let setup = Setup { scale, failure_rate, ..Setup::default() };
-    let mut outcome = run(&Settings { seed, setup, schedule, history });
+    let mut outcome = run(&Settings { seed, setup, transactions, schedule, history });
     if !tell_choices {
         outcome.choices = Schedule::default();
     }

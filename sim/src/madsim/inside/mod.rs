@@ -16,6 +16,7 @@ mod profile;
 mod registers;
 mod run;
 mod scenario;
+mod transactions;
 mod verdict;
 mod wire;
 

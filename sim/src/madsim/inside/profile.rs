@@ -41,6 +41,8 @@ pub(super) struct Profile {
     pub(super) persist_interval: Duration,
     /// What snapshots may take of the network; zero: all of it.
     pub(super) snapshot_bytes_per_second: u64,
+    /// Whether there are clients that run transactions.
+    pub(super) transactions: bool,
 }
 
 impl Profile {
@@ -55,7 +57,14 @@ impl Profile {
         let tls = pick(&[0, 0, 1]) == 1;
         let persist_interval = Duration::from_millis(pick(&[2_000, 500, 10_000]));
         let snapshot_bytes_per_second = pick(&[0, 0, 1 << 20]);
-        Self { shared, tls, persist_interval, snapshot_bytes_per_second }
+        Self { shared, tls, persist_interval, snapshot_bytes_per_second, transactions: false }
+    }
+
+    /// The same with transactions: they need several partitions, and take the place of some clients.
+    pub(super) fn with_transactions(mut self) -> Self {
+        self.shared.groups = (self.shared.groups + 1).min(4);
+        self.shared.clients = self.shared.clients.min(2);
+        Self { transactions: true, ..self }
     }
 
     /// How many nodes there are.

@@ -39,6 +39,8 @@ pub struct Settings {
     pub seed: u64,
     /// How much it holds, and how often replication fails.
     pub setup: Setup,
+    /// Whether there are clients that run transactions.
+    pub transactions: bool,
     /// The choices to make, where they are not those of the seed.
     pub schedule: Option<Schedule>,
     /// A file for what clients asked and were told.
@@ -83,7 +85,7 @@ fn cpu_seconds() -> f64 {
 }
 
 fn simulate(settings: Settings, certificates: Certificates) -> (Outcome, Report) {
-    let Settings { seed, setup, schedule, history } = settings;
+    let Settings { seed, setup, transactions, schedule, history } = settings;
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
         None => Box::new(Seeded::new(seed)),
@@ -91,6 +93,7 @@ fn simulate(settings: Settings, certificates: Certificates) -> (Outcome, Report)
     let (recorder, notes) = Recorder::new(source);
     let mut choices = Chooser::new(recorder);
     let profile = Profile::draw(&mut choices, setup);
+    let profile = if transactions { profile.with_transactions() } else { profile };
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
     let overseer = Overseer::default();

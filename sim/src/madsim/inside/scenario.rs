@@ -22,6 +22,7 @@ use super::{
     overseer::Overseer,
     profile::{Conditions, Profile},
     registers::Ask,
+    transactions::Tellers,
     verdict::{self, Judged},
     wire::Wires,
 };
@@ -118,6 +119,10 @@ impl Stage {
         let Run { profile, dice, certificates, .. } = &self.run;
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
+        let mut tellers = match profile.transactions {
+            true => Some(Tellers::start(&self.cluster, &self.run, (&observer, &client)).await?),
+            false => None,
+        };
         let clients = Clients::start(&self.cluster, profile, &registers, certificates, dice);
         self.run.conditions.ask(|now| now.clone_from(&profile.shared));
         let operator = Operator { machine: observer.clone(), client: client.clone() };
@@ -127,17 +132,29 @@ impl Stage {
             dice: dice.clone(),
             profile: profile.shared.clone(),
             operator: operator.clone(),
-            clients: clients.machines.clone(),
+            clients: clients
+                .machines
+                .iter()
+                .chain(tellers.iter().flat_map(|all| &all.machines))
+                .copied()
+                .collect(),
         };
         chaos.run().await;
-        self.run_core(&clients).await?;
+        self.run_core(&clients, tellers.as_ref()).await?;
         let client = self.heal(&observer, client, &clients).await?;
         operator.restore(&self.cluster).await?;
         let (registers, book) = clients.stop().await;
+        if let Some(tellers) = &mut tellers {
+            tellers.stop().await;
+        }
         self.export(&book);
+        let cluster = Arc::clone(&self.cluster);
         let disks_lost = self.cluster.has_lost_disks();
         let judging = observer.spawn(async move {
             verdict::delivers(&client).await?;
+            if let Some(tellers) = tellers {
+                cluster.count(tellers.judge(&cluster).await?);
+            }
             verdict::converges(&client).await?;
             let judged = verdict::explains(&client, &registers, &book, disks_lost).await?;
             Ok((book, judged))
@@ -163,7 +180,7 @@ impl Stage {
     }
 
     /// Only machines that hold a quorum of every group live on, undisturbed; they must serve.
-    async fn run_core(&self, clients: &Clients) -> Result<(), Failure> {
+    async fn run_core(&self, clients: &Clients, tellers: Option<&Tellers>) -> Result<(), Failure> {
         let cluster = &self.cluster;
         let sound = cluster.nodes().iter().filter(|node| !cluster.is_damaged(node)).map(|node| node.id);
         let enough = |core: &[NodeId]| self.overseer.have_quorum(core);
@@ -183,8 +200,10 @@ impl Stage {
         sleep(AFTERMATH).await;
         cluster.mend();
         clients.insist();
+        tellers.into_iter().for_each(Tellers::insist);
+        let commits = || tellers.map_or(Ok(()), Tellers::are_served);
         let end = TimeHandle::current().elapsed() + liveness::PATIENCE;
-        while clients.liveness().first_idle(clients.groups()).is_some() {
+        while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {
             if !self.overseer.have_quorum(&core) {
                 // A change of members that was under way when the core was drawn needs somebody else by now.
                 cluster.note("cores-outgrown", &format!("{numbers:?}"));
@@ -193,7 +212,8 @@ impl Stage {
             if TimeHandle::current().elapsed() >= end {
                 let core = format!("nodes {numbers:?}");
                 let replicas = |idle| self.overseer.describe(idle);
-                return clients.liveness().check(clients.groups(), &core, replicas).map_err(Failure::from);
+                clients.liveness().check(clients.groups(), &core, replicas)?;
+                return Ok(commits()?);
             }
             sleep(GLANCE).await;
         }

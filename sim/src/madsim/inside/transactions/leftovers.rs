@@ -1,0 +1,84 @@
+//! No lock or record outlives its transaction in a healed cluster. No client can ask for that, so the stores are looked into.
+
+use std::{
+    collections::BTreeMap,
+    error::Error,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use kotoba_db_cluster::{
+    client::Client,
+    graph::{applied, transaction::left_of},
+    placement::PartitionId,
+    storage::graph_store::{GraphStore as _, RedbStore},
+};
+use madsim::time::{TimeHandle, sleep};
+
+use super::super::cluster::Cluster;
+use crate::check::{Check, Verdict, Violation};
+
+/// Time for leaders to remove what is left, and for nodes to hand that to their stores.
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(500);
+
+/// The stores of the nodes that run, by the nodes' names.
+#[derive(Clone, Default)]
+pub(in super::super) struct Stores(Arc<Mutex<BTreeMap<String, Weak<RedbStore>>>>);
+
+impl Stores {
+    /// A node's store can be looked into as long as the node keeps what this returns.
+    pub(in super::super) fn show(&self, node: String, store: &RedbStore) -> Arc<RedbStore> {
+        let shown = Arc::new(store.clone());
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, Arc::downgrade(&shown));
+        shown
+    }
+
+    fn of(&self, node: &str) -> Option<Arc<RedbStore>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(node)?.upgrade()
+    }
+}
+
+/// Waits until no replica holds anything of a transaction.
+pub(super) async fn are_removed(client: &Client, cluster: &Cluster) -> Verdict {
+    let end = TimeHandle::current().elapsed() + PATIENCE;
+    let mut marks = BTreeMap::new();
+    while let Err(left) = look(client, &cluster.stores, &mut marks).await {
+        if TimeHandle::current().elapsed() >= end {
+            return Err(Violation::new(
+                Check::Convergence,
+                format!("{PATIENCE:?} after the last transaction: {left}"),
+            ));
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// `marks` are entries behind the last transaction: a store that has not come so far proves nothing.
+async fn look(
+    client: &Client,
+    stores: &Stores,
+    marks: &mut BTreeMap<u32, u64>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    for partition in marks.len() as u32..client.partitions().await? {
+        marks.insert(partition, client.start_verify(PartitionId(partition)).await?);
+    }
+    for row in &client.refresh().await?.partitions {
+        let group = PartitionId(row.partition).group();
+        for node in &row.nodes {
+            let view = stores.of(node).ok_or_else(|| format!("{node} does not run"))?.view();
+            if applied(&view, group)?.is_none_or(|applied| applied.position.index.0 < marks[&row.partition]) {
+                return Err(format!("the store of {node} is behind in {group}").into());
+            }
+            let (records, holders) = left_of(&view, group)?;
+            if !records.is_empty() || !holders.is_empty() {
+                return Err(format!(
+                    "{node} has the records {records:?} and locks of {holders:?} in {group}"
+                )
+                .into());
+            }
+        }
+    }
+    Ok(())
+}
