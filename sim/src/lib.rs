@@ -3,12 +3,17 @@
 //!
 //! A program that runs a state machine of one's own is one line, and has all commands: [`main`].
 
+// The process that runs the whole program leaves out what starts runs of the world: compiling those takes long.
+#![cfg_attr(madsim, allow(dead_code, reason = "the commands use it"))]
+
 pub mod atlas;
 pub mod check;
 pub mod choice;
+#[cfg(not(madsim))]
 pub mod cli;
 pub mod difference;
 pub mod faults;
+#[cfg(not(madsim))]
 pub mod fuzzed;
 pub mod history;
 pub mod machine;
@@ -24,8 +29,6 @@ mod transactions;
 pub mod workload;
 pub mod world;
 
-use std::process::ExitCode;
-
 /// The whole program for one state machine: `run`, `replay`, `shrink`, `report` and `verify` on its command line.
 ///
 /// ```no_run
@@ -36,7 +39,8 @@ use std::process::ExitCode;
 /// ```
 ///
 /// One that has sessions, a format and snapshots of its own is given to [`cli::main_of`].
+#[cfg(not(madsim))]
 #[must_use]
-pub fn main<M: machine::Machine + 'static>() -> ExitCode {
+pub fn main<M: machine::Machine + 'static>() -> std::process::ExitCode {
     cli::main_of::<machine::ExactlyOnce<M>>()
 }

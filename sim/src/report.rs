@@ -8,6 +8,7 @@ mod collect;
 mod html;
 
 pub use html::page;
+#[cfg(not(madsim))]
 pub(crate) use html::page_of_lines;
 
 /// What stands over the picture.

@@ -83,6 +83,10 @@ const QUICKLY_BUILT: [&str; 6] = [
     "profile.release.lto=\"off\"",
 ];
 
+/// Large dependencies in which a simulated node spends no time.
+const UNOPTIMISED: [&str; 7] =
+    ["aho-corasick", "clap_builder", "fjall", "indicatif", "lsm-tree", "rustyline", "toml"];
+
 /// Has cargo build the engine, in a target directory of its own, because every crate is built
 /// another way. Returns the program.
 fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
@@ -102,6 +106,7 @@ fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, La
     let built = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["build", "--profile", profile, "--quiet", "--package", "kotoba-sim", "--bin", PROGRAM])
         .args(QUICKLY_BUILT)
+        .args(UNOPTIMISED.map(|name| format!("--config=profile.release.package.{name}.opt-level=0")))
         .arg("--target-dir")
         .arg(&target)
         .current_dir(&workspace)
