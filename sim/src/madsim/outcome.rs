@@ -111,8 +111,11 @@ pub const EXPECTED: [(&str, u64); 28] = [
 pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("accounts-stamped", 10),
     ("appends-committed", 10),
+    ("constraints-created", 10),
+    ("constraints-refused", 20),
     ("deletions-committed", 10),
     ("deletions-refused", 10),
+    ("duplicates-refused", 10),
     ("edges-committed", 10),
     ("merges-committed", 10),
     ("totals-seen", 10),

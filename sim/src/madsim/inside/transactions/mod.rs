@@ -9,6 +9,7 @@ mod edges;
 pub(super) mod leftovers;
 mod lists;
 mod teller;
+mod unique;
 
 use std::{
     collections::BTreeMap,
@@ -52,6 +53,7 @@ struct Book {
     lists: lists::Lists,
     counters: counters::Counters,
     targets: edges::Targets,
+    labels: unique::Labels,
     /// The first answer that cannot be right.
     violation: Option<Violation>,
     situations: BTreeMap<&'static str, u64>,
@@ -169,6 +171,7 @@ impl Tellers {
         lists::judge(auditor).await?;
         counters::judge(auditor).await?;
         edges::judge(auditor).await?;
+        unique::judge(auditor).await?;
         Ok(std::mem::take(&mut auditor.book().situations))
     }
 }
@@ -183,10 +186,11 @@ async fn work(teller: Teller) {
         if teller.below(8) == 0 && teller.book().insisting.is_none() {
             continue;
         }
-        match beat % 6 {
+        match beat % 7 {
             0 | 1 => bank::work(&teller).await,
             2 | 3 => lists::work(&teller).await,
             4 => edges::work(&teller, beat).await,
+            5 => unique::work(&teller, beat).await,
             _ => counters::work(&teller, beat).await,
         }
     }

@@ -71,13 +71,18 @@ impl Teller {
         outcome: &Result<T, ClusterError>,
     ) -> Option<bool> {
         if let Err(error) = outcome {
-            self.failed(error);
-            return (error.code().effect() != Effect::Unknown).then_some(false);
+            return self.fate_of_failed(error);
         }
         let mut book = self.book();
         book.count(name);
         book.commits += u64::from(book.insisting.is_some_and(|since| since <= begun));
         Some(true)
+    }
+
+    /// The same of one that has failed.
+    pub(super) fn fate_of_failed(&self, error: &ClusterError) -> Option<bool> {
+        self.failed(error);
+        (error.code().effect() != Effect::Unknown).then_some(false)
     }
 
     /// Takes note of an error. Faults and other transactions are no reason for one that blames the statement or the program.
