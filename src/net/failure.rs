@@ -34,6 +34,10 @@ pub(crate) fn from_status(status: &Status, address: &str) -> ClusterError {
         Code::ResourceExhausted => ClusterError::new(ErrorCode::Busy, what()),
         Code::FailedPrecondition => ClusterError::new(ErrorCode::Unavailable, what()),
         Code::DeadlineExceeded | Code::Cancelled => ClusterError::new(ErrorCode::UnknownOutcome, what()),
+        // No node has sent a status that has a cause: HTTP/2 has ended the connection, as it does when a node stops.
+        Code::Internal if std::error::Error::source(status).is_some() => {
+            ClusterError::new(ErrorCode::Network, what())
+        }
         Code::Internal | Code::DataLoss => ClusterError::new(ErrorCode::Internal, what()),
         Code::Ok | Code::Unknown | Code::AlreadyExists | Code::Aborted | Code::Unavailable => {
             ClusterError::new(ErrorCode::Network, what())
