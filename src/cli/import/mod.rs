@@ -48,6 +48,7 @@ pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
     let mut load = formats::read_all(&args.files, &args.options)?;
     let client = connect(args.connect).await?;
     let report = tokio::select! {
+        biased;
         report = import(&client, &mut load, &args.options) => report?,
         Ok(()) = tokio::signal::ctrl_c() => {
             output::message(&format!("stopped: {GO_ON}"));

@@ -110,8 +110,8 @@ impl Talk {
             let is_timed =
                 self.work.is_some() || !self.connection.is_logged_on() || self.connection.is_within_message();
             tokio::select! {
-                // The client before its work, which may never have to wait.
                 biased;
+                // The client before its work, which may never have to wait.
                 _ = ticks.tick(), if is_timed => self.tick(),
                 read = self.socket.read(&mut buffer), if self.connection.has_room() => match read? {
                     0 => return Ok(()),
