@@ -28,7 +28,7 @@ use crate::{
     net::{self, channels::Channels},
     node::{handle::NodeHandle, peers::Peers, state::local::LocalReads},
     placement::PartitionId,
-    raft::ReadMode,
+    raft::{GroupId, ReadMode},
     runtime::tasks::JoinSet,
     wire::errors,
 };
@@ -72,6 +72,22 @@ impl Coordinator {
             deadline,
             errands: OnceLock::new(),
         })
+    }
+
+    /// Like [`Routing::route`], but guesses no node that is away while others are there: a call to a silent machine takes its
+    /// whole time-out, and a transaction makes many.
+    pub(crate) fn route(&self, group: GroupId, attempt: u32) -> Route {
+        let route = self.routing.route(group, attempt);
+        let Route::Peer(guess) = route else { return route };
+        if self.routing.is_here(group) {
+            return route;
+        }
+        let (connected, mut others) = (self.peers.connected(), self.routing.replicas(group));
+        others.retain(|peer| connected.contains(peer));
+        if connected.contains(&guess) || others.is_empty() {
+            return route;
+        }
+        Route::Peer(others[attempt as usize % others.len()])
     }
 
     /// Adds to an answer what helps the client to route the next request.

@@ -51,7 +51,7 @@ impl Transactions {
         let mut leaders = self.coordinator.handle.shared.changes.subscribe();
         for attempt in 0.. {
             leaders.mark_unchanged();
-            let route = self.coordinator.routing.route(partition.group(), attempt);
+            let route = self.coordinator.route(partition.group(), attempt);
             let answer = async {
                 match route {
                     Route::Here => {
@@ -67,7 +67,7 @@ impl Transactions {
             };
             let moved = async {
                 while leaders.changed().await.is_ok() {
-                    if self.coordinator.routing.route(partition.group(), attempt) != route {
+                    if self.coordinator.route(partition.group(), attempt) != route {
                         return;
                     }
                 }

@@ -116,7 +116,7 @@ impl Visit {
 impl Transactions {
     /// The node to ask about a partition, which may be this one.
     pub(super) fn leader_of(&self, partition: PartitionId, attempt: u32) -> Option<PeerId> {
-        match self.coordinator.routing.route(partition.group(), attempt) {
+        match self.coordinator.route(partition.group(), attempt) {
             Route::Here => Some(self.peer()),
             Route::Peer(peer) => Some(peer),
             Route::Nobody => None,

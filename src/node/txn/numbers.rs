@@ -102,7 +102,7 @@ impl Transactions {
     /// call, or later ones.
     pub(super) async fn draw(&self, until: Instant) -> Result<Timestamp, ClusterError> {
         for attempt in 0.. {
-            let number = match self.coordinator.routing.route(GroupId::META, attempt) {
+            let number = match self.coordinator.route(GroupId::META, attempt) {
                 Route::Here => self.draw_here().await,
                 Route::Peer(peer) => match self.coordinator.routing.address(peer) {
                     Some(address) => {
