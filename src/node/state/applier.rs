@@ -6,7 +6,7 @@
 //! between two entries, and takes the views that snapshots are built from.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     mem::take,
     path::PathBuf,
     sync::Arc,
@@ -136,6 +136,8 @@ pub(crate) enum ApplyEvent {
 pub(crate) struct Applier<S: GraphStore> {
     store: S,
     machines: BTreeMap<GroupId, Machine<S>>,
+    /// Groups whose failure was reported. Entries that were queued by then would be applied behind a gap.
+    failed: BTreeSet<GroupId>,
     applied: BTreeMap<GroupId, Index>,
     /// How far the states were when the store had committed so much.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
@@ -161,6 +163,7 @@ impl<S: GraphStore> Applier<S> {
         Self {
             store,
             machines: BTreeMap::new(),
+            failed: BTreeSet::new(),
             applied: BTreeMap::new(),
             marks: VecDeque::new(),
             living: Arc::new(living),
@@ -203,10 +206,9 @@ impl<S: GraphStore> Applier<S> {
         (self.report)(event);
     }
 
-    fn fail(&self, group: GroupId, waiters: Vec<(Index, Responder)>, error: &ClusterError) {
-        for (_, responder) in waiters {
-            responder.answer(Err(RequestError::OutcomeUnknown));
-        }
+    fn fail(&mut self, group: GroupId, waiters: Vec<(Index, Responder)>, error: &ClusterError) {
+        self.failed.insert(group);
+        abandon(waiters);
         self.report(ApplyEvent::Failed { group, code: error.code(), problem: error.what() });
     }
 
@@ -221,6 +223,9 @@ impl<S: GraphStore> Applier<S> {
 
     fn apply(&mut self, portion: Portion, done: &mut Done) {
         let Portion { group, entries, waiters } = portion;
+        if self.failed.contains(&group) {
+            return abandon(waiters);
+        }
         let entries = match entries {
             Committed::Entries(entries) => entries,
             Committed::OnDisk(plan) => match self.reader.read(&plan) {
@@ -274,6 +279,7 @@ impl<S: GraphStore> Applier<S> {
 
     fn install(&mut self, group: GroupId, token: WriteToken, meta: &SnapshotMeta, file: &std::path::Path) {
         self.machines.remove(&group);
+        self.failed.remove(&group);
         let installed = super::snapshots::import(&self.store, group, meta, file);
         let opened = installed.and_then(|()| Ok(self.machine(group)?));
         match opened {
@@ -298,6 +304,7 @@ impl<S: GraphStore> Applier<S> {
     fn forget(&mut self, group: GroupId) {
         self.machines.remove(&group);
         self.applied.remove(&group);
+        self.failed.remove(&group);
         match machine::forget(&self.store, group) {
             Ok(()) => self.report(ApplyEvent::Forgotten(group)),
             Err(error) => self.fail(group, Vec::new(), &error.into()),
@@ -321,7 +328,7 @@ impl<S: GraphStore> Applier<S> {
     }
 
     /// For a node that stops: the next start need not apply again what is on disk.
-    fn persist(&self) {
+    fn persist(&mut self) {
         match self.store.persist() {
             // The log has it all.
             Ok(()) | Err(StoreError::Full { .. }) => {}
@@ -329,11 +336,17 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    fn fail_all(&self, error: StoreError) {
+    fn fail_all(&mut self, error: StoreError) {
         let error = error.into();
-        for group in self.machines.keys() {
-            self.fail(*group, Vec::new(), &error);
+        for group in self.machines.keys().copied().collect::<Vec<_>>() {
+            self.fail(group, Vec::new(), &error);
         }
+    }
+}
+
+fn abandon(waiters: Vec<(Index, Responder)>) {
+    for (_, responder) in waiters {
+        responder.answer(Err(RequestError::OutcomeUnknown));
     }
 }
 
@@ -369,4 +382,42 @@ pub(crate) struct Batch {
     pub(crate) digest: u128,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        graph::{self, GraphMachine},
+        node::{state::first_state::GENESIS, writes::tests::shared},
+        storage::{
+            graph_store::MemoryStore,
+            wal::{EntryKind, LogId, OsDisk},
+        },
+    };
+
+    #[test]
+    fn entries_behind_those_that_failed_are_not_applied() {
+        let (directory, store, group) = (tempfile::tempdir().unwrap(), MemoryStore::new(), GroupId(1));
+        let reader = NodeLogReader::new(OsDisk::open(directory.path()).unwrap(), LogId([1; 16]));
+        let living = LivingNodes::new(1 << 20);
+        let mut applier =
+            Applier::new(store.clone(), living, reader, Arc::default(), shared(&["a"]), Box::new(drop));
+        let apply = |index| {
+            let entry =
+                Entry { index, term: GENESIS.term, kind: EntryKind::Empty, payload: bytes::Bytes::new() };
+            Job::Apply(vec![Portion { group, entries: Committed::Entries(vec![entry]), waiters: Vec::new() }])
+        };
+        let reached = || graph::applied(&store, group).unwrap().unwrap().position.index;
+        // A failure that passes: the state cannot be opened for the first entry, but for the second.
+        applier.run(apply(Index(2)));
+        GraphMachine::create(&store, group, GENESIS).unwrap();
+        applier.run(apply(Index(3)));
+        assert_eq!(reached(), GENESIS.index);
+        // The next replica in this place is served.
+        applier.run(Job::Forget { group });
+        GraphMachine::create(&store, group, GENESIS).unwrap();
+        applier.run(apply(Index(2)));
+        assert_eq!(reached(), Index(2));
+    }
 }

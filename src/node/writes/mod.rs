@@ -9,7 +9,7 @@ mod session;
 mod single;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(crate) use forwarded::ForwardedWrites;
 pub(crate) use outcome::failed;

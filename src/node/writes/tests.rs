@@ -118,7 +118,7 @@ impl LocalReads for Living {
 type Proposals = Arc<Mutex<Vec<(GroupId, Bytes)>>>;
 
 /// What node `a` knows in a cluster of these nodes, all of whose groups it leads.
-fn shared(nodes: &[&str]) -> Arc<Shared> {
+pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
     let member = |(number, name): (u8, &&str)| GenesisMember {
         node_id: NodeId::from(*name),
         address: format!("127.0.0.1:{number}"),
