@@ -42,14 +42,7 @@ pub(super) fn apply(operator: Arithmetic, left: Value, right: Value) -> Result<V
 }
 
 fn mismatch(operator: Arithmetic, left: &Value, right: &Value) -> Error {
-    let symbol = match operator {
-        Arithmetic::Add => '+',
-        Arithmetic::Subtract => '-',
-        Arithmetic::Multiply => '*',
-        Arithmetic::Divide => '/',
-        Arithmetic::Modulo => '%',
-        Arithmetic::Power => '^',
-    };
+    let symbol = operator.symbol();
     let (left, right) = (text::kind_name(left), text::kind_name(right));
     Error::type_mismatch(format!("{symbol} does not go with {left} and {right}"))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    super::syntax::ast::{Arithmetic, Comparison, LabelExpression, TextTest},
+    super::syntax::ast::{Comparison, LabelExpression, TextTest},
     Expr, Properties, Slot,
 };
 
@@ -59,7 +59,7 @@ impl Writer {
             }
             Expr::Arithmetic(first, rest) => {
                 rest.iter().try_fold(self.write(first)?, |left, (operator, right)| {
-                    Some(format!("({left} {} {})", arithmetic(*operator), self.write(right)?))
+                    Some(format!("({left} {} {})", operator.symbol(), self.write(right)?))
                 })?
             }
             _ => return None,
@@ -90,17 +90,6 @@ fn comparison(operator: Comparison) -> &'static str {
         Comparison::LessOrEqual => "<=",
         Comparison::Greater => ">",
         Comparison::GreaterOrEqual => ">=",
-    }
-}
-
-fn arithmetic(operator: Arithmetic) -> char {
-    match operator {
-        Arithmetic::Add => '+',
-        Arithmetic::Subtract => '-',
-        Arithmetic::Multiply => '*',
-        Arithmetic::Divide => '/',
-        Arithmetic::Modulo => '%',
-        Arithmetic::Power => '^',
     }
 }
 

@@ -343,6 +343,19 @@ pub(crate) enum Arithmetic {
     Power,
 }
 
+impl Arithmetic {
+    pub(crate) const fn symbol(self) -> char {
+        match self {
+            Self::Add => '+',
+            Self::Subtract => '-',
+            Self::Multiply => '*',
+            Self::Divide => '/',
+            Self::Modulo => '%',
+            Self::Power => '^',
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TextTest {
     StartsWith,
