@@ -11,6 +11,8 @@ mod production;
 #[cfg(madsim)]
 mod simulated;
 
+use tonic::codegen::http::{Request, Version, header::CONTENT_TYPE};
+
 #[cfg(not(madsim))]
 pub(crate) use self::production::*;
 #[cfg(madsim)]
@@ -18,3 +20,13 @@ pub(crate) use self::simulated::*;
 
 /// Where a node's figures are, on its one port.
 pub(crate) const METRICS_PATH: &str = "/metrics";
+/// Where it says whether it works, and whether it can serve clients.
+pub(crate) const LIVE_PATH: &str = "/livez";
+pub(crate) const READY_PATH: &str = "/readyz";
+
+/// Whether a request is a gRPC call. No other site can make a browser send one: that asks first before it sends this type.
+pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
+    let kind = request.headers().get(CONTENT_TYPE);
+    request.version() >= Version::HTTP_2
+        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}

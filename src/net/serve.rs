@@ -7,9 +7,9 @@ use thiserror::Error;
 use tonic::{Status, codegen::http::Response, service::Routes, transport::Endpoint};
 #[cfg(not(madsim))]
 use {
-    super::METRICS_PATH,
+    super::{LIVE_PATH, METRICS_PATH, READY_PATH, is_grpc},
     crate::net::Visitor,
-    tonic::codegen::http::{Request, Uri, Version, header::USER_AGENT},
+    tonic::codegen::http::{Request, Uri, header::USER_AGENT},
 };
 
 use super::tls::Tls;
@@ -116,12 +116,12 @@ pub(crate) fn code_refusal<B>(mut response: Response<B>) -> Response<B> {
 #[cfg(not(madsim))]
 pub(crate) fn check_entry<B>(mut request: Request<B>) -> Request<B> {
     let path = request.uri().path();
-    let is_scrape = path == METRICS_PATH;
-    if request.version() < Version::HTTP_2 && !is_scrape {
-        // Only the figures are there for HTTP/1: what speaks it may be a browser that a strange page makes send a write.
-        // No service is there.
-        *request.uri_mut() = Uri::from_static("/");
-    } else if !is_scrape && !path.starts_with(HEALTH_PATH) && !may_stay(&request) {
+    if !is_grpc(&request) {
+        // It may be of a browser that a strange page makes send a write: it reaches no service.
+        if ![METRICS_PATH, LIVE_PATH, READY_PATH].contains(&path) {
+            *request.uri_mut() = Uri::from_static("/not-found");
+        }
+    } else if !path.starts_with(HEALTH_PATH) && !may_stay(&request) {
         *request.uri_mut() = Uri::from_static(BUSY_PATH);
     }
     request

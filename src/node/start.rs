@@ -18,7 +18,6 @@ use tokio::{
     task::JoinHandle,
 };
 use tonic::service::RoutesBuilder;
-use tonic_health::ServingStatus;
 
 #[cfg(not(madsim))]
 use super::service::bolt::{BoltConfig, BoltListener};
@@ -42,8 +41,9 @@ use super::{
         Access, Services, Serving,
         comparing::Comparing,
         healing::Healing,
+        health::{Condition, Health},
+        http::Http,
         membership::Introduction,
-        status::{end_health, tell_health},
         upgrade::Upgrade,
     },
     state::{
@@ -215,10 +215,11 @@ pub(crate) async fn start<S: GraphStore>(
     let services = Services::new(config.node_id.clone(), own_address, access);
     let server = PeerServer::new(hello.clone());
     let mut routes = RoutesBuilder::default();
-    let health = services.add_to(&mut routes)?;
-    tell_health(&health, ServingStatus::NotServing).await;
+    services.add_to(&mut routes)?;
+    let health = Health::add_to(&mut routes).await;
     routes.add_service(server.clone().into_service());
-    let routes = services.with_metrics(services.guard(routes.routes()));
+    let http = Http { services: services.clone(), health: health.clone(), data_dir: config.data_dir.clone() };
+    let routes = http.behind(services.guard(routes.routes()));
     let (stop, stopping) = watch::channel(false);
 
     let incarnation = identity.incarnation();
@@ -267,7 +268,7 @@ struct BringUp {
     tls: Option<Tls>,
     server: PeerServer,
     services: Services,
-    health: tonic_health::server::HealthReporter,
+    health: Health,
     metrics: Metrics,
 }
 
@@ -279,7 +280,7 @@ impl BringUp {
         serving: JoinHandle<Result<(), crate::net::serve::ServeError>>,
     ) -> Result<(), ClusterError> {
         let lived = self.live(open_store, stopping).await;
-        end_health(self.health.clone()).await;
+        self.health.end().await;
         if let Err(error) = lived {
             serving.abort();
             return Err(error);
@@ -310,7 +311,7 @@ impl BringUp {
             Introduction::new(&self.services, &self.identity, &membership, self.config.zone.clone());
         let healing = Healing::new(&self.services, &self.identity, &membership);
         let node = self.assemble(membership, outcome, open_store).await?;
-        let health = tokio::spawn(self.services.clone().report_health(self.health.clone()));
+        let health = tokio::spawn(self.health.clone().watch(self.services.clone()));
         let upgrade =
             Upgrade::new(&self.services, &node.handle, &node.peers, &self.hello, &self.config.data_dir);
         let upgrading = tokio::spawn(upgrade.run());
@@ -328,7 +329,7 @@ impl BringUp {
         comparing.abort();
         // Aborted as asked; what it was about to say would come too late.
         let _ = health.await;
-        tell_health(&self.health, ServingStatus::NotServing).await;
+        self.health.tell(Condition::Stopping).await;
         node.stop().await;
         ended
     }

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `clock` | the system's monotonic clock | a clock of the node's own: drift, jumps |
 //! | `fs` | `std::fs` | a disk that loses what was not flushed, tears, fails, fills, stalls |
+//! | `process` | its open files and memory | not known |
 //! | `random` | the system's randomness | the run's seed |
 //! | `tasks` | tokio's | what the simulator's tokio lacks |
 //! | `thread` | threads of the system | tasks that do the same jobs, with pauses before each |
@@ -17,14 +18,14 @@ mod production;
 #[cfg(not(madsim))]
 pub(crate) use self::production::fs;
 #[cfg(all(not(madsim), feature = "node"))]
-pub(crate) use self::production::{clock, random, tasks, thread};
+pub(crate) use self::production::{clock, process, random, tasks, thread};
 
 #[cfg(madsim)]
 mod simulated;
 #[cfg(madsim)]
 pub use self::simulated::host::{Acceptor, Access, Connection, Disk, FileId, Host, Kind, Waiting, install};
 #[cfg(madsim)]
-pub(crate) use self::simulated::{clock, fs, host::host, random, tasks, thread};
+pub(crate) use self::simulated::{clock, fs, host::host, process, random, tasks, thread};
 
 #[cfg(feature = "node")]
 mod timer;

@@ -6,7 +6,10 @@ use std::{
     net::TcpStream,
 };
 
-use crate::harness::{Cluster, PATIENCE, eventually};
+use crate::{
+    bolt::Driver,
+    harness::{Cluster, PATIENCE, eventually},
+};
 
 const PAGE: &str = include_str!("../../docs/monitoring.md");
 
@@ -19,18 +22,6 @@ pub(crate) fn scrape(address: &str) -> (String, String) {
     stream.read_to_string(&mut answer).expect("text");
     let (head, text) = answer.split_once("\r\n\r\n").expect("headers and a body");
     (head.lines().next().unwrap_or_default().to_owned(), text.to_owned())
-}
-
-/// What a node answers to a gRPC call over HTTP/1, as a browser can be made to send one.
-fn call_over_http1(address: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("the node listens");
-    let call = format!(
-        "POST /kotoba.cluster.v1.ClusterService/Status HTTP/1.0\r\nHost: {address}\r\nContent-Length: 5\r\n\r\n\0\0\0\0\0"
-    );
-    stream.write_all(call.as_bytes()).expect("a request");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("an answer");
-    String::from_utf8_lossy(&answer).into_owned()
 }
 
 /// The value of every series.
@@ -103,8 +94,23 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     })
     .await;
 
-    let refused = call_over_http1(&address);
-    assert!(refused.contains("grpc-status: 12"), "UNIMPLEMENTED, not {refused}");
+    let requests = |call: &str| {
+        let of = |name: &str| sum(&format!("kotoba_request_{name}{{call=\"{call}\"}}"));
+        (of("duration_seconds_count"), of("failures_total"))
+    };
+    assert!(requests("ExecuteOperation").0 >= 20.0);
+    let file = cluster.path("edges.txt");
+    std::fs::write(&file, "1 2\n2 3\n").unwrap();
+    cluster.command(&["import", file.to_str().unwrap()]).await.success();
+    assert!(requests("ExecuteStream").0 >= 5.0, "each write of a stream counts");
+    cluster.command(&["query", "RETURN 1"]).await.success();
+    assert!(requests("TransactRun").0 >= 1.0);
+    let mut driver = Driver::log_on(&cluster.status().await.unwrap().nodes[0].bolt, "", "").unwrap();
+    driver.run("RETURN 1", &[]).unwrap();
+    driver.run("RETURN 1 / 0", &[]).unwrap_err();
+    assert_eq!(requests("BoltRun"), (2.0, 1.0));
+    assert!(sum("kotoba_disk_free_bytes") > 1e6 && sum("kotoba_process_resident_memory_bytes") > 1e6);
+    assert!((15.0..sum("kotoba_process_max_fds")).contains(&sum("kotoba_process_open_fds")));
 
     cluster.kill(2);
     eventually("node less", PATIENCE, async || {

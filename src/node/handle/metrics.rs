@@ -15,6 +15,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
+use super::calls::Calls;
 use crate::{
     placement::NodeId,
     storage::graph_store::{GraphStore, StoreFigures},
@@ -26,6 +27,8 @@ type Label = [(&'static str, String); 1];
 /// What a node measures while it works. Clones are the same figures.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
+    /// Clients' requests.
+    pub(crate) calls: Calls,
     /// Another replica was found to lead a group.
     pub(crate) leader_changes: Counter,
     /// Entries appended for clients, where this node led.
@@ -92,6 +95,7 @@ fn seconds() -> Histogram {
 impl Default for Metrics {
     fn default() -> Self {
         Self {
+            calls: Calls::default(),
             leader_changes: Counter::default(),
             proposals: Counter::default(),
             proposals_refused: Counter::default(),
@@ -116,6 +120,7 @@ impl Metrics {
 
     pub(crate) fn register(&self, registry: &mut Registry) {
         let Self {
+            calls,
             leader_changes,
             proposals,
             proposals_refused,
@@ -129,6 +134,7 @@ impl Metrics {
             store: _,
             connections_refused,
         } = self;
+        registry.register_collector(Box::new(calls.clone()));
         let Snapshots { built, failed, installed, bytes_sent, bytes_received } = snapshots;
         let mut count = |name, help, counter: &Counter| registry.register(name, help, counter.clone());
         count("cluster_leader_changes", "Times this node learnt of a group's next leader", leader_changes);

@@ -4,6 +4,7 @@
 //! driver as a [`Command`]; everything that is only a hint (who leads, what is applied) is read
 //! from [`Shared`] without asking.
 
+pub(crate) mod calls;
 mod errors;
 pub(crate) mod metrics;
 mod recency;

@@ -4,8 +4,8 @@
 //! somebody asks ([`Sight`]). `docs/monitoring.md` names them all.
 
 use std::{
-    convert::Infallible,
     fmt,
+    path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -15,18 +15,18 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::Registry,
 };
-use tonic::{
-    codegen::http::{Response, StatusCode, header::CONTENT_TYPE},
-    service::Routes,
-};
 
-use super::{Services, Serving};
+use super::{
+    Services, Serving,
+    health::{Condition, Health},
+};
 use crate::{
-    error::ClusterError,
-    net::METRICS_PATH,
+    error::{ClusterError, ErrorCode},
+    level::FeatureLevel,
     node::handle::status::GroupStatus,
     placement::{MetaState, PartitionId},
     raft::{GroupId, PeerId, RoleKind},
+    runtime::{fs, process, tasks},
     storage::graph_store::StoreFigures,
 };
 
@@ -188,35 +188,62 @@ impl Collector for Sight {
     }
 }
 
-impl Services {
-    /// Adds `/metrics` to a node's routes.
-    pub(crate) fn with_metrics(&self, routes: Routes) -> Routes {
-        let services = self.clone();
-        let scrape = tower::service_fn(move |_| {
-            let services = services.clone();
-            async move { Ok::<_, Infallible>(answer(services.metrics().await)) }
-        });
-        routes.into_axum_router().route_service(METRICS_PATH, scrape).into()
-    }
+/// The program, and what it uses of its machine.
+#[derive(Debug)]
+struct Program {
+    node: String,
+    level: FeatureLevel,
+    is_ready: bool,
+    /// Names, help, and values where the system tells them.
+    resources: [(&'static str, &'static str, Option<u64>); 4],
+}
 
-    async fn metrics(&self) -> Result<String, ClusterError> {
-        let serving = self.serving()?;
+impl Collector for Program {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut figures = Figures(encoder);
+        let build = vec![("version", env!("CARGO_PKG_VERSION").to_owned()), ("node", self.node.clone())];
+        figures.family(
+            MetricType::Gauge,
+            "build_info",
+            "The program's version, and the node's id",
+            [(build, 1)],
+        )?;
+        figures.gauge("cluster_feature_level", "The cluster's feature level", self.level.number())?;
+        figures.gauge("node_ready", "1 while /readyz says so", u64::from(self.is_ready))?;
+        for (name, help, value) in self.resources {
+            figures.family(MetricType::Gauge, name, help, value.map(|value| (Vec::new(), value)))?;
+        }
+        Ok(())
+    }
+}
+
+impl Services {
+    /// What a scrape gets.
+    pub(super) async fn metrics(&self, health: &Health, data_dir: &Path) -> Result<String, ClusterError> {
+        let (serving, data_dir) = (self.serving()?, data_dir.to_owned());
+        // Thousands of files take a while to count.
+        let resources = tasks::blocking(move || {
+            let wide = |count: Option<usize>| count.map(|count| count as u64);
+            [
+                ("disk_free_bytes", "Room on the disk of the data directory", fs::free_bytes(&data_dir).ok()),
+                ("process_open_fds", "Open files, connections among them", wide(process::open_files())),
+                ("process_max_fds", "The limit of open files", wide(process::open_files_max())),
+                ("process_resident_memory_bytes", "Resident memory", wide(process::resident_bytes())),
+            ]
+        });
+        let resources =
+            resources.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
         let mut registry = Registry::with_prefix(PREFIX);
         serving.coordinator.handle.shared.metrics.register(&mut registry);
         registry.register_collector(Box::new(Sight::of(serving).await?));
+        registry.register_collector(Box::new(Program {
+            node: self.node_id().0.clone(),
+            level: serving.coordinator.routing.level(),
+            is_ready: health.condition() == Condition::Ready,
+            resources,
+        }));
         let mut text = String::new();
         prometheus_text::encode(&mut text, &registry).expect("a string has room");
         Ok(text)
     }
-}
-
-fn answer(scraped: Result<String, ClusterError>) -> Response<String> {
-    let (status, kind, text) = match scraped {
-        Ok(text) => (StatusCode::OK, prometheus_text::CONTENT_TYPE, text),
-        Err(error) => {
-            (StatusCode::SERVICE_UNAVAILABLE, "text/plain; charset=utf-8", format!("{}\n", error.report()))
-        }
-    };
-    let response = Response::builder().status(status).header(CONTENT_TYPE, kind);
-    response.body(text).expect("the header is a constant")
 }

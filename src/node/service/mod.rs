@@ -12,12 +12,15 @@ pub(crate) mod config;
 mod consensus;
 mod fairness;
 pub(crate) mod healing;
+pub(crate) mod health;
+pub(crate) mod http;
 mod levels;
 mod members;
 pub(crate) mod membership;
 pub(crate) mod metrics;
 mod reads_service;
 pub(crate) mod status;
+mod timing;
 mod transact;
 pub(crate) mod upgrade;
 mod users;
@@ -53,7 +56,13 @@ use super::{reads::Reads, state::views::VerifyViews};
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
-    node::{queue::Queue, routing::Coordinator, txn::Transactions, writes::OwnSession},
+    node::{
+        handle::calls::{Call, Ending},
+        queue::Queue,
+        routing::Coordinator,
+        txn::Transactions,
+        writes::OwnSession,
+    },
     placement::NodeId,
     raft::GroupId,
     wire::errors::status as refused,
@@ -192,16 +201,11 @@ impl Services {
         self.0.access.local_bolt.map(|address| address.to_string())
     }
 
-    /// Adds these services, gRPC health and reflection to a node's routes. Health says `SERVING`
-    /// while every group has a leader that answers.
+    /// Adds these services and reflection to a node's routes.
     ///
     /// # Errors
     /// Where the descriptors of reflection cannot be read, which is a mistake of the build.
-    pub(crate) fn add_to(
-        &self,
-        routes: &mut tonic::service::RoutesBuilder,
-    ) -> Result<tonic_health::server::HealthReporter, ClusterError> {
-        let (reporter, health) = tonic_health::server::health_reporter();
+    pub(crate) fn add_to(&self, routes: &mut tonic::service::RoutesBuilder) -> Result<(), ClusterError> {
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -211,7 +215,6 @@ impl Services {
             ClusterError::new(ErrorCode::Internal, error.to_string())
         };
         routes
-            .add_service(health)
             .add_service(UserServiceServer::new(self.clone()))
             .add_service(reflection().build_v1().map_err(broken)?)
             // What older clients ask for; it answers the same.
@@ -231,7 +234,7 @@ impl Services {
                     .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
                     .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
             );
-        Ok(reporter)
+        Ok(())
     }
 }
 
@@ -248,7 +251,10 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::ClientRequest>,
     ) -> Result<Response<v1::ClientResponse>, Status> {
-        answer(self.do_execute(request.into_inner()).await)
+        let stopwatch = self.stopwatch(Call::ExecuteOperation)?;
+        let result = self.do_execute(request.into_inner()).await;
+        stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
+        answer(result)
     }
 
     async fn execute_stream(
@@ -263,7 +269,7 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::GetEntityRequest>,
     ) -> Result<Response<v1::GetEntityResponse>, Status> {
-        answer(self.do_get_entity(request.into_inner()).await)
+        answer(self.stopwatch(Call::GetEntity)?.stop_with(self.do_get_entity(request.into_inner()).await))
     }
 
     type GetEntityStreamStream = Answers<v1::GetEntityResponse>;
@@ -282,29 +288,29 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::GetBlockRequest>,
     ) -> Result<Response<v1::GetBlockResponse>, Status> {
-        answer(self.do_get_block(request.into_inner()).await)
+        answer(self.stopwatch(Call::GetBlock)?.stop_with(self.do_get_block(request.into_inner()).await))
     }
 
     async fn neighbors(
         &self,
         request: Request<v1::NeighborsRequest>,
     ) -> Result<Response<v1::NeighborsResponse>, Status> {
-        answer(self.do_neighbors(request.into_inner()).await)
+        answer(self.stopwatch(Call::Neighbors)?.stop_with(self.do_neighbors(request.into_inner()).await))
     }
 
     async fn history(
         &self,
         request: Request<v1::HistoryRequest>,
     ) -> Result<Response<v1::HistoryResponse>, Status> {
-        answer(self.do_history(request.into_inner()).await)
+        answer(self.stopwatch(Call::History)?.stop_with(self.do_history(request.into_inner()).await))
     }
 
     async fn query(&self, request: Request<v1::QueryRequest>) -> Result<Response<v1::QueryResponse>, Status> {
-        answer(self.do_query(request.into_inner()).await)
+        answer(self.stopwatch(Call::Query)?.stop_with(self.do_query(request.into_inner()).await))
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanResponse>, Status> {
-        answer(self.do_scan(request.into_inner()).await)
+        answer(self.stopwatch(Call::Scan)?.stop_with(self.do_scan(request.into_inner()).await))
     }
 
     async fn status(

@@ -15,7 +15,7 @@ use crate::{
         ANSWER_BYTES_MAX, ANSWER_NEIGHBORS_MAX, GROUPS_PER_NODE_MAX, STREAM_IN_FLIGHT_MAX, STREAM_READS_MAX,
     },
     node::{
-        handle::ReadUntil,
+        handle::{ReadUntil, calls::Call},
         reads::{
             neighbors::{Place, Question},
             terms::{Terms, Wanted},
@@ -80,10 +80,16 @@ impl Services {
             async move {
                 let request = request.map_err(|status| errors::of_transport(&status).unwrap_or(status))?;
                 let id = request.id;
-                let answer = services.do_get_entity(request).await.unwrap_or_else(|error| {
-                    let (error_code, error_message) = (error.code().to_string(), error.to_string());
-                    v1::GetEntityResponse { error_code, error_message, ..v1::GetEntityResponse::default() }
-                });
+                let stopwatch = services.stopwatch(Call::GetEntityStream)?;
+                let answer =
+                    stopwatch.stop_with(services.do_get_entity(request).await).unwrap_or_else(|error| {
+                        let (error_code, error_message) = (error.code().to_string(), error.to_string());
+                        v1::GetEntityResponse {
+                            error_code,
+                            error_message,
+                            ..v1::GetEntityResponse::default()
+                        }
+                    });
                 Ok(v1::GetEntityResponse { id, ..answer })
             }
         });

@@ -4,7 +4,6 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use kotoba_db_cluster_proto::v1;
 use tokio::time::{Instant, sleep};
-use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::{Services, Serving};
 use crate::{
@@ -20,10 +19,6 @@ use crate::{
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a group may take to confirm its leader before the cluster is shown as not serving.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
-/// How often health looks whether the cluster serves.
-const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
-/// What gRPC health is asked for: everything, and the service that clients use.
-const HEALTH_SERVICES: [&str; 2] = ["", "kotoba.cluster.v1.ClusterService"];
 /// How often the start looks whether the cluster serves.
 const READY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -119,37 +114,6 @@ impl Services {
             sleep(READY_INTERVAL).await;
         }
     }
-
-    /// Tells gRPC health whether the cluster serves, for ever.
-    pub(crate) async fn report_health(self, reporter: HealthReporter) {
-        let mut shown = None;
-        loop {
-            let serving = self.is_serving().await;
-            if shown != Some(serving) {
-                shown = Some(serving);
-                tell_health(
-                    &reporter,
-                    if serving { ServingStatus::Serving } else { ServingStatus::NotServing },
-                )
-                .await;
-            }
-            sleep(if serving { HEALTH_INTERVAL } else { READY_INTERVAL }).await;
-        }
-    }
-}
-
-/// What gRPC health says from now on.
-pub(crate) async fn tell_health(reporter: &HealthReporter, status: ServingStatus) {
-    for service in HEALTH_SERVICES {
-        reporter.set_service_status(service, status).await;
-    }
-}
-
-/// Ends the streams of those who watch gRPC health: a node that stops waits for its clients.
-pub(crate) async fn end_health(mut reporter: HealthReporter) {
-    for service in HEALTH_SERVICES {
-        reporter.clear_service_status(service).await;
-    }
 }
 
 /// Every other member, asked at once.
@@ -196,7 +160,7 @@ fn told_of(answer: v1::StatusResponse, id: &str, cluster_id: &str) -> Option<v1:
 
 /// What keeps the cluster from serving: a sentence for each kind of group that has no leader that
 /// answers.
-async fn groups_without_leader(serving: &Serving) -> Vec<String> {
+pub(super) async fn groups_without_leader(serving: &Serving) -> Vec<String> {
     let coordinator = &serving.coordinator;
     let groups: Vec<GroupId> =
         coordinator.routing.meta().map.groups.iter().map(|group| group.group).collect();

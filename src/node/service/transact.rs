@@ -8,11 +8,21 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Answers, Services, fairness::taking_turns};
+use super::{
+    Answers, Services,
+    fairness::taking_turns,
+    timing::{StatementClock, Stopwatch},
+};
 use crate::{
     error::ClusterError,
     limits::ANSWER_BYTES_MAX,
-    node::txn::{Transactions, graph::failure, session::Session, terms::Terms},
+    node::{
+        handle::{
+            Shared,
+            calls::{Call, Ending},
+        },
+        txn::{Transactions, graph::failure, session::Session, terms::Terms},
+    },
     query::{Description, Error, Summary, Value},
     wire::{
         errors,
@@ -36,7 +46,13 @@ impl Services {
         let requests = requests.take_until(async move { commands.closed().await });
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
         let transactions = Arc::clone(&serving.transactions);
-        let dialogue = Dialogue { transactions, session: Session::default(), answers: answers.clone() };
+        let dialogue = Dialogue {
+            shared: Arc::clone(&serving.coordinator.handle.shared),
+            clock: StatementClock::new(serving, Call::TransactRun),
+            transactions,
+            session: Session::default(),
+            answers: answers.clone(),
+        };
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -55,6 +71,8 @@ impl Services {
 
 /// One client's statements, one after the other.
 struct Dialogue {
+    shared: Arc<Shared>,
+    clock: StatementClock,
     transactions: Arc<Transactions>,
     session: Session,
     answers: mpsc::Sender<Result<v1::TransactResponse, Status>>,
@@ -74,6 +92,7 @@ impl Dialogue {
                     return;
                 }
             };
+            self.clock.end(Ending::done_if(answered.is_ok()));
             let mut last = answered.unwrap_or_else(|error| {
                 // A part of it may have been done.
                 self.session.roll_back();
@@ -90,7 +109,9 @@ impl Dialogue {
     async fn answer(&mut self, what: Option<Asked>) -> Result<Answer, Error> {
         match what.ok_or_else(|| failure(errors::malformed("a request of a transaction is empty")))? {
             Asked::Begin(_) => self.session.begin(&self.transactions, Terms::default()).await?,
-            Asked::Commit(_) => self.session.commit().await?,
+            Asked::Commit(_) => {
+                Stopwatch::start(&self.shared, Call::TransactCommit).stop_with(self.session.commit().await)?
+            }
             Asked::RollBack(_) => self.session.roll_back(),
             Asked::Run(statement) => return self.statement(statement).await,
         }
@@ -101,6 +122,7 @@ impl Dialogue {
         /// There is one at a time.
         const RESULT: u64 = 0;
         let (text, parameters) = (&statement.text, values(statement.parameters).map_err(failure)?);
+        self.clock.begin();
         let columns = if self.session.is_in_transaction() {
             self.session.run(RESULT, text, parameters).await?
         } else {
@@ -110,10 +132,12 @@ impl Dialogue {
             .await;
         loop {
             let (rows, end) = self.session.next(RESULT, ROWS_MAX).await?;
+            self.clock.pause();
             self.rows(&rows).await;
             if let Some(end) = end {
                 return Ok(summary(&end));
             }
+            self.clock.resume();
         }
     }
 

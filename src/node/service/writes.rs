@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc};
 
-use futures_util::{Stream, StreamExt as _, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, stream::FuturesUnordered};
 use kotoba_db_cluster_proto::v1::{
     ClientRequest, ClientResponse, Consistency, ListRefusedRequest, ListRefusedResponse,
     SettleRefusedRequest, SettleRefusedResponse,
@@ -11,11 +11,15 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Answers, Services, Serving};
+use super::{Answers, Services, Serving, timing::Stopwatch};
 use crate::{
     error::ClusterError,
     limits::STREAM_IN_FLIGHT_MAX,
     node::{
+        handle::{
+            Shared,
+            calls::{Call, Ending},
+        },
         queue::Queue,
         writes::{Pipeline, Session},
     },
@@ -52,9 +56,10 @@ impl Services {
         // A node that stops takes nothing more, and does not wait for clients that have nothing to say.
         let commands = coordinator.handle.commands.clone();
         let requests = requests.take_until(async move { commands.closed().await });
-        let pipeline = Pipeline::new(coordinator);
+        let shared = Arc::clone(&coordinator.handle.shared);
+        let pipeline = Pipeline::new(coordinator).counted_as(Call::ExecuteStream);
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-        tokio::spawn(run_stream(pipeline, queue, requests, answers));
+        tokio::spawn(run_stream(shared, pipeline, queue, requests, answers));
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 
@@ -82,6 +87,7 @@ fn is_eventual(request: &ClientRequest) -> bool {
 /// Takes requests and gives answers until the client has closed its side and has all answers, or
 /// is gone. What it left under way is carried out all the same: its session tells, if it asks again.
 async fn run_stream(
+    shared: Arc<Shared>,
     mut pipeline: Pipeline,
     queue: Queue,
     requests: impl Stream<Item = Result<ClientRequest, Status>>,
@@ -104,7 +110,11 @@ async fn run_stream(
             }
             request = requests.next(), if open && pipeline.in_flight() + queued.len() < STREAM_IN_FLIGHT_MAX => {
                 match request {
-                    Some(Ok(request)) if is_eventual(&request) => queued.push(queue.take(request)),
+                    Some(Ok(request)) if is_eventual(&request) => {
+                        let stopwatch = Stopwatch::start(&shared, Call::ExecuteStream);
+                        let count = |answer: &ClientResponse| stopwatch.stop(Ending::done_if(answer.success));
+                        queued.push(queue.take(request).inspect(count));
+                    }
                     Some(Ok(request)) => pipeline.submit(request),
                     None => open = false,
                     Some(Err(status)) => {

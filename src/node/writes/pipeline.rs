@@ -34,7 +34,10 @@ use crate::{
     error::{ClusterError, Effect, ErrorCode},
     graph::{Cid, single::Extras},
     node::{
-        handle::{Command, ProposalResult, Responder},
+        handle::{
+            Command, ProposalResult, Responder,
+            calls::{Call, Ending},
+        },
         peers::{ForwardResponder, ForwardResult},
         routing::{Coordinator, EdgePlace, Route, errands::Errand},
     },
@@ -79,6 +82,8 @@ pub(crate) struct Pipeline {
     events: Channel<Event>,
     leaders: watch::Receiver<u64>,
     tick: Interval,
+    /// What its writes are in the metrics, unless its owner counts them.
+    call: Option<Call>,
 }
 
 /// One write under way.
@@ -141,7 +146,20 @@ impl Pipeline {
             events: mpsc::unbounded_channel(),
             leaders,
             tick,
+            call: None,
         }
+    }
+
+    /// Counts its writes in the metrics.
+    pub(crate) fn counted_as(self, call: Call) -> Self {
+        Self { call: Some(call), ..self }
+    }
+
+    /// Counts a write that has ended. Its deadline tells when it began.
+    fn count(&self, deadline: Option<Instant>, ending: Ending) {
+        let Some(call) = self.call else { return };
+        let took = deadline.map(|deadline| (deadline - self.coordinator.deadline).elapsed());
+        self.coordinator.handle.shared.metrics.calls.count(call, took.unwrap_or_default(), ending);
     }
 
     /// Writes and answers not yet handed out. Bounded by the caller, who stops submitting.
@@ -156,6 +174,7 @@ impl Pipeline {
             Ok(prepared) => self.admit(prepared),
             Err(failure) => {
                 let session = Session { client_id, request_id, acked_below: 0 };
+                self.count(None, Ending::Failed);
                 self.answers.push_back(outcome::failed(&session, &failure));
             }
         }
@@ -426,7 +445,8 @@ impl Pipeline {
 
     fn answer(&mut self, token: u64, mut response: ClientResponse) {
         self.coordinator.sign(&mut response);
-        self.writes.remove(&token);
+        let deadline = self.writes.remove(&token).map(|in_flight| in_flight.deadline);
+        self.count(deadline, Ending::done_if(response.success));
         self.answers.push_back(response);
     }
 
@@ -507,6 +527,7 @@ impl Pipeline {
 
     fn fail(&mut self, token: u64, failure: &ClusterError) {
         let Some(in_flight) = self.writes.remove(&token) else { return };
+        self.count(Some(in_flight.deadline), Ending::Failed);
         let mut response = outcome::failed(&in_flight.write.session, failure);
         response.partition = in_flight.partition.map_or(0, |partition| partition.0);
         self.coordinator.sign(&mut response);

@@ -4,6 +4,8 @@
 pub(crate) mod clock;
 pub(crate) mod fs;
 #[cfg(feature = "node")]
+pub(crate) mod process;
+#[cfg(feature = "node")]
 pub(crate) mod random;
 #[cfg(feature = "node")]
 pub(crate) mod tasks;

@@ -6,6 +6,7 @@
 pub(crate) mod clock;
 pub(crate) mod fs;
 pub(crate) mod host;
+pub(crate) mod process;
 pub(crate) mod random;
 pub(crate) mod tasks;
 pub(crate) mod thread;

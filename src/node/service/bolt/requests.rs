@@ -9,7 +9,12 @@ use crate::{
     bolt::{Access, Credentials, Fetch, Request, RoutingTable, Run, TransactionOptions},
     net::credentials,
     node::{
-        service::{Serving, users::Pass},
+        handle::calls::{Call, Ending},
+        service::{
+            Serving,
+            timing::{StatementClock, Stopwatch},
+            users::Pass,
+        },
         txn::{
             graph::failure,
             session::Session,
@@ -59,17 +64,26 @@ pub(super) struct Requests {
     database: &'static str,
     /// When the latest statement began.
     began: Instant,
+    /// From the first request on.
+    clock: Option<StatementClock>,
 }
 
 impl Requests {
     pub(super) fn new(guest: Arc<Guest>) -> Self {
-        Self { guest, session: Session::default(), database: DATABASE, began: Instant::now() }
+        Self { guest, session: Session::default(), database: DATABASE, began: Instant::now(), clock: None }
     }
 
     pub(super) async fn answer(&mut self, pass: &Pass, request: Request) -> Result<Done, Error> {
         let guest = Arc::clone(&self.guest);
         let serving = guest.services.serving().map_err(failure)?;
-        Ok(match request {
+        // An error drops it while it runs, which counts the statement as failed.
+        let mut clock = self.clock.take().unwrap_or_else(|| StatementClock::new(serving, Call::BoltRun));
+        match &request {
+            Request::Run(_) => clock.begin(),
+            Request::Pull(_) | Request::Discard(_) => clock.resume(),
+            _ => clock.end(Ending::Done),
+        }
+        let done = match request {
             Request::LogOn(credentials) => Done::LoggedOn(log_on(&guest, serving, credentials).await?),
             // Drivers log on anew after this code.
             _ if !serving.users.still_admit(pass) => {
@@ -99,14 +113,21 @@ impl Requests {
                 Done::Rows(Vec::new(), self.fetch(serving, fetch, Request::Discard).await?.1)
             }
             Request::Commit => {
-                self.session.commit().await?;
+                let stopwatch = Stopwatch::start(&serving.coordinator.handle.shared, Call::BoltCommit);
+                stopwatch.stop_with(self.session.commit().await)?;
                 Done::Committed { bookmark: self.bookmark(serving) }
             }
             Request::Rollback | Request::Reset => {
                 self.session.roll_back();
                 Done::Nothing
             }
-        })
+        };
+        match done {
+            Done::Rows(_, Rest::None { .. }) => clock.end(Ending::Done),
+            _ => clock.pause(),
+        }
+        self.clock = Some(clock);
+        Ok(done)
     }
 
     async fn run(&mut self, serving: &Serving, run: Run) -> Result<Done, Error> {

@@ -1,0 +1,83 @@
+//! What a node's port answers that is no gRPC.
+
+use std::{convert::Infallible, path::PathBuf, sync::Arc};
+
+use axum::{
+    extract::Request,
+    http::{Method, Response, StatusCode, header},
+};
+use prometheus_client::encoding::prometheus_text;
+use tonic::{Status, service::Routes};
+
+use super::{
+    Services,
+    health::{Condition, Health},
+};
+use crate::net::{LIVE_PATH, METRICS_PATH, READY_PATH, is_grpc};
+
+/// A node's HTTP endpoints.
+#[derive(Debug)]
+pub(crate) struct Http {
+    pub(crate) services: Services,
+    pub(crate) health: Health,
+    pub(crate) data_dir: PathBuf,
+}
+
+impl Http {
+    /// Answers whatever no gRPC service is there for.
+    pub(crate) fn behind(self, routes: Routes) -> Routes {
+        let http = Arc::new(self);
+        let service = tower::service_fn(move |request| {
+            let http = Arc::clone(&http);
+            async move { Ok::<_, Infallible>(http.answer(request).await) }
+        });
+        routes.into_axum_router().fallback_service(service).into()
+    }
+
+    async fn answer(&self, request: Request) -> Response<String> {
+        if is_grpc(&request) {
+            return Status::unimplemented("").into_http();
+        }
+        let (head, _) = request.into_parts();
+        match (&head.method, head.uri.path()) {
+            (_, METRICS_PATH) => match self.services.metrics(&self.health, &self.data_dir).await {
+                Ok(text) => respond(StatusCode::OK, prometheus_text::CONTENT_TYPE, text),
+                Err(error) => line(StatusCode::SERVICE_UNAVAILABLE, &error.report()),
+            },
+            // Load balancers probe with all of these.
+            (&Method::GET | &Method::HEAD | &Method::OPTIONS, path @ (LIVE_PATH | READY_PATH)) => {
+                self.probe(path)
+            }
+            _ => line(StatusCode::NOT_FOUND, "not found; next: GET /livez, /readyz or /metrics"),
+        }
+    }
+
+    fn probe(&self, path: &str) -> Response<String> {
+        let why = match self.health.condition() {
+            Condition::Stuck => "not live: its consensus loop does not answer; next: restart it".to_owned(),
+            Condition::Ready => return line(StatusCode::OK, "ok"),
+            _ if path == LIVE_PATH => return line(StatusCode::OK, "ok"),
+            Condition::Starting => match self.services.serving() {
+                Ok(_) => "not ready: it is starting".to_owned(),
+                Err(error) => format!("not ready: {}", error.what()),
+            },
+            Condition::Unready(why) => format!("not ready: {why}; next: `kotoba-cluster status` says more"),
+            Condition::Stopping => "not ready: it is stopping".to_owned(),
+        };
+        line(StatusCode::SERVICE_UNAVAILABLE, &why)
+    }
+}
+
+fn line(status: StatusCode, text: &str) -> Response<String> {
+    respond(status, "text/plain; charset=utf-8", format!("{text}\n"))
+}
+
+fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<String> {
+    Response::builder()
+        .status(status)
+        .header(header::CONTENT_TYPE, kind)
+        .header(header::CACHE_CONTROL, "no-store")
+        .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .body(body)
+        .expect("the headers are constants")
+}

@@ -1,0 +1,19 @@
+//! What the process uses of its machine. `None` where the system does not tell.
+
+use std::fs;
+
+pub(crate) use super::fs::open_files_max;
+
+/// Files that are open, connections among them.
+pub(crate) fn open_files() -> Option<usize> {
+    let listing = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd")).ok()?;
+    // The listing is one of them.
+    listing.count().checked_sub(1)
+}
+
+/// The resident set.
+pub(crate) fn resident_bytes() -> Option<usize> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"))?;
+    size.trim().parse::<usize>().ok()?.checked_mul(1024)
+}

@@ -1,0 +1,13 @@
+//! A simulated node is no process of its own: nothing is known of what it uses.
+
+pub(crate) fn open_files_max() -> Option<usize> {
+    None
+}
+
+pub(crate) fn open_files() -> Option<usize> {
+    None
+}
+
+pub(crate) fn resident_bytes() -> Option<usize> {
+    None
+}

@@ -1,0 +1,52 @@
+//! `/livez`, `/readyz` and gRPC health, as an orchestrator asks them.
+
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
+
+use crate::{
+    harness::{Cluster, PATIENCE, channel, eventually},
+    http::{get, send},
+};
+
+async fn grpc_health(address: &str, service: &str) -> Result<bool, String> {
+    let answer =
+        HealthClient::new(channel(address)).check(HealthCheckRequest { service: service.into() }).await;
+    Ok(answer.map_err(|status| status.to_string())?.into_inner().status() == ServingStatus::Serving)
+}
+
+/// Waits until the node is live, `/readyz` answers so, and gRPC health agrees with both.
+async fn until_readiness(address: &str, status: u16, words: &str) {
+    eventually(words, PATIENCE, async || {
+        let (ready, live) = (get(address, "/readyz"), get(address, "/livez"));
+        let grpc = (grpc_health(address, "").await?, grpc_health(address, "liveness").await?);
+        let holds =
+            ready.0 == status && ready.1.contains(words) && live.0 == 200 && grpc == (status == 200, true);
+        if holds { Ok(()) } else { Err(format!("{ready:?}, {live:?}, {grpc:?}")) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_quorum_is_live_and_not_ready() {
+    let mut cluster = Cluster::prepare(2, 2);
+    let address = cluster.nodes[0].address.clone();
+    cluster.launch(0);
+    until_readiness(&address, 503, &cluster.nodes[1].address).await;
+    cluster.launch(1);
+    until_readiness(&address, 200, "ok").await;
+
+    for path in ["/healthz", "/readyz/", "/metrics/x", "/busy", "/grpc.health.v1.Health/Check"] {
+        assert_eq!(get(&address, path).0, 404, "{path}");
+    }
+    // As another site can make a browser send it.
+    let call = "POST /kotoba.cluster.v1.ClusterService/Status";
+    assert_eq!(send(&address, call, &["Content-Type: application/grpc"], "\0\0\0\0\0").0, 404);
+
+    cluster.kill(1);
+    until_readiness(&address, 503, "a leader of the meta group").await;
+    cluster.launch(1);
+    until_readiness(&address, 200, "ok").await;
+    until_readiness(&cluster.nodes[1].address, 200, "ok").await;
+    cluster.finish();
+}
