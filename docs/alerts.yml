@@ -1,48 +1,94 @@
-# Alerts on the metrics of docs/monitoring.md, for Prometheus' `rule_files`.
+# Alerts on the metrics of docs/monitoring.md, for Prometheus' `rule_files`. One job is one cluster, and its name begins with
+# "kotoba". An alert about a symptom is silent while one about its cause fires, and for a while after.
 groups:
   - name: kotoba
+    interval: 15s
     rules:
+      - alert: KotobaClusterDown
+        expr: max by (job) (up{job=~"kotoba.*"}) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "no node of {{ $labels.job }} answers, or they have formed no cluster yet"
+          next: "Do they run, and does Prometheus reach them? /readyz says what a node waits for."
+      - alert: KotobaLeaderless
+        expr: max by (job) (kotoba_partition_leaderless) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} have no leader: the quorum is lost, or a node is cut off"
+          next: "Are a majority of nodes up and connected? `kotoba-cluster status` names the nodes and the partitions."
       - alert: KotobaNodeDown
-        expr: up{job="kotoba"} == 0
+        expr: >
+          up{job=~"kotoba.*"} == 0
+          unless on (job) ALERTS{alertname=~"Kotoba(ClusterDown|Leaderless)", alertstate="firing"}
         for: 1m
+        labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer, or is in no cluster yet"
           next: "Look at its log, and start it where it does not run. Partitions with replicas on two nodes that are down accept no writes."
-      - alert: KotobaLeaderless
-        expr: kotoba_partition_leaderless > 0
-        for: 30s
+      - alert: KotobaReplicasDiffer
+        expr: count by (job) (kotoba_partition_disputed > 0 or increase(kotoba_partition_differed_total[1h]) > 0)
+        labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} know no leader: their partitions accept no writes, or this node is cut off"
-          next: "Are a majority of nodes up and connected? `kotoba-cluster status` names the partitions."
+          summary: "replicas of {{ $labels.job }} held different states"
+          next: "This must never happen: docs/errors/KDB-0040.md. Where a majority agrees, the others are replaced automatically. Check memory and disk."
       - alert: KotobaReplicaFaulted
-        expr: kotoba_partition_faulted > 0
+        expr: kotoba_partition_faulted > 0 unless increase(kotoba_partition_differed_total[1h]) > 0
+        labels: { severity: warning }
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are out of service"
           next: "`kotoba-cluster status` says why, with the code of an error whose page says what to do. Damaged ones are replaced as soon as the others can do without them: are all nodes up?"
-      - alert: KotobaReplicasDiffer
-        expr: kotoba_partition_disputed > 0 or increase(kotoba_partition_differed_total[1h]) > 0
-        annotations:
-          summary: "replicas on {{ $labels.instance }} held other states than those of other nodes"
-          next: "This must never happen: docs/errors/KDB-0040.md. Where a majority agrees, the others are replaced automatically. Check memory and disk."
       - alert: KotobaDiskFull
         expr: kotoba_disk_full == 1
+        labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has no room on its disk and writes nothing"
           next: "Make room: the node goes on by itself."
+      - alert: KotobaDiskFilling
+        expr: >
+          kotoba_disk_free_bytes and predict_linear(kotoba_disk_free_bytes[1h], 4 * 3600) < 2 ^ 30
+          unless max_over_time(kotoba_disk_full[1h]) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left, and under 1 GiB in four hours"
+          next: "Make room, or add a node."
       - alert: KotobaDiskSlow
-        expr: histogram_quantile(0.99, rate(kotoba_wal_fsync_duration_seconds_bucket[5m])) > 0.1
+        expr: >
+          histogram_quantile(0.99, rate(kotoba_wal_fsync_duration_seconds_bucket[5m])) > 0.1
+          unless max_over_time(kotoba_disk_full[10m]) == 1
         for: 5m
+        labels: { severity: warning }
         annotations:
           summary: "one flush of a hundred takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           next: "Every write waits for the flushes of a majority. Does something else use the disk?"
+      - alert: KotobaTooManyConnections
+        expr: >
+          count by (job) (increase(kotoba_connections_refused_total[5m]) > 0 or kotoba_process_open_fds / kotoba_process_max_fds > 0.9)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes of {{ $labels.job }} refuse connections, or are near their limit of open files"
+          next: "Does a client leak connections? Else raise the hard limit of open files."
+
+      # What follows has any of these as its cause, where there is one.
+      - record: job:kotoba_causes:count
+        expr: >
+          count by (job) (last_over_time(ALERTS{
+            alertname=~"Kotoba(ClusterDown|Leaderless|NodeDown|ReplicasDiffer|ReplicaFaulted|DiskFull|DiskSlow)", alertstate="firing"
+          }[10m]))
       - alert: KotobaFollowerBehind
-        expr: kotoba_raft_follower_lag_entries > 10000
-        for: 5m
+        expr: max by (job, node) (kotoba_raft_follower_lag_entries) > 10000 unless on (job) job:kotoba_causes:count
+        for: 6m
+        labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} lacks {{ $value }} entries of group {{ $labels.group }}"
-          next: "If one more node fails, writes may have to wait for it. Is it up, and is its disk healthy?"
+          summary: "{{ $labels.node }} lacks up to {{ $value }} entries of a group"
+          next: "If one more node fails, writes may have to wait for it. Is it connected, and is its disk healthy?"
       - alert: KotobaLeadersUnstable
-        expr: increase(kotoba_raft_elections_total[10m]) > 5
+        expr: max by (job) (increase(kotoba_raft_elections_total[10m])) > 5 unless on (job) job:kotoba_causes:count
+        # Longer than the range: one burst of elections is no instability.
+        for: 11m
+        labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} began {{ $value }} elections of group {{ $labels.group }} within ten minutes"
+          summary: "a group of {{ $labels.job }} had {{ $value | humanize }} elections within ten minutes"
           next: "Heartbeats do not arrive in time: is the network or the machine overloaded?"
