@@ -130,8 +130,8 @@ pub const EXPRESSION_ITEMS_MAX: usize = 20_000_000;
 pub const EXPRESSION_BYTES_MAX: usize = 64 << 20;
 /// Bytes of rows that wait for one client: of a statement that has committed, or unread when the next statement came.
 pub const STATEMENT_ROWS_BYTES_MAX: usize = 64 << 20;
-/// Drivers' connections that have logged on to one node, or an eighth of the files it may open where that is less.
-pub const BOLT_CONNECTIONS_MAX: usize = 4096;
+/// Drivers' connections that have logged on to one node, or a third of the files it may open where that is less (of under 8,192: an eighth).
+pub const BOLT_CONNECTIONS_MAX: usize = 16_384;
 /// Connections that have not logged on yet, and no more than those; the oldest is closed for the next.
 pub const BOLT_STRANGERS_MAX: usize = 512;
 /// Time from connecting until a driver has logged on.

@@ -29,9 +29,12 @@ pub(super) struct NodeArgs {
     /// The node's name, the same at every start.
     #[arg(long, value_name = "ID")]
     pub(super) node_id: Option<String>,
-    /// The address the node listens at and others reach it at [default: 127.0.0.1:8080].
+    /// The address the node listens at [default: 127.0.0.1:8080].
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) address: Option<String>,
+    /// Where other nodes and clients reach the node, if that is not where it listens.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(super) advertised_address: Option<String>,
     /// Other nodes: to begin a cluster with, or of the cluster to join.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(super) peers: Option<Vec<String>>,
@@ -56,6 +59,12 @@ pub(super) struct NodeArgs {
     /// For when all passwords are lost: this node's gRPC port asks nobody for one. Only as a flag.
     #[arg(long)]
     pub(super) without_passwords: bool,
+    /// The form of the log on standard error [default: text].
+    #[arg(long, value_name = "FORM", value_enum)]
+    pub(super) log_format: Option<super::logging::LogFormat>,
+    /// What the process does once the node is removed from its cluster [default: exit].
+    #[arg(long, value_name = "WHAT", value_enum)]
+    pub(super) when_removed: Option<super::removed::WhenRemoved>,
     /// Settings from a TOML file.
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
@@ -230,6 +239,8 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: UserCommand,
     },
+    /// Makes an authority, and certificates for nodes, clients and users.
+    Cert(super::cert::CertArgs),
     /// Creates, reads, changes and deletes nodes of the graph.
     Node {
         #[command(subcommand)]
@@ -397,7 +408,7 @@ pub(super) struct AddMemberArgs {
     /// The node's --node-id.
     #[arg(value_name = "NODE-ID")]
     pub(super) node_id: String,
-    /// The node's --address.
+    /// The node's --advertised-address, else its --address.
     #[arg(value_name = "HOST:PORT")]
     pub(super) address: String,
     /// Add it as a learner: it has no vote, and a replica of every partition, for reads.

@@ -8,6 +8,7 @@ mod args;
 mod backup;
 mod bench;
 mod block;
+mod cert;
 mod connect;
 mod demo;
 mod edge;
@@ -17,6 +18,7 @@ mod files;
 mod find;
 mod generate;
 mod import;
+mod logging;
 mod member;
 mod names;
 mod neighbors;
@@ -28,6 +30,7 @@ mod properties;
 mod query;
 mod recover;
 mod refused;
+mod removed;
 mod restore;
 mod serve;
 mod settings;
@@ -94,6 +97,7 @@ fn dispatch(arguments: Arguments) -> Running {
         Command::Status(args) => Box::pin(status::run(args)),
         Command::Member { command } => Box::pin(member::run(command)),
         Command::User { command } => Box::pin(user::run(command)),
+        Command::Cert(args) => Box::pin(async move { cert::run(args) }),
         Command::Node { command } => Box::pin(node::run(command)),
         Command::Edge { command } => Box::pin(edge::run(command)),
         Command::Query(args) => Box::pin(query::run(args)),

@@ -1,14 +1,18 @@
 //! Without a command: runs a node until it is told to stop.
 
-use std::{env, io::IsTerminal as _, process::ExitCode, time::Duration};
+use std::{env, pin::pin, process::ExitCode, time::Duration};
 
+use futures_util::{FutureExt as _, future::FusedFuture as _};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::sleep,
 };
-use tracing_subscriber::EnvFilter;
 
-use super::{args::NodeArgs, output, settings::Settings};
+use super::{
+    args::NodeArgs,
+    removed::{self, WhenRemoved},
+    settings::Settings,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     node::{
@@ -23,8 +27,40 @@ const LOOK: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(args: NodeArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args, |name| env::var(name).ok())?;
-    log_to_stderr();
+    let Settings { log_format: log, when_removed, listen, .. } = settings;
+    let tls = settings.tls.clone();
+    log.begin();
     fs::raise_open_files_max();
+    // Listened for before the node starts: whoever sees the process can already stop it gracefully.
+    let mut stop = pin!(stop_signal()?.fuse());
+    let Err(error) = run_node(settings, &mut stop).await else { return Ok(ExitCode::SUCCESS) };
+    let failed = |error: &ClusterError| {
+        log.report(error);
+        Ok(ExitCode::from(error.code().exit_status().number()))
+    };
+    if error.code() != ErrorCode::Removed || when_removed == WhenRemoved::Fail {
+        return failed(&error);
+    }
+    log.report(&error);
+    if when_removed == WhenRemoved::Wait && !stop.is_terminated() {
+        log.say("removed: waiting to be stopped");
+        tokio::select! {
+            biased;
+            () = stop => {}
+            Err(error) = removed::wait(listen, tls.as_ref()) => return failed(&error),
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ClusterError> {
+    let log = settings.log_format;
+    if settings.listen.ip().is_unspecified() && settings.address == settings.listen.to_string() {
+        tracing::warn!(
+            "other machines cannot connect to {}: say where they can with --advertised-address",
+            settings.address
+        );
+    }
     let config = NodeConfig {
         node_id: settings.node_id,
         listen: settings.listen,
@@ -42,13 +78,11 @@ pub(super) async fn run(args: NodeArgs) -> Result<ExitCode, ClusterError> {
         bolt: settings.bolt,
         without_passwords: settings.without_passwords,
     };
-    // Listened for before the node starts: whoever sees the process can already stop it gracefully.
-    let stop = stop_signal()?;
     let node = start::start(config, graph_dir::open).await?;
     let (services, address) = (node.services.clone(), node.address);
     let ready = tokio::spawn(async move {
         services.ready().await;
-        output::message(&format!("ready {address}"));
+        log.say(&format!("ready {address}"));
     });
     let outcome = tokio::select! {
         biased;
@@ -56,7 +90,7 @@ pub(super) async fn run(args: NodeArgs) -> Result<ExitCode, ClusterError> {
         () = end_of(&node) => node.ended().await,
     };
     ready.abort();
-    outcome.map(|()| ExitCode::SUCCESS)
+    outcome
 }
 
 async fn end_of(node: &RunningNode) {
@@ -82,14 +116,4 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, ClusterError> {
             _ = hangup.recv() => {}
         }
     })
-}
-
-fn log_to_stderr() {
-    let filter = EnvFilter::try_from_env("KOTOBA_LOG")
-        .unwrap_or_else(|_| EnvFilter::new("info,fjall=warn,lsm_tree=warn"));
-    // Where a program that embeds this has its own, that one stays.
-    let wanted = env::var_os("NO_COLOR").is_none_or(|no| no.is_empty());
-    let colours = wanted && std::io::stderr().is_terminal();
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours);
-    let _ = log.with_writer(std::io::stderr).try_init();
 }

@@ -9,11 +9,14 @@ use std::{
     time::Duration,
 };
 
+use clap::ValueEnum;
 use serde::{Deserialize, Deserializer, de};
 
 use super::{
     args::{BoltArgs, NodeArgs},
     connect::DEFAULT_ADDRESS,
+    logging::LogFormat,
+    removed::WhenRemoved,
 };
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -46,6 +49,8 @@ pub(super) struct Settings {
     /// Where Neo4j's drivers are served, if they are.
     pub(super) bolt: Option<BoltConfig>,
     pub(super) without_passwords: bool,
+    pub(super) log_format: LogFormat,
+    pub(super) when_removed: WhenRemoved,
     pub(super) tuning: Tuning,
     pub(super) replication: ReplicationConfig,
 }
@@ -56,6 +61,9 @@ pub(super) struct Settings {
 struct File {
     node_id: Option<String>,
     address: Option<String>,
+    advertised_address: Option<String>,
+    log_format: Option<LogFormat>,
+    when_removed: Option<WhenRemoved>,
     peers: Option<Vec<String>>,
     data_dir: Option<PathBuf>,
     partitions: Option<u32>,
@@ -205,8 +213,15 @@ impl Settings {
         let mut replication = ReplicationConfig::default();
         file.replication.onto(&mut replication);
         let listen = resolve("--address", &address)?;
+        let advertised = args
+            .advertised_address
+            .or_else(|| variable("KOTOBA_ADVERTISED_ADDRESS"))
+            .or(file.advertised_address);
+        let address = reachable("--advertised-address", advertised)?.unwrap_or(address);
         let settings = Self {
             listen,
+            log_format: choice(args.log_format, &variable, "KOTOBA_LOG_FORMAT", file.log_format)?,
+            when_removed: choice(args.when_removed, &variable, "KOTOBA_WHEN_REMOVED", file.when_removed)?,
             bolt,
             without_passwords: args.without_passwords,
             peers: peers_of(peers, &address)?,
@@ -279,6 +294,35 @@ where
         return text.trim().parse().map(Some).map_err(wrong);
     }
     Ok(file)
+}
+
+fn choice<T: ValueEnum + Default>(
+    flag: Option<T>,
+    variable: &impl Fn(&str) -> Option<String>,
+    name: &str,
+    file: Option<T>,
+) -> Result<T, ClusterError> {
+    let Some(text) = variable(name).filter(|_| flag.is_none()) else {
+        return Ok(flag.or(file).unwrap_or_default());
+    };
+    T::from_str(text.trim(), true).map_err(|_| {
+        let values = T::value_variants().iter().filter_map(T::to_possible_value);
+        let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
+        ClusterError::new(ErrorCode::Configuration, format!("{name} is {text:?}, not {}", names.join(" or ")))
+    })
+}
+
+/// An address for others. It is not resolved: this machine need not know the name, or not yet.
+fn reachable(flag: &str, address: Option<String>) -> Result<Option<String>, ClusterError> {
+    let is_anywhere = |address: &str| address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
+    match address {
+        Some(address)
+            if !is_host_and_port(&address) || address.contains(['/', ' ']) || is_anywhere(&address) =>
+        {
+            Err(usage(format!("{flag} {address:?} is no HOST:PORT that others can connect to")))
+        }
+        address => Ok(address),
+    }
 }
 
 fn resolve(flag: &str, address: &str) -> Result<SocketAddr, ClusterError> {

@@ -91,6 +91,7 @@ fn node_json(node: &v1::NodeStatus) -> Json {
         "address": node.address,
         "bolt": bolt,
         "state": node.state,
+        "warnings": node.warnings,
         "fsyncs": node.fsyncs,
         "queued": node.queued,
         "refused": node.refused,
@@ -166,7 +167,11 @@ fn summary(status: &v1::StatusResponse) -> String {
         }
         rows.push(cells);
     }
-    text + &columns(&rows)
+    text.push_str(&columns(&rows));
+    for node in &status.nodes {
+        text.extend(node.warnings.iter().map(|warning| format!("warning: {}: {warning}\n", node.id)));
+    }
+    text
 }
 
 /// A feature level as a node tells it: one that says nothing means the first.

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    path::Path,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -17,7 +16,7 @@ use tokio::{
     net::TcpStream,
     time::timeout,
 };
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::Endpoint;
 
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -25,8 +24,8 @@ use crate::{
     net::{
         self, Dial, Timing,
         credentials::{Signature, Signed},
+        tls::Tls,
     },
-    runtime::fs,
     types::config::TlsConfig,
 };
 
@@ -42,7 +41,7 @@ pub(super) type Service = ClusterServiceClient<Signed>;
 #[derive(Debug)]
 pub(super) struct Channels {
     connect_timeout: Duration,
-    tls: Option<ClientTlsConfig>,
+    tls: Option<Tls>,
     signature: Signature,
     open: Mutex<BTreeMap<String, Signed>>,
     /// Who has answered anything: the TLS handshake with them is over.
@@ -55,7 +54,7 @@ impl Channels {
         tls: Option<&TlsConfig>,
         signature: Signature,
     ) -> Result<Self, ClusterError> {
-        let tls = tls.map(client_tls).transpose()?;
+        let tls = tls.map(Tls::load).transpose()?;
         Ok(Self { connect_timeout, tls, signature, open: Mutex::default(), answered: Mutex::default() })
     }
 
@@ -127,21 +126,14 @@ impl Channels {
             .tcp_keepalive(Some(KEEP_ALIVE))
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES);
-        let endpoint = match &self.tls {
-            None => endpoint,
-            Some(tls) => endpoint.tls_config(tls.clone()).map_err(|error| {
-                ClusterError::new(
-                    ErrorCode::Tls,
-                    format!("TLS for {address}: {}", crate::net::failure::deepest(&error)),
-                )
-            })?,
-        };
         let timing = Timing {
             connect: self.connect_timeout,
             keep_alive_interval: KEEP_ALIVE,
             keep_alive_timeout: KEEP_ALIVE,
         };
-        Ok(net::dial(endpoint, timing))
+        net::dial(endpoint, timing, self.tls.as_ref()).map_err(|error| {
+            ClusterError::new(ErrorCode::Tls, format!("TLS for {address}: {}", net::failure::deepest(&error)))
+        })
     }
 }
 
@@ -164,17 +156,6 @@ pub(super) fn check_address(address: &str) -> Result<(), ClusterError> {
             && port.parse::<u16>().is_ok_and(|port| port != 0)
     });
     if well_formed { Ok(()) } else { Err(not_an_address(address)) }
-}
-
-fn client_tls(files: &TlsConfig) -> Result<ClientTlsConfig, ClusterError> {
-    let identity = Identity::from_pem(read(&files.cert)?, read(&files.key)?);
-    Ok(ClientTlsConfig::new().identity(identity).ca_certificate(Certificate::from_pem(read(&files.ca)?)))
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, ClusterError> {
-    fs::read(path).map_err(|error| {
-        ClusterError::new(ErrorCode::Tls, format!("cannot read {}: {error}", path.display()))
-    })
 }
 
 #[cfg(test)]

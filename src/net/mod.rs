@@ -2,6 +2,7 @@
 
 pub(crate) mod channels;
 pub(crate) mod credentials;
+pub(crate) mod exposure;
 pub(crate) mod failure;
 pub(crate) mod serve;
 pub(crate) mod tls;

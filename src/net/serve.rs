@@ -40,9 +40,6 @@ pub(crate) enum ServeError {
     /// The address cannot be listened at.
     #[error("cannot listen at {address}: {error}")]
     Bind { address: SocketAddr, error: io::Error },
-    /// TLS cannot be set up.
-    #[error("cannot set up TLS: {0}")]
-    Tls(String),
     /// The server ended by itself.
     #[error("the server at {address} ended: {problem}")]
     Ended { address: SocketAddr, problem: String },
@@ -52,7 +49,6 @@ impl From<ServeError> for ClusterError {
     fn from(error: ServeError) -> Self {
         let code = match error {
             ServeError::Bind { .. } => ErrorCode::AddressInUse,
-            ServeError::Tls(_) => ErrorCode::Tls,
             ServeError::Ended { .. } => ErrorCode::Network,
         };
         Self::new(code, error.to_string())
@@ -89,7 +85,7 @@ impl Listener {
     /// Answers calls until `shutdown` is done, then lets those under way finish.
     ///
     /// # Errors
-    /// Where TLS cannot be set up or the listener fails.
+    /// Where the listener fails.
     pub(crate) async fn serve(
         self,
         routes: Routes,
@@ -155,14 +151,10 @@ pub(crate) fn endpoint(
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .keep_alive_while_idle(true);
-    let endpoint = match tls {
-        Some(tls) => tls.client(endpoint)?,
-        None => endpoint,
-    };
     let timing = Timing {
         connect: network.connect_timeout,
         keep_alive_interval: network.keep_alive_interval,
         keep_alive_timeout: network.keep_alive_timeout,
     };
-    Ok(net::dial(endpoint, timing))
+    net::dial(endpoint, timing, tls)
 }

@@ -59,7 +59,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::watch::Watched,
     level::FeatureLevel,
-    net::{channels::Channels, serve::Listener, tls::Tls},
+    net::{channels::Channels, exposure::Exposure, serve::Listener, tls::Tls},
     node::driver::watcher,
     placement::{Incarnation, MetaGroup, NodeId},
     runtime::{fs, tasks},
@@ -176,7 +176,9 @@ pub(crate) async fn start<S: GraphStore>(
     config: NodeConfig,
     open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError> + Send + 'static,
 ) -> Result<RunningNode, ClusterError> {
-    let tls = config.tls.as_ref().map(Tls::load).transpose()?;
+    let named = config.address.clone().unwrap_or_else(|| config.listen.to_string());
+    let tls =
+        config.tls.as_ref().map(|files| Tls::load_for_node(files, &named, &config.peers)).transpose()?;
     let metrics = Metrics::default();
     let refused = metrics.connections_refused.clone();
     let listener = Listener { refused, ..Listener::bind(config.listen).await? };
@@ -184,7 +186,7 @@ pub(crate) async fn start<S: GraphStore>(
     let own_address = config.address.clone().unwrap_or_else(|| address.to_string());
     #[cfg(not(madsim))]
     let bolt = match &config.bolt {
-        Some(bolt) => Some(BoltListener::bind(bolt, address, &own_address, config.tls.as_ref()).await?),
+        Some(bolt) => Some(BoltListener::bind(bolt, address, &own_address, tls.as_ref()).await?),
         None => None,
     };
     fs::create_dir_all(&config.data_dir).map_err(|error| unwritable(&config.data_dir, &error))?;
@@ -211,7 +213,14 @@ pub(crate) async fn start<S: GraphStore>(
         );
     }
 
-    let access = Access { local_bolt, without_passwords: config.without_passwords };
+    let exposure = Exposure {
+        grpc: (address, tls.clone()),
+        #[cfg(not(madsim))]
+        bolt: bolt.as_ref().map(|bolt| (bolt.wide, bolt.tls.clone())),
+    };
+    metrics.tls_missing.set(exposure.without_tls().is_some().into());
+    let access =
+        Access { local_bolt, exposure: exposure.clone(), without_passwords: config.without_passwords };
     let services = Services::new(config.node_id.clone(), own_address, access);
     let server = PeerServer::new(hello.clone());
     let mut routes = RoutesBuilder::default();
@@ -242,7 +251,11 @@ pub(crate) async fn start<S: GraphStore>(
             tokio::spawn(async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await });
         #[cfg(not(madsim))]
         let bolt = bolt.map(|bolt| tokio::spawn(bolt.serve(bringing_up.services.clone())));
+        #[cfg(not(madsim))]
+        let warning = tokio::spawn(exposure.log_warnings());
         let result = bringing_up.run(open_store, stopping, serving).await;
+        #[cfg(not(madsim))]
+        warning.abort();
         #[cfg(not(madsim))]
         if let Some(bolt) = bolt {
             bolt.abort();
@@ -283,6 +296,8 @@ impl BringUp {
         self.health.end().await;
         if let Err(error) = lived {
             serving.abort();
+            // The address is free when the node has ended.
+            let _ = serving.await;
             return Err(error);
         }
         let timeout = self.config.tuning.network.shutdown_timeout;

@@ -301,9 +301,11 @@ impl Cluster {
     }
 
     fn signal(&self, node: usize, signal: Signal) {
-        let process = &self.nodes[node].process.as_ref().expect("it runs").0;
-        let pid = Pid::from_child(process);
-        kill_process(pid, signal).expect("a child of ours");
+        kill_process(self.pid(node), signal).expect("a child of ours");
+    }
+
+    pub(crate) fn pid(&self, node: usize) -> Pid {
+        Pid::from_child(&self.nodes[node].process.as_ref().expect("it runs").0)
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
@@ -421,6 +423,12 @@ impl Cluster {
     /// Everything a node's processes have said so far.
     pub(crate) fn log_of(&self, node: usize) -> String {
         read(&self.nodes[node].log)
+    }
+
+    /// Waits until a node's log has these words.
+    pub(crate) async fn until_said(&self, node: usize, words: &str) {
+        let said = async || self.log_of(node).contains(words).then_some(()).ok_or_else(String::new);
+        eventually(&format!("{words:?} in the log"), PATIENCE, said).await;
     }
 
     /// Asserts that no process of the cluster ever panicked, and ends them all.

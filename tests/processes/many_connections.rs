@@ -1,6 +1,10 @@
 //! More connections than a node has files for: they cost nobody but themselves.
 
-use std::{net::TcpStream, time::Duration};
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    time::Duration,
+};
 
 use kotoba_db_cluster::client::v1;
 
@@ -16,7 +20,15 @@ const IDLE: usize = 300;
 /// Writes while there are so many; they fill several segments of the log.
 const WRITES: usize = 60;
 const VALUE_BYTES: usize = 200_000;
-const SETTINGS: &str = "[log]\nsegment_bytes = 4194304\n";
+/// Silent connections keep their places for as long as the test takes.
+const SETTINGS: &str = "[log]\nsegment_bytes = 4194304\n[network]\nkeep_alive_timeout = \"10m\"\n";
+
+fn large_write(number: usize) -> v1::Operation {
+    let text = v1::value::Kind::StringValue(number.to_string().repeat(VALUE_BYTES));
+    let properties = [("value".to_owned(), v1::Value { kind: Some(text) })].into();
+    let create = v1::CreateNode { properties, key: String::new() };
+    v1::Operation { kind: Some(v1::operation::Kind::CreateNode(create)) }
+}
 
 fn connect_to_all(cluster: &Cluster) -> Vec<TcpStream> {
     let connect = |address: String| TcpStream::connect(address).expect("the system takes connections");
@@ -31,13 +43,7 @@ async fn idle_connections_leave_files_for_everything_else() {
     }
     cluster.until_serving().await;
     let client = cluster.client(Duration::from_secs(20)).await;
-    let write = async |number: usize| {
-        let text = v1::value::Kind::StringValue(number.to_string().repeat(VALUE_BYTES));
-        let properties = [("value".to_owned(), v1::Value { kind: Some(text) })].into();
-        let create = v1::CreateNode { properties, key: String::new() };
-        let kind = Some(v1::operation::Kind::CreateNode(create));
-        client.execute(v1::Operation { kind }, None).await
-    };
+    let write = async |number| client.execute(large_write(number), None).await;
     write(0).await.expect("the cluster serves");
 
     let idle = connect_to_all(&cluster);
@@ -74,5 +80,74 @@ async fn idle_connections_leave_files_for_everything_else() {
     for node in 0..3 {
         assert!(!cluster.log_of(node).contains("ERROR"), "{}", cluster.log_of(node));
     }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn silent_connections_end() {
+    let mut cluster = Cluster::prepare(1, 1);
+    cluster.launch_with_settings(
+        0,
+        "[network]\nkeep_alive_interval = \"100ms\"\nkeep_alive_timeout = \"400ms\"\n",
+    );
+    cluster.until_serving().await;
+    let say = |words: &str| {
+        let mut stream = TcpStream::connect(&cluster.nodes[0].address).expect("it listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.write_all(words.as_bytes()).expect("it reads");
+        stream
+    };
+    let mut scraper = say("GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let beginnings = ["", "PRI * HT", "GET /metrics HT", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"];
+    for (words, mut stream) in beginnings.map(|words| (words, say(words))) {
+        stream.read_to_end(&mut Vec::new()).unwrap_or_else(|error| panic!("after {words:?}: {error}"));
+    }
+    scraper
+        .write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
+        .expect("one that has asked has more time");
+    let mut answers = String::new();
+    scraper.read_to_string(&mut answers).expect("text");
+    assert_eq!(answers.matches(" 200 OK").count(), 2);
+    cluster.finish();
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_can_open_no_file_goes_on_when_it_can_again() {
+    use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
+
+    let mut cluster = Cluster::prepare(1, 1);
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", "ulimit -Sn 64 && exec \"$0\" \"$@\""]).arg(crate::program());
+    let settings = cluster.path("settings.toml");
+    std::fs::write(&settings, format!("{SETTINGS}[store]\nwrite_buffer_bytes = 1048576\n"))
+        .expect("a file of ours");
+    cluster.launch_by(
+        0,
+        shell,
+        &[cluster.command_line(0), vec![format!("--config={}", settings.display())]].concat(),
+    );
+    cluster.until_serving().await;
+    let client = cluster.client(PATIENCE).await;
+    client.execute(large_write(0), None).await.expect("it serves");
+
+    let limit = |limit| prlimit(Some(cluster.pid(0)), Resource::Nofile, limit).expect("a child of ours");
+    let raised = limit(Rlimit { current: Some(0), ..getrlimit(Resource::Nofile) });
+    assert_eq!(raised.current, raised.maximum, "the node has raised its limit");
+    let writing = async {
+        for number in 1..=30 {
+            client.execute(large_write(number), None).await.expect("it waits for files");
+        }
+    };
+    let relief = async {
+        let _waiting = TcpStream::connect(&cluster.nodes[0].address).expect("the system takes it");
+        // Time to run into the limit; the test holds with any.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.until_said(0, "Too many open files").await;
+        limit(raised);
+    };
+    tokio::join!(writing, relief);
+    cluster.until_caught_up(0).await;
+    assert!(!cluster.log_of(0).contains("KDB-0026"), "{}", cluster.log_of(0));
     cluster.finish();
 }

@@ -56,7 +56,7 @@ impl Cluster {
         let id = self.nodes[node].id.clone();
         let removed = self.member(&["remove", &id]).await.success().json();
         assert_eq!((&removed["id"], &removed["state"]), (&id.as_str().into(), &"removed".into()));
-        assert_eq!(self.ended(node).await, 1, "{}", self.log_of(node));
+        assert_eq!(self.ended(node).await, 0, "{}", self.log_of(node));
         assert!(self.log_of(node).contains("error[KDB-0042]: "), "{}", self.log_of(node));
     }
 }
@@ -101,7 +101,7 @@ async fn all_three_nodes_are_replaced_one_by_one_under_load() {
         let data_dir = format!("--data-dir={}", gone.data_dir.display());
         let peers = format!("--peers={}", cluster.addresses().join(","));
         let (id, address) = (format!("--node-id={}", gone.id), format!("--address={}", gone.address));
-        let again = run_within(&[&id, &address, &data_dir, &peers], MOVES).await;
+        let again = run_within(&[&id, &address, &data_dir, &peers, "--when-removed=fail"], MOVES).await;
         assert_eq!(again.code, 1, "{again:?}");
         let last = again.stderr.lines().last().unwrap_or_default();
         assert!(last.starts_with("error[KDB-0042]: ") && last.contains("; next: "), "{again:?}");

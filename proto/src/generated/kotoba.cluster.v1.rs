@@ -815,6 +815,9 @@ pub struct NodeStatus {
     /// HOST:PORT at which it serves Bolt, for Neo4j's drivers; empty where it does not, or is unreachable.
     #[prost(string, tag = "12")]
     pub bolt: ::prost::alloc::string::String,
+    /// What its operator should see to, a sentence each: no TLS, a certificate that expires.
+    #[prost(string, repeated, tag = "13")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionStatus {

@@ -7,8 +7,11 @@
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock, Weak},
-    task::{Context, Poll},
+    sync::{
+        Arc, Mutex, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -16,14 +19,19 @@ use futures_util::{Stream, stream};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::{Instant, sleep},
 };
-use tonic::transport::server::Connected;
+use tonic::{codegen::http, transport::server::Connected};
 
+use super::{
+    silence::Silence,
+    socket::{Accepted, Socket},
+};
 use crate::{
     limits::{CONNECTIONS_MAX, NEWCOMERS_MAX},
+    net::tls::Tls,
     runtime::fs,
 };
 
@@ -31,6 +39,9 @@ use crate::{
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often it is said that connections are refused.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
+
+/// With fewer places the operator is told.
+const PLACES_FEW: usize = 2048;
 
 /// Gives connections their places. Clones are the same places.
 #[derive(Clone, Debug)]
@@ -74,6 +85,11 @@ impl Admission {
     /// Places for as many clients as this process has files for. `refused` counts connections that got none.
     pub(crate) fn new(refused: Counter) -> Self {
         let places = fs::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 2).min(CONNECTIONS_MAX));
+        if places < PLACES_FEW {
+            tracing::warn!(
+                "only {places} connections of clients are served: raise the limit of open files (ulimit -n) for more"
+            );
+        }
         Self::with_places(places, NEWCOMERS_MAX.min(places / 4).max(1), refused)
     }
 
@@ -84,11 +100,24 @@ impl Admission {
     }
 
     /// The connections that arrive. What the system cannot give now, it is asked for again later.
-    pub(super) fn incoming(self, listener: TcpListener) -> impl Stream<Item = io::Result<Guest>> {
-        stream::unfold((self, listener), async |(admission, listener)| {
+    pub(super) fn incoming(
+        self,
+        listener: TcpListener,
+        tls: Option<Tls>,
+        ping_round: Duration,
+    ) -> impl Stream<Item = io::Result<Guest>> {
+        stream::unfold((self, listener, tls), move |(admission, listener, tls)| async move {
+            if admission.0.places.available_permits() == 0 {
+                // A newcomer that has to leave closes its file before another one is opened.
+                tokio::task::yield_now().await;
+            }
             loop {
                 match listener.accept().await {
-                    Ok((stream, _)) => return Some((Ok(admission.receive(stream)), (admission, listener))),
+                    Ok((stream, _)) => {
+                        let guest =
+                            admission.receive(Accepted::new(stream, tls.as_ref()), Silence::new(ping_round));
+                        return Some((Ok(guest), (admission, listener, tls)));
+                    }
                     // The other side gave up meanwhile.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
@@ -100,12 +129,10 @@ impl Admission {
         })
     }
 
-    fn receive(&self, stream: TcpStream) -> Guest {
-        // Where it fails the connection is as good as before, or broken.
-        let _ = stream.set_nodelay(true);
-        let visitor = Visitor { admission: self.clone(), place: Arc::default() };
+    fn receive(&self, stream: Accepted, silence: Silence) -> Guest {
+        let visitor = Visitor { admission: self.clone(), place: Arc::default(), shown: Arc::default() };
         let end = if visitor.takes_place() { None } else { Some(self.wait(&visitor)) };
-        Guest { stream, visitor, end }
+        Guest { stream, silence, visitor, end }
     }
 
     /// Lets a connection wait for what it turns out to be, in the place of the oldest if need be.
@@ -143,6 +170,30 @@ impl Admission {
 pub(crate) struct Visitor {
     admission: Admission,
     place: Arc<OnceLock<Place>>,
+    shown: Arc<Shown>,
+}
+
+/// What the other side has shown of itself.
+#[derive(Debug, Default)]
+struct Shown {
+    has_asked: AtomicBool,
+    /// Whom its certificate was made for.
+    user: OnceLock<String>,
+}
+
+/// Tells a request's connection that it is in use.
+pub(super) fn note<B>(request: http::Request<B>) -> http::Request<B> {
+    if let Some(visitor) = request.extensions().get::<Visitor>() {
+        visitor.shown.has_asked.store(true, Relaxed);
+    }
+    request
+}
+
+/// The user whose certificate the client of a gRPC call has shown.
+pub(crate) fn certified_user(call: &http::request::Parts) -> Option<&str> {
+    let user = call.extensions.get::<Visitor>()?.shown.user.get()?;
+    // A browser shows its certificate for strange pages too, but does not let them send this type.
+    call.headers.get(http::header::CONTENT_TYPE)?.as_bytes().starts_with(b"application/grpc").then_some(user)
 }
 
 impl Visitor {
@@ -166,12 +217,18 @@ impl Visitor {
 }
 
 /// A connection that was accepted.
-#[derive(Debug)]
 pub(super) struct Guest {
-    stream: TcpStream,
+    stream: Accepted,
+    silence: Silence,
     visitor: Visitor,
     /// Completes where a newcomer has to leave.
     end: Option<oneshot::Receiver<()>>,
+}
+
+impl Guest {
+    fn socket(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Socket>>> {
+        self.stream.poll_open(context, &self.visitor.shown.user)
+    }
 }
 
 impl Drop for Guest {
@@ -205,7 +262,18 @@ impl AsyncRead for Guest {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
         }
-        Pin::new(&mut self.stream).poll_read(context, into)
+        let read = match self.socket(context)? {
+            Poll::Ready(socket) => socket.poll_read(context, into),
+            Poll::Pending => Poll::Pending,
+        };
+        let Self { silence, visitor, stream, .. } = &mut *self;
+        if read.is_ready() {
+            silence.heard();
+        } else if silence.is_too_long(context, || visitor.shown.has_asked.load(Relaxed)) {
+            *stream = Accepted::Ended;
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        read
     }
 }
 
@@ -215,15 +283,15 @@ impl AsyncWrite for Guest {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        ready!(self.socket(context))?.poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        ready!(self.socket(context))?.poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        ready!(self.socket(context))?.poll_shutdown(context)
     }
 
     fn poll_write_vectored(
@@ -231,11 +299,11 @@ impl AsyncWrite for Guest {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        ready!(self.socket(context))?.poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
+        true
     }
 }
 
@@ -249,8 +317,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let connect = async || {
-            let _client = TcpStream::connect(address).await.unwrap();
-            admission.receive(listener.accept().await.unwrap().0)
+            let _client = tokio::net::TcpStream::connect(address).await.unwrap();
+            admission
+                .receive(Accepted::new(listener.accept().await.unwrap().0, None), Silence::new(SAY_AGAIN))
         };
         let first = connect().await;
         let second = connect().await;

@@ -1,13 +1,16 @@
-//! Sockets, and tonic's own server and connector over them.
+//! Sockets, and tonic's own server over them.
 
 mod admission;
+mod dial;
+mod silence;
+mod socket;
 
 use std::{convert::Infallible, future::Future, time::Duration};
 
 use tonic::{
     Request, Response, Status,
     service::Routes,
-    transport::{ClientTlsConfig, Endpoint, Error, Server},
+    transport::{Error, Server},
 };
 
 use tower::{
@@ -29,40 +32,17 @@ use crate::{
     wire::errors,
 };
 
-pub(crate) use self::admission::Visitor;
+pub(crate) use self::{
+    admission::{Visitor, certified_user},
+    dial::{Dial, Timing, dial},
+    socket::{Socket, lengthen_queue},
+};
 pub(crate) use tokio::net::TcpListener;
-
-/// How to reach a node: connects at once, or when first used.
-pub(crate) type Dial = Endpoint;
-
-/// How long things may take on a connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Timing {
-    /// Until it has come about.
-    pub(crate) connect: Duration,
-    /// Between two pings on a silent connection.
-    pub(crate) keep_alive_interval: Duration,
-    /// Until that sign.
-    pub(crate) keep_alive_timeout: Duration,
-}
-
-/// An endpoint with its time-outs.
-pub(crate) fn dial(endpoint: Endpoint, timing: Timing) -> Dial {
-    endpoint
-        .connect_timeout(timing.connect)
-        .http2_keep_alive_interval(timing.keep_alive_interval)
-        .keep_alive_timeout(timing.keep_alive_timeout)
-}
-
-/// The same with a time-out for the handshake.
-pub(crate) fn handshake_within(config: ClientTlsConfig, timeout: Duration) -> ClientTlsConfig {
-    config.timeout(timeout)
-}
 
 /// Answers calls until `shutdown` is done, then lets those under way finish.
 ///
 /// # Errors
-/// Where TLS cannot be set up or the listener fails.
+/// Where the listener fails.
 pub(crate) async fn serve(
     Listener { listener, address, refused }: Listener,
     routes: Routes,
@@ -70,19 +50,18 @@ pub(crate) async fn serve(
     network: &NetworkTuning,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let mut server = Server::builder()
+    let server = Server::builder()
         // Whoever scrapes the figures speaks no gRPC.
         .accept_http1(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(network.keep_alive_interval))
         .http2_keepalive_timeout(Some(network.keep_alive_timeout));
-    if let Some(tls) = tls {
-        server = tls.server(server).map_err(|error| ServeError::Tls(whole_story(&error)))?;
-    }
-    let incoming = Admission::new(refused).incoming(listener);
+    lengthen_queue(&listener);
+    let ping_round = network.keep_alive_interval.saturating_add(network.keep_alive_timeout);
+    let incoming = Admission::new(refused).incoming(listener, tls.cloned(), ping_round);
     let ended = |error: Error| ServeError::Ended { address, problem: whole_story(&error) };
-    let server = server.layer(MapRequestLayer::new(check_entry));
+    let server = server.layer(MapRequestLayer::new(|request| check_entry(admission::note(request))));
     let mut server = server.layer(MapResponseLayer::new(code_refusal));
     let routes = routes.into_axum_router().route_service(BUSY_PATH, service_fn(async |_| busy())).into();
     server.add_routes(routes).serve_with_incoming_shutdown(incoming, shutdown).await.map_err(ended)

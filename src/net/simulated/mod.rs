@@ -12,7 +12,6 @@ use std::{
     io,
     net::SocketAddr,
     pin::{Pin, pin},
-    sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -35,7 +34,7 @@ use tonic::{
     codegen::Service,
     codegen::http::{self, Uri},
     service::Routes,
-    transport::{Channel, ClientTlsConfig, Endpoint, Error},
+    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Error, Identity},
 };
 
 use self::stream::Watched;
@@ -66,9 +65,14 @@ pub(crate) struct Timing {
     pub(crate) keep_alive_timeout: Duration,
 }
 
-/// An endpoint with its time-outs.
-pub(crate) fn dial(endpoint: Endpoint, timing: Timing) -> Dial {
-    Dial { endpoint: endpoint.executor(Tasks), timing }
+/// An endpoint with its time-outs and certificates. A handshake that hangs is given up as a silent connection.
+pub(crate) fn dial(mut endpoint: Endpoint, timing: Timing, tls: Option<&Tls>) -> Result<Dial, Error> {
+    if let Some(sides) = tls.map(Tls::current) {
+        let [cert, key, authority] = &sides.files;
+        let config = ClientTlsConfig::new().identity(Identity::from_pem(&cert.bytes, &key.bytes));
+        endpoint = endpoint.tls_config(config.ca_certificate(Certificate::from_pem(&authority.bytes)))?;
+    }
+    Ok(Dial { endpoint: endpoint.executor(Tasks), timing })
 }
 
 impl Dial {
@@ -81,9 +85,9 @@ impl Dial {
     }
 }
 
-/// The handshake has no time-out of its own: a connection that hangs is given up as a silent one.
-pub(crate) fn handshake_within(config: ClientTlsConfig, _timeout: Duration) -> ClientTlsConfig {
-    config
+/// Simulated clients have no certificates of users.
+pub(crate) fn certified_user(_call: &http::request::Parts) -> Option<&str> {
+    None
 }
 
 /// Makes a call that this side gives up after `deadline`.
@@ -187,7 +191,7 @@ impl TcpListener {
 /// Answers calls until `shutdown` is done, then lets those under way finish.
 ///
 /// # Errors
-/// Where TLS cannot be set up.
+/// Where the listener fails.
 pub(crate) async fn serve(
     Listener { mut listener, address, .. }: Listener,
     routes: Routes,
@@ -195,7 +199,7 @@ pub(crate) async fn serve(
     network: &NetworkTuning,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let tls = tls.map(Tls::acceptor).transpose().map_err(|error| ServeError::Tls(error.to_string()))?;
+    let tls = tls.map(Tls::acceptor);
     let routes = routes.prepare();
     let (stop, stopping) = watch::channel(());
     let mut connections = JoinSet::new();
@@ -295,31 +299,6 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Overheard<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-impl Tls {
-    /// Accepts only clients of the authority.
-    fn acceptor(&self) -> io::Result<TlsAcceptor> {
-        use tokio_rustls::rustls::{
-            RootCertStore, ServerConfig,
-            pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-            server::WebPkiClientVerifier,
-        };
-        let Self { cert, key, authority } = self;
-        let mut roots = RootCertStore::empty();
-        for root in CertificateDer::pem_slice_iter(authority) {
-            roots.add(root.map_err(io::Error::other)?).map_err(io::Error::other)?;
-        }
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().map_err(io::Error::other)?;
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(cert).collect();
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(io::Error::other)?;
-        let mut config = ServerConfig::builder()
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.map_err(io::Error::other)?, key)
-            .map_err(io::Error::other)?;
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(TlsAcceptor::from(Arc::new(config)))
     }
 }
 

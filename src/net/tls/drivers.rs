@@ -1,36 +1,59 @@
 //! TLS for Neo4j's drivers. Only the node shows a certificate: clients have passwords.
 
-use std::{error::Error, path::PathBuf, sync::Arc};
+use std::{path::Path, sync::Arc};
 
-use tokio_rustls::{
-    TlsAcceptor,
-    rustls::{
-        ServerConfig,
-        crypto::ring,
-        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-    },
-};
+use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
-use super::{TlsError, read_pem};
+use super::{Pem, Tls, TlsError, certificate::Validity, checks::provider, renewed::Renewed};
 
-/// Reads and tries the two files.
-///
-/// # Errors
-/// Where one cannot be read or used.
-pub(crate) fn acceptor(cert: &PathBuf, key: &PathBuf) -> Result<TlsAcceptor, TlsError> {
-    let chain = read_pem("certificate", cert, "CERTIFICATE-----")?;
-    let secret = read_pem("private key", key, "PRIVATE KEY-----")?;
-    let config = || -> Result<_, Box<dyn Error>> {
-        let chain = CertificateDer::pem_slice_iter(&chain).collect::<Result<_, _>>()?;
-        Ok(ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(chain, PrivateKeyDer::from_pem_slice(&secret)?)?)
-    };
-    match config() {
-        Ok(config) => Ok(Arc::new(config).into()),
-        Err(error) => {
-            Err(TlsError::Unusable { cert: cert.clone(), key: key.clone(), problem: error.to_string() })
+/// The certificate that drivers are shown. Clones are renewed together.
+#[derive(Clone)]
+pub(crate) struct DriversTls(Source);
+
+#[derive(Clone)]
+enum Source {
+    Node(Tls),
+    Own(Arc<Renewed<(TlsAcceptor, Validity), 2>>),
+}
+
+impl DriversTls {
+    /// Reads and tries the two files.
+    ///
+    /// # Errors
+    /// Where one cannot be read or used.
+    pub(crate) fn load(cert: &Path, key: &Path) -> Result<Self, TlsError> {
+        let files = [Pem::read("certificate", cert.into())?, Pem::read("private key", key.into())?];
+        let make = |[cert, key]: &[Pem; 2]| Ok((acceptor(cert, key)?, cert.validity()?));
+        Ok(Self(Source::Own(Arc::new(Renewed::new(files, Box::new(make))?))))
+    }
+
+    /// Whichever the node shows over gRPC.
+    pub(crate) fn of_node(tls: Tls) -> Self {
+        Self(Source::Node(tls))
+    }
+
+    /// For a new connection.
+    pub(crate) fn acceptor(&self) -> TlsAcceptor {
+        match &self.0 {
+            Source::Node(tls) => tls.current().drivers.clone(),
+            Source::Own(own) => own.current().0.clone(),
         }
     }
+
+    /// What [`Tls::warnings`] does not say already.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let Source::Own(own) = &self.0 else { return Vec::new() };
+        let late = own.current().1.warning().map(|late| format!("the certificate for Bolt {late}: renew it"));
+        late.into_iter().chain(own.refusal()).collect()
+    }
+}
+
+pub(super) fn acceptor(cert: &Pem, key: &Pem) -> Result<TlsAcceptor, TlsError> {
+    let unusable = |error| cert.unusable_with(key, &error);
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(unusable)?
+        .with_no_client_auth()
+        .with_single_cert(cert.certificates()?, key.key()?);
+    Ok(Arc::new(config.map_err(unusable)?).into())
 }

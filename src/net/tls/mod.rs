@@ -4,25 +4,30 @@
 //! A node's certificate must name the host part of the address that others reach it at (as a DNS
 //! name or an IP address), because whoever connects checks that.
 
+pub(crate) mod certificate;
+mod checks;
 #[cfg(not(madsim))]
 pub(crate) mod drivers;
+mod renewed;
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use thiserror::Error;
-use tonic::{
-    Status,
-    transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig},
+use tokio_rustls::{
+    TlsAcceptor,
+    rustls::{ClientConfig, ServerConfig, client::Resumption, pki_types::ServerName},
 };
+use tonic::Status;
 
+#[cfg(not(madsim))]
+pub(crate) use self::renewed::LOOK_INTERVAL;
+use self::{certificate::Validity, checks::provider, renewed::Renewed};
+pub(crate) use self::{checks::Trust, renewed::Pem};
 use crate::{
     error::{ClusterError, ErrorCode},
-    net::{self, failure::is_closed},
-    runtime::fs,
+    net::failure::is_closed,
     types::config::TlsConfig,
 };
-
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why the three files cannot be used.
 #[derive(Debug, Error)]
@@ -33,6 +38,9 @@ pub(crate) enum TlsError {
     /// One holds no PEM block of the right kind.
     #[error("{} holds no {what} in PEM form", path.display())]
     NoPem { what: &'static str, path: PathBuf },
+    /// Others would not accept one.
+    #[error("the {what} {} {problem}", path.display())]
+    Wrong { what: &'static str, path: PathBuf, problem: String },
     /// Together they make no TLS side.
     #[error("the certificate {} and its key {} cannot be used: {problem}", cert.display(), key.display())]
     Unusable { cert: PathBuf, key: PathBuf, problem: String },
@@ -44,12 +52,21 @@ impl From<TlsError> for ClusterError {
     }
 }
 
-/// The loaded certificates of this side.
+/// The certificates of this side, as their files have them. Clones are renewed together.
 #[derive(Clone)]
-pub(crate) struct Tls {
-    pub(crate) cert: Vec<u8>,
-    pub(crate) key: Vec<u8>,
-    pub(crate) authority: Vec<u8>,
+pub(crate) struct Tls(Arc<Renewed<Sides, 3>>);
+
+/// What is made of certificate, key and authority.
+pub(super) struct Sides {
+    server: TlsAcceptor,
+    #[cfg_attr(madsim, expect(dead_code, reason = "simulated connections are tonic's, made of the files"))]
+    pub(super) client: Arc<ClientConfig>,
+    #[cfg(madsim)]
+    pub(super) files: [Pem; 3],
+    #[cfg(not(madsim))]
+    drivers: TlsAcceptor,
+    own: Validity,
+    authority: Validity,
 }
 
 impl std::fmt::Debug for Tls {
@@ -64,43 +81,97 @@ impl Tls {
     /// # Errors
     /// Where one cannot be read or used.
     pub(crate) fn load(config: &TlsConfig) -> Result<Self, TlsError> {
-        let cert = read_pem("certificate", &config.cert, "CERTIFICATE-----")?;
-        let key = read_pem("private key", &config.key, "PRIVATE KEY-----")?;
-        let authority = read_pem("authority's certificate", &config.ca, "CERTIFICATE-----")?;
-        let tls = Self { cert, key, authority };
-        let unusable = |error: tonic::transport::Error| TlsError::Unusable {
-            cert: config.cert.clone(),
-            key: config.key.clone(),
-            problem: whole_story(&error),
+        Ok(Self(Arc::new(Renewed::new(read(config)?, Box::new(Sides::of))?)))
+    }
+
+    /// The same for a node that is reached at `address` (`HOST:PORT`) and calls `peers`.
+    ///
+    /// # Errors
+    /// Also where clients or those peers would refuse the certificate.
+    pub(crate) fn load_for_node(
+        config: &TlsConfig,
+        address: &str,
+        peers: &[String],
+    ) -> Result<Self, TlsError> {
+        let is_anywhere = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+        let host = address.rsplit_once(':').filter(|_| !is_anywhere).and_then(|(host, _)| server_name(host));
+        let calls = !peers.is_empty();
+        let make = move |files: &[Pem; 3]| {
+            let (sides, [cert, _, authority]) = (Sides::of(files)?, files);
+            let trust = Trust::of(authority)?;
+            trust.check_server(cert, host.as_ref())?;
+            if calls {
+                trust.check_client(cert)?;
+            }
+            Ok(sides)
         };
-        tls.server(Server::builder()).map_err(unusable)?;
-        tls.client(Endpoint::from_static("https://localhost:1")).map_err(unusable)?;
-        Ok(tls)
+        Ok(Self(Arc::new(Renewed::new(read(config)?, Box::new(make))?)))
     }
 
-    /// A server that accepts only clients of the authority.
-    ///
-    /// # Errors
-    /// Never for certificates that [`Tls::load`] tried.
-    pub(crate) fn server<L: Clone>(&self, server: Server<L>) -> Result<Server<L>, tonic::transport::Error> {
-        let config = ServerTlsConfig::new()
-            .identity(Identity::from_pem(&self.cert, &self.key))
-            .client_ca_root(Certificate::from_pem(&self.authority))
-            .client_auth_optional(false)
-            .timeout(HANDSHAKE_TIMEOUT);
-        server.tls_config(config)
+    pub(super) fn current(&self) -> Arc<Sides> {
+        self.0.current()
     }
 
-    /// A client that shows this side's certificate and accepts only servers of the authority.
-    ///
-    /// # Errors
-    /// Never for certificates that [`Tls::load`] tried.
-    pub(crate) fn client(&self, endpoint: Endpoint) -> Result<Endpoint, tonic::transport::Error> {
-        let config = ClientTlsConfig::new()
-            .identity(Identity::from_pem(&self.cert, &self.key))
-            .ca_certificate(Certificate::from_pem(&self.authority));
-        endpoint.tls_config(net::handshake_within(config, HANDSHAKE_TIMEOUT))
+    /// Accepts only clients of the authority.
+    pub(super) fn acceptor(&self) -> TlsAcceptor {
+        self.current().server.clone()
     }
+
+    /// What is about to expire, and why renewed files are not used.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let sides = self.current();
+        let own = sides.own.warning().map(|late| format!("the certificate {late}: renew it"));
+        let authority = sides.authority.warning().map(|late| format!("the authority {late}: replace it"));
+        [own, authority, self.0.refusal()].into_iter().flatten().collect()
+    }
+}
+
+impl Sides {
+    fn of(files: &[Pem; 3]) -> Result<Self, TlsError> {
+        let [cert, key, authority] = files;
+        let (own, trust) = (cert.validity()?, Trust::of(authority)?);
+        let unusable = |error| cert.unusable_with(key, &error);
+        let mut server = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(unusable)?
+            .with_client_cert_verifier(trust.clients)
+            .with_single_cert(cert.certificates()?, key.key()?)
+            .map_err(unusable)?;
+        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let mut client = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(unusable)?
+            .with_webpki_verifier(trust.servers)
+            .with_client_auth_cert(cert.certificates()?, key.key()?)
+            .map_err(unusable)?;
+        client.alpn_protocols = vec![b"h2".to_vec()];
+        // A resumed session would not look at the certificates again.
+        client.resumption = Resumption::disabled();
+        Ok(Self {
+            server: Arc::new(server).into(),
+            client: Arc::new(client),
+            #[cfg(madsim)]
+            files: files.clone(),
+            #[cfg(not(madsim))]
+            drivers: drivers::acceptor(cert, key)?,
+            own,
+            authority: trust.validity,
+        })
+    }
+}
+
+fn read(config: &TlsConfig) -> Result<[Pem; 3], TlsError> {
+    let TlsConfig { cert, key, ca } = config.clone();
+    Ok([
+        Pem::read("certificate", cert)?,
+        Pem::read("private key", key)?,
+        Pem::read("authority's certificate", ca)?,
+    ])
+}
+
+/// What a certificate has to name for the host of an address.
+pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
+    host.trim_matches(['[', ']']).to_owned().try_into().ok()
 }
 
 /// An error and everything that caused it, in one line.
@@ -138,12 +209,6 @@ fn with_causes(mut story: String, error: &dyn std::error::Error) -> String {
         source = cause.source();
     }
     story
-}
-
-fn read_pem(what: &'static str, path: &PathBuf, label: &str) -> Result<Vec<u8>, TlsError> {
-    let bytes = fs::read(path).map_err(|error| TlsError::Unreadable { what, path: path.clone(), error })?;
-    let holds_label = bytes.windows(label.len()).any(|window| window == label.as_bytes());
-    if holds_label { Ok(bytes) } else { Err(TlsError::NoPem { what, path: path.clone() }) }
 }
 
 #[cfg(test)]

@@ -3,7 +3,10 @@ use std::{fs, net::SocketAddr, path::Path};
 use kotoba_db_cluster_proto::v1::{self, peer_service_client::PeerServiceClient};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
-use tonic::service::Routes;
+use tonic::{
+    service::Routes,
+    transport::{Certificate, ClientTlsConfig, Endpoint},
+};
 
 use super::*;
 use crate::{

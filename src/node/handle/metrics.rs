@@ -47,6 +47,8 @@ pub(crate) struct Metrics {
     pub(crate) differed: Counter,
     /// Partitions led here whose replicas hold different states, none of them held by a majority.
     pub(crate) disputed: Gauge,
+    /// 1 where other machines can reach the node without TLS.
+    pub(crate) tls_missing: Gauge,
     /// Snapshots of a group's state.
     pub(crate) snapshots: Snapshots,
     /// The graph store, which counts for itself.
@@ -105,6 +107,7 @@ impl Default for Metrics {
             replaced: Counter::default(),
             differed: Counter::default(),
             disputed: Gauge::default(),
+            tls_missing: Gauge::default(),
             snapshots: Snapshots::default(),
             store: StoreWatch::default(),
             connections_refused: Counter::default(),
@@ -130,6 +133,7 @@ impl Metrics {
             replaced,
             differed,
             disputed,
+            tls_missing,
             snapshots,
             store: _,
             connections_refused,
@@ -153,6 +157,8 @@ impl Metrics {
         let dispute_help =
             "Partitions led here whose replicas hold different states, none of them a majority's";
         registry.register("partition_disputed", dispute_help, disputed.clone());
+        let plain_help = "Whether other machines can reach this node without TLS";
+        registry.register("tls_missing", plain_help, tls_missing.clone());
         let commit_help = "Time from an entry's proposal until a majority had it on disk";
         registry.register("raft_commit_duration_seconds", commit_help, commits.clone());
         let sync_help = "Time to write and flush one batch of the log";

@@ -103,6 +103,7 @@ impl Serving {
 pub(crate) struct Access {
     /// Where it serves Bolt to its own machine.
     pub(crate) local_bolt: Option<SocketAddr>,
+    pub(crate) exposure: crate::net::exposure::Exposure,
     /// Its gRPC services ask nobody for a password.
     pub(crate) without_passwords: bool,
 }

@@ -45,7 +45,7 @@ pub(crate) fn now() -> Instant {
     instant + now.saturating_sub(at)
 }
 
-/// The time of day, as statements tell it: since 1970 in UTC. Nothing is decided by it.
+/// The time of day, as statements tell it: since 1970 in UTC. It decides only whether a certificate is valid.
 #[expect(clippy::disallowed_methods, reason = "the one place where the time of day enters a node")]
 pub(crate) fn time_of_day() -> Duration {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()

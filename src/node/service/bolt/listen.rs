@@ -17,17 +17,19 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::{AbortHandle, JoinSet},
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{BoltConfig, host, talk};
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::{BOLT_CONNECTIONS_MAX, BOLT_STRANGERS_MAX},
-    net::{serve::ServeError, tls},
+    net::{
+        lengthen_queue,
+        serve::ServeError,
+        tls::{Tls, drivers::DriversTls},
+    },
     node::service::{Services, fairness::taking_turns, users::Pass},
     runtime::fs,
-    types::config::TlsConfig,
 };
 
 /// What drivers connect to unless told otherwise.
@@ -44,7 +46,9 @@ pub(crate) struct BoltListener {
     pub(crate) local: SocketAddr,
     /// Where everybody does once there are users.
     pub(crate) advertised: String,
-    tls: Option<TlsAcceptor>,
+    /// Where it listens then.
+    pub(crate) wide: SocketAddr,
+    pub(crate) tls: Option<DriversTls>,
     trusts_machine: bool,
 }
 
@@ -82,11 +86,10 @@ impl BoltListener {
         config: &BoltConfig,
         node: SocketAddr,
         named: &str,
-        node_tls: Option<&TlsConfig>,
+        node_tls: Option<&Tls>,
     ) -> Result<Self, ClusterError> {
-        let own = config.certificate.as_ref().map(|(cert, key)| (cert, key));
-        let files = own.or(node_tls.map(|tls| (&tls.cert, &tls.key)));
-        let tls = files.map(|(cert, key)| tls::drivers::acceptor(cert, key)).transpose()?;
+        let own = config.certificate.as_ref().map(|(cert, key)| DriversTls::load(cert, key)).transpose()?;
+        let tls = own.or_else(|| node_tls.cloned().map(DriversTls::of_node));
         let ip = config.listen.unwrap_or(node).ip();
         let loopback = if ip.is_loopback() { ip } else { Ipv4Addr::LOCALHOST.into() };
         let (first, port) = match config.listen {
@@ -111,14 +114,13 @@ impl BoltListener {
         });
         // Who demands certificates of all clients has not asked for a port that lets programs in without.
         let trusts_machine = node_tls.is_none() || config.listen.is_some();
-        Ok(Self { listeners, later, local, advertised, tls, trusts_machine })
+        Ok(Self { listeners, later, local, advertised, wide, tls, trusts_machine })
     }
 
     /// Serves every connection until it is dropped.
     pub(crate) async fn serve(mut self, services: Services) {
         tracing::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
-        let places_max =
-            fs::open_files_max().map_or(usize::MAX, |files| files / 8).clamp(1, BOLT_CONNECTIONS_MAX);
+        let places_max = fs::open_files_max().map_or(usize::MAX, share_of).clamp(1, BOLT_CONNECTIONS_MAX);
         let places = Arc::new(Semaphore::new(places_max));
         let mut incoming = select_all(self.listeners.into_iter().map(TcpListenerStream::new));
         let (mut connections, mut number) = (JoinSet::new(), 0);
@@ -158,10 +160,16 @@ impl BoltListener {
                 place: OnceLock::new(),
             });
             number += 1;
-            let talking = talk::serve(stream, self.tls.clone(), Arc::clone(&guest), number);
+            let talking =
+                talk::serve(stream, self.tls.as_ref().map(DriversTls::acceptor), Arc::clone(&guest), number);
             strangers.push_back((Arc::downgrade(&guest), connections.spawn(taking_turns(talking))));
         }
     }
+}
+
+/// Drivers' share of the files that the process may open. gRPC has half of them, and log and store need some hundreds.
+fn share_of(files: usize) -> usize {
+    if files < 8192 { files / 8 } else { files / 3 }
 }
 
 /// Listens for other machines. A node that cannot goes on as before.
@@ -183,6 +191,7 @@ async fn widen(wide: SocketAddr, local: SocketAddr) -> Option<TcpListener> {
 async fn bind(address: SocketAddr) -> Result<(TcpListener, u16), ServeError> {
     let failed = |error| ServeError::Bind { address, error };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
+    lengthen_queue(&listener);
     let port = listener.local_addr().map_err(failed)?.port();
     Ok((listener, port))
 }

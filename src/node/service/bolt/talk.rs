@@ -5,7 +5,7 @@ use std::{fmt::Write as _, io, sync::Arc, time::Duration};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
@@ -19,6 +19,7 @@ use crate::{
     bolt::{Connection, Limits, Request, Settings, Success},
     graph::Cid,
     limits::{BOLT_LOG_ON_MAX, BOLT_STALL_MAX},
+    net::Socket,
     node::service::users::Pass,
     query::Error,
 };
@@ -34,10 +35,6 @@ const TICK: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(20);
 /// Rows are sent when they are so many bytes.
 const OUTPUT_BYTES: usize = 64 << 10;
-
-/// A socket, with or without TLS.
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 /// Serves a connection to its end. With that ends what it had asked for.
 pub(super) async fn serve(

@@ -12,7 +12,10 @@ use tower::{Service, ServiceExt as _, layer::layer_fn};
 use super::Pass;
 use crate::{
     error::{ClusterError, ErrorCode},
-    net::credentials::{AUTHORIZATION, Caller},
+    net::{
+        certified_user,
+        credentials::{AUTHORIZATION, Caller},
+    },
     node::service::{Answers, Services},
     placement::Incarnation,
     wire::errors,
@@ -90,7 +93,7 @@ impl Services {
                 let what = format!("node {} does not know the calling node as a member", self.node_id());
                 Err(ClusterError::new(ErrorCode::Unavailable, what))
             }
-            None => Err(super::nameless()),
+            None => serving.users.admit_certified(certified_user(call).ok_or_else(super::nameless)?).await,
         }
     }
 }

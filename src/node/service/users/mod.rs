@@ -101,6 +101,25 @@ impl Users {
         Ok(Pass::User(Arc::new((user, hash))))
     }
 
+    /// Lets a client in that has shown the certificate of a user.
+    ///
+    /// # Errors
+    /// Where there is no such user.
+    async fn admit_certified(&self, user: &str) -> Result<Pass, ClusterError> {
+        let mut list = self.list()?;
+        if list.hash_of(user).is_none() {
+            let _ = timeout(CATCHING_UP, self.transactions.latest_registers()).await;
+            list = self.list()?;
+        }
+        let hash = list.hash_of(user).ok_or_else(|| {
+            ClusterError::new(
+                ErrorCode::Unauthenticated,
+                format!("the certificate is for {user}, who is no user"),
+            )
+        })?;
+        Ok(Pass::User(Arc::new((user.to_owned(), hash.to_owned()))))
+    }
+
     /// Whether the reason still holds for which somebody was let in.
     pub(super) fn still_admit(&self, pass: &Pass) -> bool {
         match pass {

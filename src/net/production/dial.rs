@@ -1,0 +1,101 @@
+//! Connecting. tonic would keep one certificate for the life of a channel; here each connection gets the current one.
+
+use std::{
+    error::Error as StdError,
+    io,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tonic::{
+    ConnectError,
+    transport::{Channel, Endpoint, Error, Uri},
+};
+use tower::{Service, ServiceExt as _};
+
+use super::socket::Socket;
+use crate::net::tls::{Tls, server_name};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long things may take on a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timing {
+    /// Until it has come about.
+    pub(crate) connect: Duration,
+    /// Between two pings on a silent connection.
+    pub(crate) keep_alive_interval: Duration,
+    /// Until that sign.
+    pub(crate) keep_alive_timeout: Duration,
+}
+
+/// How to reach a node: connects at once, or when first used.
+#[derive(Debug)]
+pub(crate) struct Dial {
+    endpoint: Endpoint,
+    connector: Connector,
+}
+
+/// An endpoint with its time-outs and certificates.
+///
+/// # Errors
+/// Only under simulation.
+pub(crate) fn dial(endpoint: Endpoint, timing: Timing, tls: Option<&Tls>) -> Result<Dial, Error> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(endpoint.get_tcp_nodelay());
+    tcp.set_keepalive(endpoint.get_tcp_keepalive());
+    tcp.set_connect_timeout(Some(timing.connect));
+    let endpoint = endpoint
+        .http2_keep_alive_interval(timing.keep_alive_interval)
+        .keep_alive_timeout(timing.keep_alive_timeout);
+    Ok(Dial { endpoint, connector: Connector { tcp, tls: tls.cloned() } })
+}
+
+impl Dial {
+    pub(crate) async fn connect(self) -> Result<Channel, Error> {
+        Channel::connect(self.connector, self.endpoint).await
+    }
+
+    pub(crate) fn connect_lazy(self) -> Channel {
+        Channel::new(self.connector, self.endpoint)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Connector {
+    tcp: HttpConnector,
+    tls: Option<Tls>,
+}
+
+impl Connector {
+    async fn connect(self, uri: Uri) -> Result<Box<dyn Socket>, Box<dyn StdError + Send + Sync>> {
+        let stream = self.tcp.oneshot(uri.clone()).await?.into_inner();
+        let Some(tls) = self.tls else { return Ok(Box::new(stream)) };
+        let nameless = || io::Error::new(io::ErrorKind::InvalidData, "no certificate can name this host");
+        let name = uri.host().and_then(server_name).ok_or_else(nameless)?;
+        let handshake = TlsConnector::from(tls.current().client.clone()).connect(name, stream);
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake takes too long");
+        Ok(Box::new(timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(late)??))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Box<dyn Socket>>;
+    /// By this type callers know that nothing was sent.
+    type Error = ConnectError;
+    type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let connecting = self.clone().connect(uri);
+        Box::pin(async move { connecting.await.map(TokioIo::new).map_err(ConnectError) })
+    }
+}
