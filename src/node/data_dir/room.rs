@@ -2,7 +2,8 @@
 //!
 //! The log can wait on a full disk and go on; the graph store below the state machines cannot, and stops
 //! for good. So the last bytes of a disk are not used: with less than a reserve free, the log begins no
-//! segment, and the applier does nothing until there is room again. Meanwhile the node leads nothing.
+//! segment, and the applier does nothing until there is room again. Meanwhile the node leads nothing: the driver
+//! looks at the disk too, and hands leaderships over while the applier still answers the writes that were under way.
 
 use std::{
     path::PathBuf,
@@ -10,10 +11,14 @@ use std::{
     time::Duration,
 };
 
+use tokio::time::Instant;
+
 use crate::runtime::{fs, thread};
 
 /// Jobs between two looks at a disk that had room.
 const JOBS_PER_LOOK: u32 = 16;
+/// How long jobs still pass once the reserve is touched. The store keeps what they change in memory if it must.
+const GRACE: Duration = Duration::from_secs(2);
 
 /// Watches the room on the disk of a directory.
 #[derive(Debug)]
@@ -41,7 +46,7 @@ impl Room {
     }
 
     /// Where it cannot be told, there is room: using it will tell.
-    fn is_there(&self) -> bool {
+    pub(crate) fn is_there(&self) -> bool {
         self.given_up.load(Relaxed)
             || fs::free_bytes(&self.directory).map_or(true, |free| free >= self.reserve_bytes)
     }
@@ -55,11 +60,13 @@ pub(crate) struct Gate<F, B> {
     /// Hears that there is no room (`true`), and that there is again (`false`).
     full: F,
     jobs: u32,
+    /// Since when it has found no room.
+    short_since: Option<Instant>,
 }
 
 impl<F: Fn(bool), B: Fn() -> bool> Gate<F, B> {
     pub(crate) fn new(room: std::sync::Arc<Room>, is_blocked: B, full: F) -> Self {
-        Self { room, is_blocked, full, jobs: 0 }
+        Self { room, is_blocked, full, jobs: 0, short_since: None }
     }
 
     fn is_open(&self) -> bool {
@@ -69,13 +76,19 @@ impl<F: Fn(bool), B: Fn() -> bool> Gate<F, B> {
     /// Returns when the next job may be done.
     pub(crate) async fn pass(&mut self) {
         self.jobs = (self.jobs + 1) % JOBS_PER_LOOK;
-        if (self.jobs != 1 && !(self.is_blocked)()) || self.is_open() {
+        let is_blocked = (self.is_blocked)();
+        if (self.jobs != 1 && !is_blocked && self.short_since.is_none()) || self.is_open() {
+            self.short_since = None;
+            return;
+        }
+        if !is_blocked && self.short_since.get_or_insert_with(Instant::now).elapsed() < GRACE {
             return;
         }
         (self.full)(true);
         while !self.is_open() {
             thread::sleep(self.room.poll_interval).await;
         }
+        self.short_since = None;
         (self.full)(false);
     }
 }
@@ -101,6 +114,9 @@ mod tests {
                 told.send(full).expect("it is heard");
             },
         );
+        gate.pass().await;
+        assert!(hears.try_recv().is_err(), "what is under way is still answered");
+        gate.short_since = gate.short_since.map(|since| since - GRACE);
         gate.pass().await;
         assert_eq!(hears.try_iter().collect::<Vec<_>>(), [true, false]);
 

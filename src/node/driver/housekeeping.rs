@@ -32,6 +32,8 @@ pub(super) struct Schedule {
 
 impl<V: Send + 'static> Driver<V> {
     pub(super) fn keep_house(&mut self) {
+        self.full.reserve = !self.room.is_there();
+        self.on_room_changed();
         self.tell_of_broken_promises();
         self.change_members();
         self.spread_leaderships();

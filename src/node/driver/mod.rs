@@ -178,6 +178,8 @@ pub(crate) struct Driver<V> {
 struct Full {
     log: bool,
     store: bool,
+    /// Less than the reserve is free, whether or not anybody has wanted to write.
+    reserve: bool,
     told: bool,
 }
 
@@ -368,7 +370,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// The log or the state machines ran out of room, or have room again.
     pub(super) fn on_room_changed(&mut self) {
-        let full = self.full.log || self.full.store;
+        let full = self.full.log || self.full.store || self.full.reserve;
         if full == self.full.told {
             return;
         }
