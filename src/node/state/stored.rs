@@ -246,6 +246,7 @@ fn local_edges(page: PageOf<EdgeRef>) -> PageOf<LocalEdge> {
 fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
     move |error| {
         let code = match error {
+            StoreError::Io { .. } if error.lacks_files() => ErrorCode::Busy,
             StoreError::Io { .. } => ErrorCode::DiskFailed,
             StoreError::Full { .. } => ErrorCode::DiskFull,
             StoreError::Damaged(_) => ErrorCode::DataDirDamaged,

@@ -3,7 +3,10 @@
 use crate::{
     error::{ClusterError, ErrorCode},
     node::data_dir::room::Gate,
-    runtime::thread::{self, Inbox, Outbox, Thread},
+    runtime::{
+        fs,
+        thread::{self, Inbox, Outbox, Thread},
+    },
 };
 
 /// Sends jobs to a thread, which does them in order.
@@ -32,7 +35,7 @@ impl<J: Send + 'static> Worker<J> {
         Ok(Self { jobs, thread })
     }
 
-    /// The same, where every job has to pass a gate first.
+    /// The same, where every job has to pass a gate first, and none fails because too many files are open.
     ///
     /// # Errors
     /// Where the operating system has no thread left.
@@ -45,6 +48,7 @@ impl<J: Send + 'static> Worker<J> {
         let (jobs, mut arriving) = thread::channel(name);
         let thread = thread::spawn(name, async move {
             let _obituary = Obituary { name, died: Some(died) };
+            fs::never_give_up();
             while let Some(job) = arriving.recv().await {
                 gate.pass().await;
                 if !work(job) {

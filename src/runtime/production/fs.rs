@@ -3,11 +3,11 @@
 pub(crate) use std::fs::exists;
 #[cfg(feature = "node")]
 pub(crate) use std::fs::read;
+use std::{cell::Cell, io, path::Path, time::Duration};
 pub(crate) use std::{
     fs::{File, OpenOptions, TryLockError, create_dir_all, read_dir, remove_file, rename},
     os::unix::fs::FileExt,
 };
-use std::{io, path::Path, time::Duration};
 
 use rustix::io::Errno;
 #[cfg(feature = "node")]
@@ -16,6 +16,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// How often opening a file is tried where too many are open, and the pause before the next time: half a minute in all.
 const OPEN_ATTEMPTS: u32 = 600;
 const OPEN_PAUSE: Duration = Duration::from_millis(50);
+
+thread_local! {
+    static NEVER_GIVES_UP: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Bytes that may still be written to the disk of a directory.
 pub(crate) fn free_bytes(directory: &Path) -> io::Result<u64> {
@@ -28,13 +32,24 @@ fn lacks_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
+/// From now on this thread waits for a file however long too many are open. For one that cannot repeat what has failed.
+#[cfg(feature = "node")]
+pub(crate) fn never_give_up() {
+    NEVER_GIVES_UP.set(true);
+}
+
+/// Whether this thread was told so.
+pub(crate) fn never_gives_up() -> bool {
+    NEVER_GIVES_UP.get()
+}
+
 /// Opens a file; where too many are open it waits for others to be closed.
 ///
 /// # Errors
 /// Where it cannot be opened, or too many files stay open.
 #[expect(clippy::disallowed_methods, reason = "threads of the shell may wait")]
 pub(crate) fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    for _ in 1..OPEN_ATTEMPTS {
+    for _ in (1..).take_while(|attempt| *attempt < OPEN_ATTEMPTS || never_gives_up()) {
         match open() {
             Err(error) if lacks_descriptors(&error) => std::thread::sleep(OPEN_PAUSE),
             done => return done,

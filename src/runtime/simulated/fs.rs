@@ -21,6 +21,14 @@ pub(crate) fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Resul
     open()
 }
 
+/// Nobody has to wait for a file.
+pub(crate) fn never_give_up() {}
+
+/// Nobody has to wait for a file.
+pub(crate) fn never_gives_up() -> bool {
+    false
+}
+
 /// An open file.
 pub(crate) struct File {
     disk: Arc<dyn Disk>,

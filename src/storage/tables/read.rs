@@ -10,6 +10,7 @@ use super::{
     buffer::{Group, Row},
     tree::Version,
 };
+use crate::runtime::fs;
 
 /// How often, and after which pauses, a read tries to get a file descriptor.
 const ATTEMPTS: u32 = 40;
@@ -40,7 +41,9 @@ pub(super) fn patiently<T>(mut read: impl FnMut() -> Result<T, Error>) -> Result
     let mut attempts = 1;
     loop {
         match read() {
-            Err(Error::Busy { .. }) if attempts < ATTEMPTS => std::thread::park_timeout(PAUSE),
+            Err(Error::Busy { .. }) if attempts < ATTEMPTS || fs::never_gives_up() => {
+                std::thread::park_timeout(PAUSE);
+            }
             result => return result,
         }
         attempts += 1;

@@ -459,7 +459,7 @@ fn create_dir(dir: &Path) -> Result<(), IdentityError> {
 
 fn read(dir: &Path) -> Result<(u32, Record), IdentityError> {
     let path = dir.join(FILE);
-    match fs::read(&path) {
+    match fs::patiently(|| fs::read(&path)) {
         Ok(bytes) => Record::parse(&path, &bytes),
         Err(error) => Err(IdentityError::Unwritable { what: "read", path, error }),
     }
@@ -476,7 +476,7 @@ fn replace(dir: &Path, path: &Path, format: u32, record: &Record) -> io::Result<
     let mut json = serde_json::to_vec_pretty(&envelope)?;
     json.push(b'\n');
     let temporary = dir.join(TEMPORARY);
-    let mut file = File::create(&temporary)?;
+    let mut file = fs::patiently(|| File::create(&temporary))?;
     file.write_all(&json)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
@@ -491,7 +491,7 @@ struct EnvelopeRef<'a> {
 }
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    fs::patiently(|| File::open(dir))?.sync_all()
 }
 
 #[cfg(test)]
