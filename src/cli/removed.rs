@@ -12,7 +12,7 @@ use tower::service_fn;
 
 use crate::{
     error::ClusterError,
-    net::{serve::Listener, tls::Tls},
+    net::{LIVE_PATH, serve::Listener, tls::Tls},
     types::config::{NetworkTuning, TlsConfig},
 };
 
@@ -33,7 +33,7 @@ pub(super) enum WhenRemoved {
 pub(super) async fn wait(listen: SocketAddr, tls: Option<&TlsConfig>) -> Result<(), ClusterError> {
     let answer = service_fn(async |request: Request<_>| {
         let mut answer = Response::new(String::new());
-        if request.uri().path() != "/livez" {
+        if request.uri().path() != LIVE_PATH {
             *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         }
         Ok::<_, Infallible>(answer)

@@ -127,11 +127,19 @@ pub(crate) fn check_entry<B>(mut request: Request<B>) -> Request<B> {
 #[cfg(not(madsim))]
 fn may_stay<B>(request: &Request<B>) -> bool {
     let Some(visitor) = request.extensions().get::<Visitor>() else { return true };
-    let agent = request.headers().get(USER_AGENT);
-    if agent.is_some_and(|agent| agent.as_bytes().starts_with(MEMBER_AGENT.as_bytes())) {
+    if is_of_member(request) {
         visitor.is_member();
     }
     visitor.takes_place()
+}
+
+/// Whether a call says that another member makes it.
+#[cfg(not(madsim))]
+pub(super) fn is_of_member<B>(request: &Request<B>) -> bool {
+    request
+        .headers()
+        .get(USER_AGENT)
+        .is_some_and(|agent| agent.as_bytes().starts_with(MEMBER_AGENT.as_bytes()))
 }
 
 /// How to reach `address` (`HOST:PORT`).

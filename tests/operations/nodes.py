@@ -56,7 +56,9 @@ class Nodes(contextlib.ExitStack):
         return json.loads(subprocess.run(self.command("status"), capture_output=True).stdout or "{}")
 
     def bench(self, clients, seconds):
-        return self.spawn(self.command("bench", f"--clients={clients}", f"--seconds={seconds}"), stdout=subprocess.PIPE)
+        # Clients would have machines of their own: hundreds of them must not keep the nodes from the processor.
+        line = ["nice", *self.command("bench", f"--clients={clients}", f"--seconds={seconds}")]
+        return self.spawn(line, stdout=subprocess.PIPE)
 
     def logged(self, words):
         return [line for log in self.directory.glob("*.log") for line in log.read_text().splitlines() if words in line]

@@ -7,10 +7,7 @@
 use std::{
     io,
     pin::Pin,
-    sync::{
-        Arc, Mutex, OnceLock, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, OnceLock, Weak},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -26,12 +23,12 @@ use tokio::{
 use tonic::{codegen::http, transport::server::Connected};
 
 use super::{
-    silence::Silence,
+    silence::{Asker, Silence},
     socket::{Accepted, Socket},
 };
 use crate::{
     limits::{CONNECTIONS_MAX, NEWCOMERS_MAX},
-    net::tls::Tls,
+    net::{serve::is_of_member, tls::Tls},
     runtime::fs,
 };
 
@@ -40,6 +37,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often it is said that connections are refused.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
 
+/// Connections beyond so many are the crowd.
+const BEFORE_CROWD: usize = 256;
 /// With fewer places the operator is told.
 const PLACES_FEW: usize = 2048;
 
@@ -51,6 +50,7 @@ pub(crate) struct Admission(Arc<Inner>);
 struct Inner {
     places: Arc<Semaphore>,
     places_max: usize,
+    few: Arc<Semaphore>,
     newcomers_max: usize,
     newcomers: Mutex<Vec<Newcomer>>,
     refused: Counter,
@@ -96,7 +96,8 @@ impl Admission {
     fn with_places(places_max: usize, newcomers_max: usize, refused: Counter) -> Self {
         let places = Arc::new(Semaphore::new(places_max));
         let (newcomers, said) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { places, places_max, newcomers_max, newcomers, refused, said }))
+        let few = Arc::new(Semaphore::new(BEFORE_CROWD));
+        Self(Arc::new(Inner { places, few, places_max, newcomers_max, newcomers, refused, said }))
     }
 
     /// The connections that arrive. What the system cannot give now, it is asked for again later.
@@ -105,7 +106,7 @@ impl Admission {
         listener: TcpListener,
         tls: Option<Tls>,
         ping_round: Duration,
-    ) -> impl Stream<Item = io::Result<Guest>> {
+    ) -> impl Stream<Item = Guest> {
         stream::unfold((self, listener, tls), move |(admission, listener, tls)| async move {
             if admission.0.places.available_permits() == 0 {
                 // A newcomer that has to leave closes its file before another one is opened.
@@ -116,7 +117,7 @@ impl Admission {
                     Ok((stream, _)) => {
                         let guest =
                             admission.receive(Accepted::new(stream, tls.as_ref()), Silence::new(ping_round));
-                        return Some((Ok(guest), (admission, listener, tls)));
+                        return Some((guest, (admission, listener, tls)));
                     }
                     // The other side gave up meanwhile.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -132,7 +133,8 @@ impl Admission {
     fn receive(&self, stream: Accepted, silence: Silence) -> Guest {
         let visitor = Visitor { admission: self.clone(), place: Arc::default(), shown: Arc::default() };
         let end = if visitor.takes_place() { None } else { Some(self.wait(&visitor)) };
-        Guest { stream, silence, visitor, end }
+        let among_few = Arc::clone(&self.0.few).try_acquire_owned().ok();
+        Guest { stream, silence, among_few, visitor, end }
     }
 
     /// Lets a connection wait for what it turns out to be, in the place of the oldest if need be.
@@ -176,7 +178,7 @@ pub(crate) struct Visitor {
 /// What the other side has shown of itself.
 #[derive(Debug, Default)]
 struct Shown {
-    has_asked: AtomicBool,
+    asker: OnceLock<Asker>,
     /// Whom its certificate was made for.
     user: OnceLock<String>,
 }
@@ -184,7 +186,10 @@ struct Shown {
 /// Tells a request's connection that it is in use.
 pub(super) fn note<B>(request: http::Request<B>) -> http::Request<B> {
     if let Some(visitor) = request.extensions().get::<Visitor>() {
-        visitor.shown.has_asked.store(true, Relaxed);
+        visitor
+            .shown
+            .asker
+            .get_or_init(|| if is_of_member(&request) { Asker::Member } else { Asker::Client });
     }
     request
 }
@@ -220,12 +225,18 @@ impl Visitor {
 pub(super) struct Guest {
     stream: Accepted,
     silence: Silence,
+    among_few: Option<OwnedSemaphorePermit>,
     visitor: Visitor,
     /// Completes where a newcomer has to leave.
     end: Option<oneshot::Receiver<()>>,
 }
 
 impl Guest {
+    /// Whether there were many others when it came.
+    pub(super) fn is_of_crowd(&self) -> bool {
+        self.among_few.is_none()
+    }
+
     fn socket(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Socket>>> {
         self.stream.poll_open(context, &self.visitor.shown.user)
     }
@@ -262,14 +273,15 @@ impl AsyncRead for Guest {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
         }
+        let before = into.filled().len();
         let read = match self.socket(context)? {
             Poll::Ready(socket) => socket.poll_read(context, into),
             Poll::Pending => Poll::Pending,
         };
         let Self { silence, visitor, stream, .. } = &mut *self;
         if read.is_ready() {
-            silence.heard();
-        } else if silence.is_too_long(context, || visitor.shown.has_asked.load(Relaxed)) {
+            silence.heard(&into.filled()[before..]);
+        } else if silence.is_too_long(context, visitor.shown.asker.get().copied()) {
             *stream = Accepted::Ended;
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }

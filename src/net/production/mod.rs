@@ -5,8 +5,17 @@ mod dial;
 mod silence;
 mod socket;
 
-use std::{convert::Infallible, future::Future, time::Duration};
+use std::{
+    convert::Infallible,
+    future::{Future, pending},
+    io,
+    pin::pin,
+    time::Duration,
+};
 
+use futures_util::StreamExt as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Request, Response, Status,
     service::Routes,
@@ -18,7 +27,7 @@ use tower::{
     util::{MapRequestLayer, MapResponseLayer},
 };
 
-use self::admission::Admission;
+use self::admission::{Admission, Guest};
 use crate::{
     error::{ClusterError, ErrorCode},
     net::{
@@ -39,6 +48,11 @@ pub(crate) use self::{
 };
 pub(crate) use tokio::net::TcpListener;
 
+/// A crowd is pinged so many times less often, and has so many times as long to answer: thousands of pings a second would
+/// take the processor from those who work.
+const CROWD_INTERVALS: u32 = 30;
+const CROWD_TIMEOUTS: u32 = 10;
+
 /// Answers calls until `shutdown` is done, then lets those under way finish.
 ///
 /// # Errors
@@ -50,21 +64,47 @@ pub(crate) async fn serve(
     network: &NetworkTuning,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let server = Server::builder()
+    lengthen_queue(&listener);
+    let (interval, timeout) = (network.keep_alive_interval, network.keep_alive_timeout);
+    let incoming = Admission::new(refused).incoming(listener, tls.cloned(), interval.saturating_add(timeout));
+    let ((to_few, few), (to_crowd, crowd)) = (mpsc::channel(1), mpsc::channel(1));
+    let accepting = async move {
+        let mut incoming = pin!(incoming.take_until(shutdown));
+        while let Some(guest) = incoming.next().await {
+            let to = if guest.is_of_crowd() { &to_crowd } else { &to_few };
+            // A server that has ended tells why.
+            let _ = to.send(Ok(guest)).await;
+        }
+        Ok(())
+    };
+    let routes: Routes =
+        routes.into_axum_router().route_service(BUSY_PATH, service_fn(async |_| busy())).into();
+    let seldom = (interval.saturating_mul(CROWD_INTERVALS), timeout.saturating_mul(CROWD_TIMEOUTS));
+    let served = tokio::try_join!(
+        accepting,
+        answer(few, routes.clone(), (interval, timeout)),
+        answer(crowd, routes, seldom)
+    );
+    served.map(drop).map_err(|error| ServeError::Ended { address, problem: whole_story(&error) })
+}
+
+/// Serves connections until no more can come, then lets the calls under way finish. A server pings all of them alike.
+async fn answer(
+    guests: mpsc::Receiver<io::Result<Guest>>,
+    routes: Routes,
+    (ping_interval, ping_timeout): (Duration, Duration),
+) -> Result<(), Error> {
+    let mut server = Server::builder()
         // Whoever scrapes the figures speaks no gRPC.
         .accept_http1(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .http2_keepalive_interval(Some(network.keep_alive_interval))
-        .http2_keepalive_timeout(Some(network.keep_alive_timeout));
-    lengthen_queue(&listener);
-    let ping_round = network.keep_alive_interval.saturating_add(network.keep_alive_timeout);
-    let incoming = Admission::new(refused).incoming(listener, tls.cloned(), ping_round);
-    let ended = |error: Error| ServeError::Ended { address, problem: whole_story(&error) };
-    let server = server.layer(MapRequestLayer::new(|request| check_entry(admission::note(request))));
-    let mut server = server.layer(MapResponseLayer::new(code_refusal));
-    let routes = routes.into_axum_router().route_service(BUSY_PATH, service_fn(async |_| busy())).into();
-    server.add_routes(routes).serve_with_incoming_shutdown(incoming, shutdown).await.map_err(ended)
+        .http2_keepalive_interval(Some(ping_interval))
+        .http2_keepalive_timeout(Some(ping_timeout))
+        .layer(MapRequestLayer::new(|request| check_entry(admission::note(request))))
+        .layer(MapResponseLayer::new(code_refusal));
+    // Without a signal, even one that never comes, it would not wait for its connections.
+    server.add_routes(routes).serve_with_incoming_shutdown(ReceiverStream::new(guests), pending()).await
 }
 
 fn busy() -> Result<tonic::codegen::http::Response<String>, Infallible> {
