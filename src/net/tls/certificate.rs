@@ -81,3 +81,19 @@ fn field(certificate: &[u8], place: usize) -> Option<Vec<u8>> {
 fn items(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
     yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|item| item.read_der())).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_tenth_of_a_life_is_warned_of() {
+        let on_day = |day: u64| {
+            let from = clock::time_of_day().as_secs() - day * 86_400;
+            Validity { from, until: from + 100 * 86_400 }.warning().unwrap_or_default()
+        };
+        assert_eq!(on_day(89), "");
+        assert!(on_day(91).starts_with("expires at "));
+        assert!(on_day(101).starts_with("expired at "));
+    }
+}
