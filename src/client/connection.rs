@@ -5,9 +5,10 @@ use std::{
     fmt,
     future::Future,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use kotoba_db_cluster_proto::v1;
@@ -36,6 +37,9 @@ use crate::{
         entities::{change_from_wire, marks_to_wire},
     },
 };
+
+/// How often a client that has left the nodes it was given tries one of them.
+const COME_BACK: Duration = Duration::from_secs(5);
 
 /// What a write came to. Prints as the entity's CID.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,6 +129,10 @@ pub(super) struct Shared {
     routes: Mutex<Routes>,
     /// Where calls that may go anywhere begin; moves on when a node fails.
     preferred: Mutex<usize>,
+    /// How many of the first addresses the client was given: it takes those for the near ones.
+    endpoints: usize,
+    /// Those are being watched, because calls go to another node.
+    is_away: AtomicBool,
     /// The cluster is being asked for its nodes.
     refreshing: AtomicBool,
     takes_marks: AtomicBool,
@@ -180,12 +188,14 @@ impl Client {
         endpoints.iter().try_for_each(|endpoint| check_address(endpoint))?;
         let session = Session::new(options.client_id.clone())?;
         let channels = Channels::new(options.connect_timeout, options.tls.as_ref(), signature)?;
-        let routes = Mutex::new(Routes::new(endpoints));
+        let routes = Routes::new(endpoints);
         let refreshing = AtomicBool::new(false);
         let shared = Shared {
             options,
             channels,
-            routes,
+            endpoints: routes.addresses().len(),
+            is_away: AtomicBool::new(false),
+            routes: Mutex::new(routes),
             preferred: Mutex::new(0),
             refreshing,
             takes_marks: AtomicBool::new(false),
@@ -611,6 +621,32 @@ impl Client {
         let count = routes.addresses().len();
         if routes.addresses()[*preferred % count] == address {
             *preferred = (*preferred + 1) % count;
+        }
+        if *preferred >= self.shared.endpoints && !self.shared.is_away.swap(true, Ordering::AcqRel) {
+            tokio::spawn(Self::come_back(Arc::downgrade(&self.shared), Arc::clone(&self.session)));
+        }
+    }
+
+    /// Returns to a node that the client was given as soon as one is in touch with the cluster: others may be a region away.
+    async fn come_back(shared: Weak<Shared>, session: Arc<Session>) {
+        let call =
+            |mut service: Service| async move { service.list_members(v1::ListMembersRequest {}).await };
+        for turn in 0.. {
+            sleep(COME_BACK).await;
+            let Some(shared) = shared.upgrade() else { return };
+            let client = Self { session: Arc::clone(&session), shared };
+            let (endpoint, current) = (turn % client.shared.endpoints, client.target(None));
+            let listed = client.ask_node(&client.addresses()[endpoint], &call).await;
+            // The address may be another cluster's by now.
+            let is_back =
+                listed.is_ok_and(|list| list.members.iter().any(|member| member.address == current));
+            let mut preferred = lock(&client.shared.preferred);
+            if is_back {
+                *preferred = endpoint;
+            }
+            if *preferred < client.shared.endpoints {
+                return client.shared.is_away.store(false, Ordering::Release);
+            }
         }
     }
 }
