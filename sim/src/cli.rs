@@ -10,6 +10,7 @@ mod named;
 mod output;
 mod program;
 mod recording;
+mod regions;
 mod replay;
 mod report;
 mod run;
@@ -53,6 +54,8 @@ enum Command {
     Mutants(mutants::Arguments),
     /// Run the regression cases: runs that failed once.
     Corpus(corpus::Arguments),
+    /// Measure the whole program in three regions, 40 and 120 ms apart, and through the loss of each.
+    Regions(regions::Arguments),
     /// Print the hash of a run.
     #[command(hide = true)]
     Hash(hash::Arguments),
@@ -119,6 +122,7 @@ pub fn main() -> ExitCode {
         Command::Shrink(arguments) => shrink::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Mutants(arguments) => mutants::run(&arguments),
+        Command::Regions(arguments) => regions::run(&arguments),
         Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Hash(arguments) => hash::run(&arguments),
     })

@@ -38,7 +38,7 @@ pub(super) fn failure(run: &Run) -> Result<Option<String>, CommandError> {
     Ok(told.outcome.failure.map(|failure| format!("{}: {}", failure.check, failure.message)))
 }
 
-fn conclude(Told { outcome, .. }: &Told) {
+pub(super) fn conclude(Told { outcome, .. }: &Told) {
     let (events, seconds, trace) = (outcome.events, outcome.simulated_seconds, &outcome.trace);
     output::message(&format!("{events} events, {seconds:.1} s, hash {trace}"));
     if let Some(failure) = &outcome.failure {

@@ -159,6 +159,12 @@ impl Engine {
         self
     }
 
+    /// The same in three regions, in place of drawn faults.
+    pub(crate) fn in_regions(mut self) -> Self {
+        self.options.push("--regions".to_owned());
+        self
+    }
+
     fn unstarted(&self, error: io::Error) -> LaunchError {
         LaunchError::Unstarted { program: self.program.clone(), error }
     }

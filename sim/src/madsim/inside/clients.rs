@@ -134,7 +134,7 @@ fn create(key: &str, value: &str) -> v1::Operation {
     v1::Operation { kind: Some(kind) }
 }
 
-fn update(cid: &str, value: &str) -> v1::Operation {
+pub(super) fn update(cid: &str, value: &str) -> v1::Operation {
     let node = v1::UpdateNode { cid: cid.into(), properties: properties(value), ..v1::UpdateNode::default() };
     v1::Operation { kind: Some(v1::operation::Kind::UpdateNode(node)) }
 }

@@ -20,6 +20,7 @@ use super::{
     host::Ears,
     overseer::Overseer,
     profile::Profile,
+    regions::Region,
     transactions::leftovers::Stores,
     wire::Wires,
 };
@@ -375,6 +376,9 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
         .tuning(tuning(&plan.profile, plan.number))
         .data_dir(DATA)
         .peers(plan.peers.clone());
+    if plan.profile.regions {
+        builder = builder.zone(format!("{:?}", Region::of_node(plan.number)));
+    }
     if plan.profile.tls {
         builder = builder.tls(tls_files());
     }
@@ -401,6 +405,9 @@ fn tuning(profile: &Profile, node: u8) -> Tuning {
         },
         ..Tuning::default()
     };
+    if profile.regions {
+        tuning.raft = Region::of_node(node).tuning();
+    }
     tuning.log.segment_bytes = 4 << 20;
     tuning.store.persist_interval = profile.persist_interval;
     tuning.network.snapshot_bytes_per_second = profile.snapshot_bytes_per_second;

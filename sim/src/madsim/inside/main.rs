@@ -28,6 +28,9 @@ struct Arguments {
     /// With clients that run transactions.
     #[arg(long)]
     transactions: bool,
+    /// Three regions far apart, and the loss of each, in place of drawn faults.
+    #[arg(long, conflicts_with_all = ["transactions", "benchmark"])]
+    regions: bool,
     /// The share of messages that replicate something and are lost.
     #[arg(long, default_value = "0")]
     failure_rate: FailureRate,
@@ -45,8 +48,17 @@ struct Arguments {
 /// Runs the program.
 #[must_use]
 pub fn main() -> ExitCode {
-    let Arguments { seed, mutant, benchmark, transactions, failure_rate, history, scheduled, tell_choices } =
-        Arguments::parse();
+    let Arguments {
+        seed,
+        mutant,
+        benchmark,
+        transactions,
+        regions,
+        failure_rate,
+        history,
+        scheduled,
+        tell_choices,
+    } = Arguments::parse();
     log_to_stderr();
     if let Some(mutant) = mutant
         && !activate(&mutant)
@@ -66,7 +78,7 @@ pub fn main() -> ExitCode {
         }
     };
     let setup = Setup { scale, failure_rate, ..Setup::default() };
-    let mut outcome = run(&Settings { seed, setup, transactions, schedule, history });
+    let mut outcome = run(&Settings { seed, setup, transactions, regions, schedule, history });
     if !tell_choices {
         outcome.choices = Schedule::default();
     }

@@ -13,6 +13,7 @@ mod main;
 mod operator;
 mod overseer;
 mod profile;
+mod regions;
 mod registers;
 mod run;
 mod scenario;

@@ -43,6 +43,8 @@ pub(super) struct Profile {
     pub(super) snapshot_bytes_per_second: u64,
     /// Whether there are clients that run transactions.
     pub(super) transactions: bool,
+    /// Whether the nodes stand in three regions.
+    pub(super) regions: bool,
 }
 
 impl Profile {
@@ -57,7 +59,14 @@ impl Profile {
         let tls = pick(&[0, 0, 1]) == 1;
         let persist_interval = Duration::from_millis(pick(&[2_000, 500, 10_000]));
         let snapshot_bytes_per_second = pick(&[0, 0, 1 << 20]);
-        Self { shared, tls, persist_interval, snapshot_bytes_per_second, transactions: false }
+        Self { shared, tls, persist_interval, snapshot_bytes_per_second, transactions: false, regions: false }
+    }
+
+    /// Five nodes in three regions, where nothing breaks by chance.
+    pub(super) fn of_regions() -> Self {
+        let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
+        (calm.shared.hosts, calm.shared.groups) = (5, 4);
+        Self { regions: true, ..calm }
     }
 
     /// The same with transactions: they need several partitions, and take the place of some clients.

@@ -41,6 +41,8 @@ pub struct Settings {
     pub setup: Setup,
     /// Whether there are clients that run transactions.
     pub transactions: bool,
+    /// Whether the run is that of three regions.
+    pub regions: bool,
     /// The choices to make, where they are not those of the seed.
     pub schedule: Option<Schedule>,
     /// A file for what clients asked and were told.
@@ -85,7 +87,7 @@ fn cpu_seconds() -> f64 {
 }
 
 fn simulate(settings: Settings, certificates: Certificates) -> (Outcome, Report) {
-    let Settings { seed, setup, transactions, schedule, history } = settings;
+    let Settings { seed, setup, transactions, regions, schedule, history } = settings;
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
         None => Box::new(Seeded::new(seed)),
@@ -94,6 +96,7 @@ fn simulate(settings: Settings, certificates: Certificates) -> (Outcome, Report)
     let mut choices = Chooser::new(recorder);
     let profile = Profile::draw(&mut choices, setup);
     let profile = if transactions { profile.with_transactions() } else { profile };
+    let profile = if regions { Profile::of_regions() } else { profile };
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
     let overseer = Overseer::default();

@@ -21,6 +21,7 @@ use super::{
     operator::Operator,
     overseer::Overseer,
     profile::{Conditions, Profile},
+    regions,
     registers::Ask,
     transactions::Tellers,
     verdict::{self, Judged},
@@ -65,6 +66,10 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
     simulator::<Wires>().ask(is_halted, run.conditions.clone());
     let cluster = Cluster::start(&run.profile, handle, (ears, overseer.clone()), &run.certificates);
     madsim::task::spawn(Arc::clone(&cluster).look_after());
+    if run.profile.regions {
+        let failure = regions::play(&cluster, &run.certificates).await.err();
+        return Report { faults: cluster.faults(), situations: met(&cluster), failure };
+    }
     let judged = Stage { cluster: Arc::clone(&cluster), overseer, run }.play().await;
     let mut report = Report { faults: cluster.faults(), situations: met(&cluster), failure: None };
     match judged {

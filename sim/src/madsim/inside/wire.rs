@@ -27,7 +27,7 @@ use madsim::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::profile::Conditions;
+use super::{profile::Conditions, regions::Region};
 
 /// Bytes on their way in one direction of a connection, at most.
 const PIPE_BYTES_MAX: usize = 4 << 20;
@@ -52,6 +52,7 @@ struct State {
     nodes: BTreeMap<IpAddr, NodeId>,
     addresses: BTreeMap<NodeId, IpAddr>,
     lives: BTreeMap<NodeId, Life>,
+    regions: BTreeMap<NodeId, Region>,
     listeners: BTreeMap<SocketAddr, Listening>,
     /// Directions in which nothing gets through.
     cut: BTreeSet<(NodeId, NodeId)>,
@@ -138,6 +139,11 @@ impl Wires {
         let mut state = self.state();
         state.nodes.insert(ip, node);
         state.addresses.insert(node, ip);
+    }
+
+    /// A machine stands in a region.
+    pub(super) fn place(&self, node: NodeId, region: Region) {
+        self.state().regions.insert(node, region);
     }
 
     /// Lets nothing through from one node to another.
@@ -234,7 +240,11 @@ impl Wires {
         over || is_halted.is_some_and(|is_halted| is_halted(node))
     }
 
-    fn latency(&self) -> Duration {
+    fn latency(&self, from: NodeId, to: NodeId) -> Duration {
+        let region = |node| self.state().regions.get(&node).copied();
+        if let Some((from, to)) = region(from).zip(region(to)) {
+            return from.round_trip(to) / 2;
+        }
         let mut rng = self.0.rng.clone();
         let conditions = self.state().conditions.clone();
         let delay = conditions.map_or(Duration::ZERO, |conditions| conditions.delay(&mut rng));
@@ -273,7 +283,7 @@ impl Wires {
         let life = self.life(from);
         loop {
             poll_fn(|context| self.poll_way(from, other, context)).await;
-            let time = self.latency() + self.latency();
+            let time = self.latency(from, other) + self.latency(other, from);
             self.0.time.sleep(time).await;
             if self.is_mute(from, life) {
                 std::future::pending::<()>().await;
@@ -451,7 +461,7 @@ impl AsyncWrite for Endpoint {
             return Poll::Ready(Ok(bytes.len()));
         }
         let now = self.wires.now();
-        let latency = self.wires.latency();
+        let latency = self.wires.latency(self.write.from, self.write.to);
         // The news that the other side is gone comes from there.
         let deaf = self.wires.is_cut(self.write.to, self.write.from);
         let mut flow = self.write.flow();
@@ -489,7 +499,7 @@ impl Endpoint {
         if self.wires.is_mute(self.owner, self.life) {
             return;
         }
-        let at = self.wires.now() + self.wires.latency();
+        let at = self.wires.now() + self.wires.latency(self.write.from, self.write.to);
         let mut flow = self.write.flow();
         let at = at.max(flow.last_due.unwrap_or(at));
         flow.ended.get_or_insert(at);
@@ -505,7 +515,7 @@ impl Drop for Endpoint {
         }
         self.finish();
         // Whoever still sends to this side hears that nobody reads.
-        let at = self.wires.now() + self.wires.latency();
+        let at = self.wires.now() + self.wires.latency(self.write.from, self.write.to);
         break_at(&self.read, at);
     }
 }
