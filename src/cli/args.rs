@@ -692,6 +692,9 @@ pub(super) enum RecoverCommand {
         /// The plan's text about what is missing.
         #[arg(long, value_name = "TEXT")]
         confirm: String,
+        /// Keep all of a transaction or nothing, and give up the latest writes for that. For directories of learners.
+        #[arg(long)]
+        consistent: bool,
         /// The directory to write the backup to.
         #[arg(value_name = "DIRECTORY", default_value = "recovered")]
         backup: PathBuf,

@@ -11,15 +11,24 @@ use crate::{
 pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
     match command {
         RecoverCommand::Plan { directories } => plan(&directories),
-        RecoverCommand::Apply { plan, confirm, backup } => {
+        RecoverCommand::Apply { plan, confirm, consistent, backup } => {
             let plan = Plan::read(&plan)?;
             if confirm != plan.confirm {
                 let what = format!("this plan needs --confirm {:?}, not {confirm:?}", plan.confirm);
                 return Err(ClusterError::new(ErrorCode::Usage, what));
             }
             let progress = Progress::new("recover", plan.partitions.len() as u64);
-            plan.carry_out(&backup, || progress.one_more())?;
-            drop(progress);
+            if consistent {
+                let left_out = plan.carry_out_consistent(&backup, || progress.one_more())?;
+                drop(progress);
+                output::message(&format!(
+                    "left out for consistency: {} versions, and {} log entries that were not applied",
+                    left_out.versions, left_out.entries
+                ));
+            } else {
+                plan.carry_out(&backup, || progress.one_more())?;
+                drop(progress);
+            }
             output::line(&backup.display().to_string())?;
             output::message(&format!(
                 "start a new cluster from it:  kotoba-cluster restore {} --node-id=…",
@@ -43,5 +52,9 @@ fn plan(directories: &[PathBuf]) -> Result<ExitCode, ClusterError> {
         plan.partitions.len(),
         plan.confirm
     ));
+    let is_nothing_lost = plan.partitions.iter().all(|planned| planned.from.is_some());
+    if is_nothing_lost && plan.partitions.iter().any(|planned| !planned.complete) {
+        output::message("the latest transactions may be there in part; --consistent leaves those out");
+    }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,11 +1,12 @@
 //! A partition's snapshot as it was below a number: what makes the files of a backup one state of the cluster.
 //!
 //! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that number was
-//! let in and had waited for the rows that were locked then.
+//! let in and had waited for the rows that were locked then, or be [complete below](complete_below) the number.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::Read,
+    ops::ControlFlow,
 };
 
 use bytes::Bytes;
@@ -19,10 +20,10 @@ use crate::{
         session,
         single::Report,
         snapshot::{self, ImportError},
-        transaction::parse_clock,
+        transaction::{Intent, clock_of, parse_clock},
     },
     raft::{GroupId, Index},
-    storage::graph_store::StoreError,
+    storage::graph_store::{KeyRange, Order, ReadView, StoreError},
     txn::Timestamp,
 };
 
@@ -82,6 +83,21 @@ impl Cut {
         Ok(cut)
     }
 
+    /// How many versions of the surveyed snapshot are left out.
+    ///
+    /// # Errors
+    /// Where it is damaged.
+    pub fn versions_left_out(&self, group: GroupId, reader: &mut impl Read) -> Result<u64, ImportError> {
+        let mut count = 0;
+        snapshot::each_item(group, reader, |key, value| {
+            if content::split_key(&key).is_some() {
+                count += u64::from(self.keep(&key, Bytes::copy_from_slice(value))?.is_none());
+            }
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
     fn is_later(&self, index: Index, number: Option<Timestamp>) -> bool {
         match number {
             Some(number) => self.below.is_some_and(|below| number >= below),
@@ -105,4 +121,33 @@ impl Cut {
         };
         Ok(stays.then_some(value))
     }
+}
+
+/// A replica, however far behind, has its part of every transaction over several partitions below this number.
+///
+/// A transaction draws its number after it has locked its rows. So one that has not locked them here yet gets a number above
+/// the clock, and one whose rows are still locked got a number above its age and above the clock of that moment.
+///
+/// # Errors
+/// Where the store fails or a row is damaged.
+pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
+    let table = |table| KeyRange::prefix(&rows::key(group, table, &[]));
+    let mut locks = Vec::new();
+    view.scan(&table(INTENT), Order::Ascending, &mut |_, row| {
+        locks.push(Intent::parse(row).map(|intent| (intent.since, intent.holder.attempt.age)));
+        ControlFlow::Continue(())
+    })?;
+    let mut complete = clock_of(view, group)?;
+    for (since, age) in locks.into_iter().collect::<Result<BTreeSet<_>, _>>()? {
+        let (locked, mut clock) = (rows::key(group, CLOCK, &[&since.to_be_bytes()]), Ok(Timestamp::ZERO));
+        view.scan(&table(CLOCK), Order::Descending, &mut |key, row| {
+            if key[..] >= locked[..] {
+                return ControlFlow::Continue(());
+            }
+            clock = parse_clock(row);
+            ControlFlow::Break(())
+        })?;
+        complete = complete.min(clock?.max(age));
+    }
+    Ok(Timestamp(complete.0 + 1))
 }

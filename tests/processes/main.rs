@@ -34,6 +34,7 @@ mod read_terms;
 mod recover;
 mod reflection;
 mod refused_values;
+mod regions;
 mod released;
 mod slow_snapshots;
 mod spread_leaders;

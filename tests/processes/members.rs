@@ -17,7 +17,7 @@ const GAP_MAX: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Runs `member ...` to its end, however long partitions take to move.
-    async fn member(&self, args: &[&str]) -> Finished {
+    pub(crate) async fn member(&self, args: &[&str]) -> Finished {
         let endpoints = self.addresses().join(",");
         let line = [&["member"], args, &["--output", "json", "--endpoints", &endpoints]].concat();
         run_within(&line, MOVES).await
@@ -31,7 +31,7 @@ impl Cluster {
     }
 
     /// The same with further options. Returns what is said of the node, too.
-    async fn join_with(&mut self, id: &str, options: &[&str]) -> (usize, Value) {
+    pub(crate) async fn join_with(&mut self, id: &str, options: &[&str]) -> (usize, Value) {
         let address = crate::harness::free_address();
         let line = [&["add", id, &address], options].concat();
         let announced = self.member(&[&line[..], &["--no-wait"]].concat()).await.success().json();

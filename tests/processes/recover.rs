@@ -82,6 +82,9 @@ async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     let (plan, backup) = (cluster.path("plan.json"), cluster.path("recovered"));
     fs::write(&plan, &planned.stdout).expect("a file of ours");
     let (plan, to) = (plan.to_string_lossy(), backup.to_string_lossy());
+    let consistent =
+        ["recover", "apply", "--consistent", "--plan", &plan, "--confirm", "1 partitions are lost", &to];
+    run(&consistent).await.refused(2, "KDB-0001");
     run(&["recover", "apply", "--plan", &plan, "--confirm", "1 partitions are lost", &to]).await.success();
 
     cluster.nodes[0].data_dir.set_extension("recovered");

@@ -100,6 +100,24 @@ fn readers_see_what_was_written_below_their_number() {
 }
 
 #[test]
+fn a_replica_is_complete_up_to_its_clock_or_its_oldest_lock() {
+    let mut partition = Partition::new();
+    let lock = |age, name| Entry::Lock { holder: holder(age, ELSEWHERE), writes: vec![first(name).1] };
+    for (entry, below) in [
+        (Entry::Advance(Timestamp(5)), 6),
+        (lock(2, "a"), 6),
+        (lock(8, "b"), 6),
+        (Entry::Advance(Timestamp(12)), 6),
+        (Entry::Finish { attempt: attempt(2), decision: Some(Timestamp(7)) }, 9),
+        (Entry::Finish { attempt: attempt(8), decision: None }, 13),
+    ] {
+        partition.enter(&entry);
+        let found = crate::graph::cut::complete_below(&partition.bench.store, GROUP).unwrap();
+        assert_eq!(found, Timestamp(below), "after {entry:?}");
+    }
+}
+
+#[test]
 fn a_locked_row_waits_for_its_home() {
     let mut partition = Partition::new();
     let (node, create) = first("a");

@@ -165,6 +165,16 @@ fn unusable(path: &Path, problem: &impl std::fmt::Display) -> ClusterError {
     ClusterError::new(ErrorCode::Backup, format!("{}: {problem}", path.display()))
 }
 
+/// Has a new cluster create its constraints again, under a version above this one.
+fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), ClusterError> {
+    let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
+    catalogue.version = catalogue.version.max(above) + 1;
+    catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
+    let (read, value) = (registers.version(), catalogue.encode());
+    registers.apply(RegisterChange { register: Register::Catalogue, read, writer: 0, value });
+    Ok(())
+}
+
 /// A complete backup that was found sound.
 pub(crate) struct Backup<'a> {
     dir: &'a Path,
@@ -213,14 +223,10 @@ impl<'a> Backup<'a> {
     /// refuse writers who know earlier constraints than they do.
     fn meta(&self, first: MetaGroup) -> Result<MetaGroup, ClusterError> {
         let mut registers = self.registers.clone();
-        let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
-        if self.cuts.iter().any(|cut| cut.constraints != catalogue.version) {
-            catalogue.version =
-                self.cuts.iter().map(|cut| cut.constraints).fold(catalogue.version, u64::max) + 1;
+        let version = Catalogue::decode(registers.get(Register::Catalogue))?.version;
+        if self.cuts.iter().any(|cut| cut.constraints != version) {
             // Until partitions have heard of them, single writes are not checked.
-            catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
-            let (read, value) = (registers.version(), catalogue.encode());
-            registers.apply(RegisterChange { register: Register::Catalogue, read, writer: 0, value });
+            renew_constraints(&mut registers, self.cuts.iter().map(|cut| cut.constraints).fold(0, u64::max))?;
         }
         let numbers = self.cuts.iter().map(|cut| cut.clock.0).max().unwrap_or(0);
         Ok(MetaGroup::new(first.into_state(), self.level).with(numbers, registers))

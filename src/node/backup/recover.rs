@@ -8,6 +8,8 @@
 //! if a majority is left: it could have been elected (Ongaro's thesis, 3.6). All of its entries are applied: the last of
 //! them may never have been acknowledged, which no client can tell from an answer that got lost.
 
+mod consistent;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -85,6 +87,10 @@ impl PlannedPartition {
     pub(crate) fn sentence(&self) -> String {
         let Self { partition, term, index, copies, voters, .. } = self;
         match &self.from {
+            Some(from) if *copies == 0 => format!(
+                "partition {partition}: none of {voters} voters is left; the learner in {} goes to entry {index} of term {term}",
+                from.display()
+            ),
             Some(from) => format!(
                 "partition {partition}: {copies} of {voters} copies are left; the one in {} goes to entry {index} of \
                  term {term}",
@@ -207,6 +213,15 @@ impl Survivors {
             .ok_or_else(|| ClusterError::new(ErrorCode::Usage, "there is no data directory to recover from"))
     }
 
+    /// The latest constraints and users.
+    fn registers(&self) -> Registers {
+        self.0
+            .iter()
+            .map(|survivor| survivor.registers.clone())
+            .max_by_key(Registers::version)
+            .unwrap_or_default()
+    }
+
     fn plan_for(&self, partition: PartitionId) -> Result<PlannedPartition, ClusterError> {
         let mut sound = Vec::new();
         for survivor in &self.0 {
@@ -302,16 +317,21 @@ impl Plan {
         if plan.format == FORMAT { Ok(plan) } else { Err(failed(format!("it has format {}", plan.format))) }
     }
 
-    /// Makes a backup of what is left. `progress` hears of each partition.
-    ///
-    /// # Errors
-    /// Where the directories are not as they were when it was made, or the backup cannot be written.
-    pub(crate) fn carry_out(&self, backup: &Path, progress: impl Fn()) -> Result<(), ClusterError> {
+    fn survivors(&self) -> Result<Survivors, ClusterError> {
         let survivors = Survivors::open(&self.directories)?;
         if survivors.plan()? != *self {
             let what = "the data directories are not as they were when the plan was made";
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
+        Ok(survivors)
+    }
+
+    /// Makes a backup of what is left. `progress` hears of each partition.
+    ///
+    /// # Errors
+    /// Where the directories are not as they were when it was made, or the backup cannot be written.
+    pub(crate) fn carry_out(&self, backup: &Path, progress: impl Fn()) -> Result<(), ClusterError> {
+        let survivors = self.survivors()?;
         let unfinished = Unfinished::begin(backup)?;
         let workshop = unfinished.path().join(WORKSHOP);
         let workbench = TablesStore::open(&workshop, &TablesOptions::default())?;
@@ -325,10 +345,8 @@ impl Plan {
         fs::remove_dir_all(&workshop).map_err(|error| {
             ClusterError::new(ErrorCode::File, format!("{}: {error}", workshop.display()))
         })?;
-        let registers =
-            survivors.0.iter().map(|survivor| survivor.registers.clone()).max_by_key(Registers::version);
         Manifest::new(self.cluster_id.clone(), self.replication_factor, saved)
-            .with(None, &registers.unwrap_or_default())
+            .with(None, &survivors.registers())
             .write(unfinished.path())?;
         unfinished.finish(None, MANIFEST)
     }

@@ -18,6 +18,7 @@ use crate::{
     },
     placement::PartitionId,
     raft::Index,
+    txn::Timestamp,
 };
 
 /// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
@@ -82,6 +83,8 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     }
     /// What transactions have left.
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
+    /// The partition's clock.
+    fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError>;
     /// The partition's whole state as it is now.
     fn snapshot(&self, partition: PartitionId) -> Result<Frames, ClusterError>;
 }

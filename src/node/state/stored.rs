@@ -19,6 +19,7 @@ use crate::{
     placement::PartitionId,
     raft::Index,
     storage::graph_store::{GraphStore, ReadView, StoreError},
+    txn::Timestamp,
     types::Version,
 };
 
@@ -184,6 +185,10 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
 
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {
         self.at_once(partition, |view| left_of(view, partition.group()))
+    }
+
+    fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
+        self.at_once(partition, |view| graph::clock_of(view, partition.group()))
     }
 
     fn snapshot(&self, partition: PartitionId) -> Result<Frames, ClusterError> {

@@ -8,6 +8,7 @@ mod backup;
 mod blocks;
 mod catalogue;
 mod changes;
+mod clocks;
 mod commit;
 mod constraints;
 mod contended;
@@ -109,6 +110,7 @@ impl Transactions {
         transactions.coordinator.errands.get_or_init(|| errands);
         tokio::spawn(singles::run(Arc::downgrade(&transactions), asked));
         tokio::spawn(catalogue::keep(Arc::downgrade(&transactions)));
+        tokio::spawn(clocks::keep_level(Arc::downgrade(&transactions)));
         tokio::spawn(tidy::keep(Arc::downgrade(&transactions)));
         Ok(transactions)
     }

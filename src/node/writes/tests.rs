@@ -109,6 +109,10 @@ impl LocalReads for Living {
         Ok(Left::default())
     }
 
+    fn clock(&self, _: PartitionId) -> Result<crate::txn::Timestamp, ClusterError> {
+        Ok(crate::txn::Timestamp::ZERO)
+    }
+
     fn snapshot(&self, _: PartitionId) -> Result<Frames, ClusterError> {
         Ok(Box::new(std::iter::empty()))
     }

@@ -1,0 +1,150 @@
+//! The region with all voters is lost: its learner answers reads, and a new cluster begins from it.
+
+use std::{collections::BTreeSet, fs, time::Instant};
+
+use kotoba_db_cluster::{
+    Parameters,
+    client::{Client, ClientOptions, ReadFrom, Receipt, v1},
+    query::Value,
+};
+
+use crate::{
+    backup::restore,
+    command::run,
+    harness::{Cluster, PATIENCE, eventually},
+    load::{counter_named, seq_of},
+    transfers::rows,
+};
+
+/// What the node at hand has of a counter.
+async fn read_near(client: &Client, counter: &Receipt) -> Result<(Option<u64>, Option<u64>), String> {
+    let answer = client.entity_answer(&counter.cid, ReadFrom::with(v1::Consistency::Eventual)).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    let seq = answer.entity.and_then(|entity| seq_of(&entity.properties));
+    Ok((seq, answer.staleness.and_then(|told| told.age_millis)))
+}
+
+async fn connect(cluster: &Cluster, node: usize) -> Client {
+    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    Client::connect(vec![cluster.nodes[node].address.clone()], options).await.expect("an address of ours")
+}
+
+/// Counts all counters up in one transaction.
+async fn count_all_to(client: &Client, seq: u64) {
+    let statement = format!("MATCH (n) SET n.seq = {seq}");
+    eventually("commit", PATIENCE, async || {
+        rows(client, &statement, &Parameters::new()).await.map_err(|error| error.to_string())
+    })
+    .await;
+}
+
+async fn until_counted(client: &Client, counter: &Receipt, seq: u64) {
+    eventually("replica that has followed", PATIENCE, async || match read_near(client, counter).await? {
+        (Some(found), Some(_)) if found == seq => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
+    const PARTITIONS: u32 = 8;
+    // Two voters with half of the partitions each, so that the learner can hear of half a transaction.
+    let mut cluster = Cluster::prepare(2, PARTITIONS);
+    for node in 0..2 {
+        let line = [cluster.command_line(node), vec!["--replication-factor=1".to_owned()]].concat();
+        cluster.launch_with(node, &line);
+    }
+    cluster.until_serving().await;
+    let client = connect(&cluster, 0).await;
+    let map = client.refresh().await.expect("a serving cluster");
+    let voter = |counter: &Receipt| map.partitions[counter.partition.0 as usize].nodes[0].clone();
+    let mut counters = Vec::new();
+    while counters.iter().map(voter).collect::<BTreeSet<_>>().len() < 2 {
+        let counter = counter_named(&counters.len().to_string());
+        counters.push(client.execute(counter, None).await.expect("a serving cluster"));
+    }
+    assert!(counters.len() < PARTITIONS as usize, "a partition is to stay without writes");
+    let (learner, _) = cluster.join_with("far", &["--learner"]).await;
+    let near = connect(&cluster, learner).await;
+    count_all_to(&client, 1).await;
+    // Nothing tells from outside that the learner has levelled the clocks but a recovery from it.
+    eventually("learner with one state", PATIENCE, async || {
+        for counter in &counters {
+            until_counted(&near, counter, 1).await;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;
+        assert_eq!(cluster.terminate(learner).await, 0);
+        let said = recover(&cluster, learner, &["--consistent"]).await;
+        if said.contains(": 0 versions") {
+            return Ok(());
+        }
+        cluster.launch(learner);
+        cluster.until_serving().await;
+        Err(said)
+    })
+    .await;
+
+    count_all_to(&client, 2).await;
+    for counter in &counters {
+        until_counted(&client, counter, 2).await;
+    }
+    cluster.kill(1);
+    cluster.launch(learner);
+    eventually("learner that is up", PATIENCE, async || {
+        let status = cluster.status_of(learner).await?;
+        if status.cluster_id.is_empty() { Err("it starts".to_owned()) } else { Ok(()) }
+    })
+    .await;
+    let near = connect(&cluster, learner).await;
+    let ahead = counters.iter().find(|counter| voter(counter) == "n1").expect("both have one");
+    until_counted(&near, ahead, 2).await;
+    cluster.kill(0);
+    let lost = Instant::now();
+    cluster.status_of(learner).await.expect("a node that runs");
+    let since = lost.elapsed().as_millis();
+    let (seq, age) = read_near(&near, ahead).await.expect("a learner answers alone");
+    assert!(seq == Some(2) && age.map(u128::from) >= Some(since), "{seq:?}, {age:?} ms old after {since} ms");
+    assert_eq!(cluster.terminate(learner).await, 0);
+
+    for (options, expected) in [(&[][..], [1, 2]), (&["--consistent"], [1, 1])] {
+        let said = recover(&cluster, learner, options).await;
+        assert!(!said.contains(": 0 versions"), "{said}");
+        cluster.wipe(0);
+        restore(&cluster.path("recovered"), &cluster, 0).await.success();
+        cluster.launch_alone(0);
+        cluster.until_serving().await;
+        let client = connect(&cluster, 0).await;
+        let found = rows(&client, "MATCH (n) RETURN min(n.seq), max(n.seq)", &Parameters::new()).await;
+        assert_eq!(found, Ok(vec![expected.map(Value::Integer).to_vec()]), "with {options:?}");
+        count_all_to(&client, 3).await;
+        cluster.kill(0);
+    }
+    cluster.finish();
+}
+
+/// Makes the backup `recovered` from a node's directory. Returns what was said.
+async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
+    let planned = run(&["recover", "plan", &cluster.nodes[node].data_dir.to_string_lossy()]).await.success();
+    assert!(
+        planned.stderr.contains("the learner in") && planned.stderr.contains("--consistent"),
+        "{}",
+        planned.stderr
+    );
+    let (plan, backup) = (cluster.path("plan.json"), cluster.path("recovered"));
+    fs::write(&plan, &planned.stdout).expect("a file of ours");
+    if backup.exists() {
+        fs::remove_dir_all(&backup).expect("a directory of ours");
+    }
+    let (plan, backup) = (plan.to_string_lossy(), backup.to_string_lossy());
+    let line = [
+        "recover",
+        "apply",
+        "--plan",
+        &plan,
+        "--confirm",
+        "8 partitions may lack their latest writes",
+        &backup,
+    ];
+    run(&[&line, options].concat()).await.success().stderr
+}
