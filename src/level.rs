@@ -26,7 +26,7 @@ impl FeatureLevel {
     pub(crate) const CONTENTS: Self = Self(2);
     /// Transactions, and with them labels.
     pub(crate) const TRANSACTIONS: Self = Self(3);
-    /// Constraints and users, and single operations that have labels and say what they did.
+    /// Constraints, users, gossip, and single operations that have labels and say what they did.
     pub(crate) const CATALOGUE: Self = Self(4);
 
     /// Its number, from 1.

@@ -565,6 +565,7 @@ impl KotobaCluster {
             tls: self.settings.tls.clone(),
             zone: self.settings.zone.clone(),
             replication: self.shared.replication.clone(),
+            membership: self.shared.membership.clone(),
             max_feature_level: self.settings.max_feature_level,
             #[cfg(not(madsim))]
             bolt: self

@@ -1,7 +1,6 @@
 //! What all handles of one [`KotobaCluster`](super::KotobaCluster) share.
 
 use std::{
-    collections::BTreeSet,
     sync::{Mutex, MutexGuard, RwLock},
     time::Duration,
 };
@@ -11,7 +10,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::members::Members;
+use super::members::{Members, Report};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Change, GraphOperation, Marks, single::Extras},
@@ -21,7 +20,6 @@ use crate::{
         writes::{Session, Write},
     },
     placement::{PartitionId, manager::PartitionManager},
-    raft::PeerId,
     types::{
         Receipt,
         cluster::{ClusterEvent, NodeId, ReplicationHealth},
@@ -214,14 +212,14 @@ impl Shared {
 
     fn observe(&self, serving: &Serving, epoch: &mut u64) {
         let handle = &serving.coordinator.handle;
-        let (meta, own) = (handle.meta(), handle.shared.peer);
-        let names = |peers: &BTreeSet<PeerId>| {
-            let others = meta.active().filter(|(peer, _)| *peer != own && peers.contains(peer));
-            others.map(|(_, member)| member.node.clone()).collect::<BTreeSet<_>>()
-        };
-        let members = names(&meta.active().map(|(peer, _)| peer).collect());
-        let connected = names(&serving.coordinator.peers.connected().into_iter().collect());
-        let events = self.members().observe(Instant::now(), &members, &connected, &self.membership);
+        let meta = handle.meta();
+        let sightings = serving.coordinator.peers.sightings();
+        let others = meta.active().filter(|(peer, _)| *peer != handle.shared.peer).map(|(peer, member)| {
+            let sighting = sightings.get(&peer).copied().unwrap_or_default();
+            let is_connected = serving.coordinator.peers.is_connected(peer);
+            (member.node.clone(), Report { health: sighting.health, heard: sighting.heard, is_connected })
+        });
+        let events = self.members().observe(Instant::now(), &others.collect());
         for event in events {
             self.tell(event);
         }

@@ -186,6 +186,7 @@ fn member_json(member: &v1::Member) -> Json {
         "zone": member.zone,
         "role": role(member.duty()),
         "state": member.state,
+        "health": member.health,
         "voters": member.votes,
         "learners": member.copies,
         "to_receive": member.to_receive,
@@ -198,8 +199,18 @@ fn member_json(member: &v1::Member) -> Json {
 }
 
 fn table(members: &[v1::Member]) -> String {
-    let head =
-        row!["node", "address", "zone", "role", "state", "voters", "learners", "to receive", "to give"];
+    let head = row![
+        "node",
+        "address",
+        "zone",
+        "role",
+        "state",
+        "voters",
+        "learners",
+        "to receive",
+        "to give",
+        "health"
+    ];
     let member = |member: &v1::Member| {
         row![
             member.id,
@@ -210,7 +221,8 @@ fn table(members: &[v1::Member]) -> String {
             member.votes,
             member.copies,
             member.to_receive,
-            member.to_give
+            member.to_give,
+            if member.health.is_empty() { "-" } else { &member.health }
         ]
     };
     columns(&std::iter::once(head).chain(members.iter().map(member)).collect::<Vec<_>>())

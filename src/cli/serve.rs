@@ -74,6 +74,7 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
         tls: settings.tls,
         zone: settings.zone,
         replication: settings.replication,
+        membership: settings.membership,
         max_feature_level: settings.max_feature_level,
         bolt: settings.bolt,
         without_passwords: settings.without_passwords,

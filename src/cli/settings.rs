@@ -24,8 +24,8 @@ use crate::{
     node::service::bolt::BoltConfig,
     placement::NodeId,
     types::config::{
-        ClusterConfig, LogTuning, NetworkTuning, RaftTuning, ReplicationConfig, StoreTuning, TlsConfig,
-        Tuning,
+        ClusterConfig, LogTuning, MembershipConfig, NetworkTuning, RaftTuning, ReplicationConfig,
+        StoreTuning, TlsConfig, Tuning,
     },
 };
 
@@ -53,6 +53,7 @@ pub(super) struct Settings {
     pub(super) when_removed: WhenRemoved,
     pub(super) tuning: Tuning,
     pub(super) replication: ReplicationConfig,
+    pub(super) membership: MembershipConfig,
 }
 
 /// The file: the flags' names with underscores, and a table for each kind of tuning.
@@ -82,6 +83,7 @@ struct File {
     store: StoreTable,
     network: NetworkTable,
     replication: ReplicationTable,
+    membership: MembershipTable,
 }
 
 /// A duration as people write it: "150ms", "2s".
@@ -136,6 +138,10 @@ table!(NetworkTable for NetworkTuning {
     reconnect_backoff_max: Span, snapshot_bytes_per_second: u64, request_timeout: Span, shutdown_timeout: Span,
 });
 table!(ReplicationTable for ReplicationConfig { full_sync_interval: Span });
+table!(MembershipTable for MembershipConfig {
+    heartbeat_interval: Span, failure_detection_interval: Span, max_missed_heartbeats: u32, failure_timeout: Span,
+    gossip_interval: Span,
+});
 
 impl Settings {
     /// Puts the settings together. `environment` looks up a variable.
@@ -210,6 +216,9 @@ impl Settings {
         file.store.onto(&mut tuning.store);
         file.network.onto(&mut tuning.network);
         tuning.check()?;
+        let mut membership = MembershipConfig::default();
+        file.membership.onto(&mut membership);
+        membership.check()?;
         let mut replication = ReplicationConfig::default();
         file.replication.onto(&mut replication);
         let listen = resolve("--address", &address)?;
@@ -235,6 +244,7 @@ impl Settings {
             max_feature_level,
             tuning,
             replication,
+            membership,
         };
         settings.check_counts()?;
         Ok(settings)

@@ -67,7 +67,7 @@ use crate::{
         graph_store::{GraphStore, StoreError},
         wal::{DataDirLock, LogId, LogIndex, LogReader, OsDisk, Recovery, WalHandle, WalOptions, WalWriter},
     },
-    types::config::{ClusterConfig, ReplicationConfig, StoreTuning, TlsConfig, Tuning},
+    types::config::{ClusterConfig, MembershipConfig, ReplicationConfig, StoreTuning, TlsConfig, Tuning},
 };
 
 /// What a node is told.
@@ -92,6 +92,7 @@ pub(crate) struct NodeConfig {
     /// What may fail together with it; empty where that is not known.
     pub(crate) zone: String,
     pub(crate) replication: ReplicationConfig,
+    pub(crate) membership: MembershipConfig,
     /// The highest feature level that the node says it can do.
     pub(crate) max_feature_level: FeatureLevel,
     /// Where it serves Neo4j's drivers, if it does.
@@ -576,6 +577,7 @@ impl<S: GraphStore> Loaded<S> {
             Coordinator::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
         peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
         peers.set_members_of(&meta, level);
+        tokio::spawn(peers.clone().gossip(node.config.membership.clone()));
         node.server.attach(peers.clone());
         let driving = tokio::spawn(driver.run(arriving, events));
         let settings = QueueSettings {

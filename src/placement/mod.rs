@@ -15,6 +15,8 @@
 mod codec;
 mod command;
 mod genesis;
+#[cfg(feature = "node")]
+pub(crate) mod gossip;
 mod ids;
 mod map;
 mod member;

@@ -70,13 +70,13 @@ impl ClusterConfig {
     }
 }
 
-/// Who is in the cluster and how alive. These figures decide about suspicion and placement in
+/// Who is in the cluster and how alive. These figures decide about suspicion and failure in
 /// seconds; leadership is decided by [`RaftTuning`] in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipConfig {
     /// How often a node shows the others that it lives.
     pub heartbeat_interval: Duration,
-    /// How often the heartbeats are looked at.
+    /// How often silent nodes are checked against `failure_timeout`; at least once in that time.
     pub failure_detection_interval: Duration,
     /// Heartbeats in a row that may be missing before a node is suspected.
     pub max_missed_heartbeats: u32,

@@ -19,6 +19,7 @@ mod damaged_log;
 mod disk_budget;
 mod eventual_writes;
 mod full_disk;
+mod gossip;
 mod harness;
 mod http;
 mod identity;

@@ -1197,6 +1197,9 @@ pub struct Member {
     /// Where it says it is; empty where it does not.
     #[prost(string, tag = "9")]
     pub zone: ::prost::alloc::string::String,
+    /// By gossip: "alive", "suspected" or "failed". Empty where it has not come yet.
+    #[prost(string, tag = "10")]
+    pub health: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Hello {
@@ -1273,6 +1276,28 @@ pub struct PeerFrame {
     pub ping: u64,
     #[prost(uint64, tag = "10")]
     pub pong: u64,
+    /// From feature level 4 on.
+    #[prost(message, repeated, tag = "11")]
+    pub gossip: ::prost::alloc::vec::Vec<Gossip>,
+}
+/// The latest heartbeats of members that the sender knows of, its own among them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Gossip {
+    #[prost(message, repeated, tag = "1")]
+    pub heartbeats: ::prost::alloc::vec::Vec<MemberHeartbeat>,
+    /// The receiver is to answer with all that it knows.
+    #[prost(bool, tag = "2")]
+    pub asks: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberHeartbeat {
+    #[prost(uint64, tag = "1")]
+    pub peer: u64,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// How long ago somebody heard it from the member itself.
+    #[prost(uint64, tag = "3")]
+    pub age_millis: u64,
 }
 /// A group's committed members, told by its leader when they are those the map wants and the map does
 /// not know it yet. Not answered: the map changes, or it is told again.

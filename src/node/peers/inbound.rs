@@ -172,7 +172,11 @@ async fn hand_on(
         group_members,
         ping,
         pong,
+        gossip,
     } = frame;
+    for message in &gossip {
+        peers.receive_gossip(peer, message);
+    }
     if ping != 0 {
         queue.push_pong(connection, ping);
     }

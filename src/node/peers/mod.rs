@@ -18,6 +18,7 @@
 
 mod bulk;
 mod forward;
+mod gossip;
 mod hello;
 mod inbound;
 mod outbound;
@@ -52,6 +53,7 @@ pub(crate) use inbound::PeerServer;
 
 use self::{
     bulk::BulkSender,
+    gossip::Gossiping,
     hello::Known,
     pacer::Pacer,
     queue::{PeerQueue, Pushed},
@@ -96,6 +98,7 @@ struct Inner {
     config: PeersConfig,
     members: RwLock<Members>,
     handler: OnceLock<Arc<dyn ForwardHandler>>,
+    gossiping: OnceLock<Mutex<Gossiping>>,
     counters: Counters,
     refusals: Mutex<Refusals>,
     /// For the snapshots to all of them.
@@ -194,6 +197,7 @@ impl Peers {
             config,
             members: RwLock::default(),
             handler: OnceLock::new(),
+            gossiping: OnceLock::new(),
             counters: Counters::default(),
             refusals: Mutex::default(),
             ousted: watch::Sender::new(None),

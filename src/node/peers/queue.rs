@@ -67,6 +67,7 @@ struct State {
     beats: Vec<v1::Beat>,
     beat_replies: Vec<v1::BeatReply>,
     group_members: Vec<v1::GroupMembers>,
+    gossip: VecDeque<v1::Gossip>,
     forwards: VecDeque<v1::Forward>,
     forward_replies: VecDeque<v1::ForwardReply>,
     waiting: Waiting,
@@ -202,6 +203,11 @@ impl PeerQueue {
         self.push_with(size, |state| append(&mut state.group_members, reports))
     }
 
+    /// Adds gossip.
+    pub(super) fn push_gossip(&self, message: v1::Gossip) -> Pushed {
+        self.push_with(gossip_bytes(&message), |state| state.gossip.push_back(message))
+    }
+
     /// Adds a client's write. Its responder is answered in every case.
     #[expect(clippy::disallowed_methods, reason = "an answer is not waited for for ever")]
     pub(super) fn push_forward(&self, partition: u32, command: Bytes, responder: ForwardResponder) {
@@ -332,7 +338,7 @@ impl State {
 
     fn items(&self) -> usize {
         let beats = self.beats.len() + self.beat_replies.len();
-        self.messages.len() + beats + self.group_members.len() + self.forwards.len()
+        self.messages.len() + beats + self.group_members.len() + self.gossip.len() + self.forwards.len()
     }
 
     fn room(&self, size: usize) -> Pushed {
@@ -360,6 +366,7 @@ impl State {
         self.beats.clear();
         self.beat_replies.clear();
         self.group_members.clear();
+        self.gossip.clear();
         self.forward_replies.clear();
         self.bytes = 0;
         self.current = None;
@@ -384,6 +391,7 @@ impl State {
         };
         let members: usize = frame.group_members.iter().map(members_bytes).sum();
         let mut room = Room { used: (frame.beats.len() + frame.beat_replies.len()) * ITEM_BYTES + members };
+        room.fill(&mut self.gossip, &mut frame.gossip, gossip_bytes);
         room.fill(&mut self.forward_replies, &mut frame.forward_replies, reply_bytes);
         room.fill(&mut self.forwards, &mut frame.forwards, |forward| ITEM_BYTES + forward.command.len());
         room.fill(&mut self.messages, &mut frame.messages, message_bytes);
@@ -447,6 +455,10 @@ pub(super) fn message_bytes(message: &v1::RaftMessage) -> usize {
 
 fn members_bytes(report: &v1::GroupMembers) -> usize {
     ITEM_BYTES + (report.voters.len() + report.learners.len()) * PAYLOAD_BYTES
+}
+
+fn gossip_bytes(message: &v1::Gossip) -> usize {
+    ITEM_BYTES + size_of_val(&message.heartbeats[..])
 }
 
 fn reply_bytes(reply: &v1::ForwardReply) -> usize {

@@ -1,7 +1,11 @@
 //! The members, and what each is there for. What is asked here is decided by the meta group: any node takes
 //! a request and passes it on, once, to the node that leads it.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use kotoba_db_cluster_proto::v1::{self, cluster_service_client::ClusterServiceClient};
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +25,7 @@ use crate::{
     placement::{
         Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
         Plan, ReplicaPlace,
+        gossip::{Health, Sighting},
     },
     raft::{GroupId, PeerId, ReadMode, ReplicaId},
     wire::{convert, errors},
@@ -323,7 +328,7 @@ impl Services {
             Ok(applied) => applied.map_err(|error| unavailable(&error))?,
             Err(_) => return Err(unavailable("this node is behind the meta group")),
         };
-        Ok(list_of(&coordinator.handle.meta(), &self.answering()?))
+        Ok(list_of(&coordinator.handle.meta(), &self.answering()?, &coordinator.peers.sightings()))
     }
 
     // ------------------------------------------------------------ the meta group
@@ -401,7 +406,11 @@ fn count_of(voters: &[PeerId], answering: &BTreeSet<PeerId>) -> usize {
     voters.iter().filter(|voter| answering.contains(voter)).count()
 }
 
-fn list_of(meta: &MetaState, answering: &BTreeSet<PeerId>) -> v1::ListMembersResponse {
+fn list_of(
+    meta: &MetaState,
+    answering: &BTreeSet<PeerId>,
+    sightings: &BTreeMap<PeerId, Sighting>,
+) -> v1::ListMembersResponse {
     let outstanding = Plan::of(meta).outstanding();
     let member = |(peer, member): (PeerId, &Member)| {
         let Outstanding { to_receive, to_give } = outstanding.get(&peer).copied().unwrap_or_default();
@@ -417,6 +426,7 @@ fn list_of(meta: &MetaState, answering: &BTreeSet<PeerId>) -> v1::ListMembersRes
             address: member.address.clone(),
             duty: duty_to_wire(member.duty).into(),
             state: if answering.contains(&peer) { "up" } else { "unreachable" }.into(),
+            health: sightings.get(&peer).map_or(Health::Alive, |seen| seen.health).name().into(),
             votes: held(|group| &group.replicas),
             copies: held(|group| &group.learners),
             to_receive,

@@ -90,6 +90,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.lose(B, A, 0..SLACK, 0).await?;
     stage.lose(C, A, 0..SLACK, 0).await?;
     stage.lose_all_voters().await?;
+    stage.gossip_over_a_broken_link().await?;
 
     stage.layout = "a voter in each";
     let (vote, rest) = (v1::Duty::Vote, v1::Duty::Rest);
@@ -258,6 +259,34 @@ impl Stage<'_> {
         self.cluster.heal();
         sleep(SETTLE).await;
         Ok(())
+    }
+
+    /// B and C do not reach each other: B hears of C through A, until C is gone.
+    async fn gossip_over_a_broken_link(&self) -> Result<(), Failure> {
+        // The client is to ask the node in B again.
+        sleep(Duration::from_secs(5)).await;
+        let (b, c) = (self.cluster.nodes()[3].id, self.cluster.nodes()[4].id);
+        simulator::<Wires>().cut(b, c);
+        simulator::<Wires>().cut(c, b);
+        sleep(Duration::from_secs(5)).await;
+        let after = async |millis, expected: [&str; 2]| {
+            sleep(Duration::from_millis(millis)).await;
+            let listed = self.users[B as usize].call(async |client| client.members().await).await?.0;
+            let found = [listed.members[4].state.as_str(), listed.members[4].health.as_str()];
+            if found == expected {
+                Ok(())
+            } else {
+                Err(broken(format!("B takes C for {found:?}, not {expected:?}")))
+            }
+        };
+        for _ in 0..60 {
+            after(200, ["unreachable", "alive"]).await?;
+        }
+        self.switch_off(C);
+        after(4_000, ["unreachable", "suspected"]).await?;
+        after(17_000, ["unreachable", "failed"]).await?;
+        self.cluster.heal();
+        after(5_000, ["up", "alive"]).await
     }
 
     /// Learners go on answering and say how old that is; nobody takes a write.
