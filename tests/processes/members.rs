@@ -31,7 +31,7 @@ impl Cluster {
     }
 
     /// The same with further options. Returns what is said of the node, too.
-    pub(crate) async fn join_with(&mut self, id: &str, options: &[&str]) -> (usize, Value) {
+    async fn join_with(&mut self, id: &str, options: &[&str]) -> (usize, Value) {
         let address = crate::harness::free_address();
         let line = [&["add", id, &address], options].concat();
         let announced = self.member(&[&line[..], &["--no-wait"]].concat()).await.success().json();

@@ -1,25 +1,33 @@
 //! The region with all voters is lost: its learner answers reads, and a new cluster begins from it.
 
-use std::{collections::BTreeSet, fs, time::Instant};
+use std::{
+    collections::BTreeSet,
+    fs,
+    time::{Duration, Instant},
+};
 
 use kotoba_db_cluster::{
     Parameters,
-    client::{Client, ClientOptions, ReadFrom, Receipt, v1},
+    client::{Client, ClientOptions, Receipt, v1},
     query::Value,
 };
 
 use crate::{
     backup::restore,
     command::run,
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, PATIENCE, eventually, service},
     load::{counter_named, seq_of},
     transfers::rows,
 };
 
+/// For a node that is stopped and opened several times.
+const QUICK: &str = "[network]\nshutdown_timeout = \"200ms\"\n[log]\nsegment_bytes = 4194304\n";
+
 /// What the node at hand has of a counter.
-async fn read_near(client: &Client, counter: &Receipt) -> Result<(Option<u64>, Option<u64>), String> {
-    let answer = client.entity_answer(&counter.cid, ReadFrom::with(v1::Consistency::Eventual)).await;
-    let answer = answer.map_err(|error| error.to_string())?;
+async fn read_near(address: &str, counter: &Receipt) -> Result<(Option<u64>, Option<u64>), String> {
+    let options = v1::ReadOptions { consistency: v1::Consistency::Eventual.into(), ..Default::default() };
+    let request = v1::GetEntityRequest { cid: counter.cid.clone(), options: Some(options), id: 0 };
+    let answer = service(address).get_entity(request).await.map_err(|error| error.to_string())?.into_inner();
     let seq = answer.entity.and_then(|entity| seq_of(&entity.properties));
     Ok((seq, answer.staleness.and_then(|told| told.age_millis)))
 }
@@ -38,10 +46,25 @@ async fn count_all_to(client: &Client, seq: u64) {
     .await;
 }
 
-async fn until_counted(client: &Client, counter: &Receipt, seq: u64) {
-    eventually("replica that has followed", PATIENCE, async || match read_near(client, counter).await? {
+async fn until_counted(address: &str, counter: &Receipt, seq: u64) {
+    eventually("replica that has followed", PATIENCE, async || match read_near(address, counter).await? {
         (Some(found), Some(_)) if found == seq => Ok(()),
         other => Err(format!("{other:?}")),
+    })
+    .await;
+}
+
+/// Until a node has applied everything, and nothing more for longer than a round of levelling clocks.
+async fn until_idle(cluster: &Cluster, node: usize) {
+    let mut last = (Vec::new(), Instant::now());
+    eventually("idle cluster", PATIENCE, async || {
+        let status = cluster.status_of(node).await?;
+        let replicas = status.nodes.iter().flat_map(|node| &node.partitions);
+        let now: Vec<_> = replicas.map(|replica| (replica.applied, replica.lag)).collect();
+        if now != last.0 || now.iter().any(|(_, lag)| *lag > 0) {
+            last = (now, Instant::now());
+        }
+        if last.1.elapsed() > Duration::from_millis(1_200) { Ok(()) } else { Err(format!("{:?}", last.0)) }
     })
     .await;
 }
@@ -65,21 +88,24 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
         counters.push(client.execute(counter, None).await.expect("a serving cluster"));
     }
     assert!(counters.len() < PARTITIONS as usize, "a partition is to stay without writes");
-    let (learner, _) = cluster.join_with("far", &["--learner"]).await;
-    let near = connect(&cluster, learner).await;
+    let learner = cluster.add_node("far");
+    let near = cluster.nodes[learner].address.clone();
+    cluster.member(&["add", "far", &near, "--learner", "--no-wait"]).await.success();
+    cluster.launch_with_settings(learner, QUICK);
+    cluster.member(&["add", "far", &near, "--learner"]).await.success();
     count_all_to(&client, 1).await;
     // Nothing tells from outside that the learner has levelled the clocks but a recovery from it.
-    eventually("learner with one state", PATIENCE, async || {
+    eventually("learner with one state", 3 * PATIENCE, async || {
         for counter in &counters {
             until_counted(&near, counter, 1).await;
         }
-        tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;
+        until_idle(&cluster, learner).await;
         assert_eq!(cluster.terminate(learner).await, 0);
         let said = recover(&cluster, learner, &["--consistent"]).await;
         if said.contains(": 0 versions") {
             return Ok(());
         }
-        cluster.launch(learner);
+        cluster.launch_with_settings(learner, QUICK);
         cluster.until_serving().await;
         Err(said)
     })
@@ -87,16 +113,10 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
 
     count_all_to(&client, 2).await;
     for counter in &counters {
-        until_counted(&client, counter, 2).await;
+        until_counted(&cluster.nodes[0].address, counter, 2).await;
     }
     cluster.kill(1);
-    cluster.launch(learner);
-    eventually("learner that is up", PATIENCE, async || {
-        let status = cluster.status_of(learner).await?;
-        if status.cluster_id.is_empty() { Err("it starts".to_owned()) } else { Ok(()) }
-    })
-    .await;
-    let near = connect(&cluster, learner).await;
+    cluster.launch_with_settings(learner, QUICK);
     let ahead = counters.iter().find(|counter| voter(counter) == "n1").expect("both have one");
     until_counted(&near, ahead, 2).await;
     cluster.kill(0);

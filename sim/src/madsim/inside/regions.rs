@@ -67,7 +67,7 @@ impl Region {
 }
 
 /// Until leaders and clients are back where they belong.
-const SETTLE: Duration = Duration::from_secs(45);
+const SETTLE: Duration = Duration::from_secs(35);
 /// Milliseconds that a request may take beside its ways between regions.
 const SLACK: u128 = 15;
 /// Milliseconds without writes where the leaders are lost, at most.
@@ -213,7 +213,8 @@ impl Stage<'_> {
             let took = self.write(from).await?;
             self.figure(&format!("write from {from:?}"), took, ways..ways + SLACK)?;
             let (took, _) = self.read(from, v1::Consistency::Strong).await?;
-            self.figure(&format!("strong read from {from:?}"), took, ways..ways + SLACK)?;
+            // It may have to wait for a round of heartbeats that is under way.
+            self.figure(&format!("strong read from {from:?}"), took, ways..ways + majority + SLACK)?;
             sleep(Duration::from_millis(300)).await;
             let (mut longest, mut oldest) = (Duration::ZERO, Duration::ZERO);
             for round in 0..20 {
@@ -257,7 +258,7 @@ impl Stage<'_> {
         sleep(Duration::from_secs(1)).await;
         self.read(lost, v1::Consistency::Eventual).await?;
         self.cluster.heal();
-        sleep(SETTLE).await;
+        sleep(if lost == A { SETTLE } else { Duration::from_secs(8) }).await;
         Ok(())
     }
 
