@@ -29,7 +29,7 @@ pub(super) async fn write(
 ) -> Result<ExitCode, ClusterError> {
     let client = connect_to_write(connect, &request).await?;
     for (kind, name) in names_in(&mut operation) {
-        *name = resolve(&client, kind, name).await?;
+        *name = resolve(&client, kind, name, &ReadFrom::default()).await?;
     }
     let operation = v1::Operation { kind: Some(operation) };
     if request.consistency == WriteConsistency::Eventual {
@@ -88,7 +88,7 @@ pub(super) fn receipt_json(receipt: &Receipt) -> Json {
 pub(super) async fn get(args: GetArgs, kind: Kind) -> Result<ExitCode, ClusterError> {
     let from = read_from(&args);
     let client = connect(args.connect).await?;
-    let text = resolve(&client, kind, &args.cid).await?;
+    let text = resolve(&client, kind, &args.cid, &from).await?;
     let (entity, staleness) = entity_of_kind(&client, &text, kind, from.clone()).await?;
     let labels = marks_of(&client, &entity, from).await?.labels;
     let mut json = entity_json(entity)?;
@@ -170,7 +170,7 @@ fn entity_table(json: &Json) -> String {
 pub(super) async fn history(args: GetArgs, kind: Kind) -> Result<ExitCode, ClusterError> {
     let from = read_from(&args);
     let client = connect(args.connect).await?;
-    let text = resolve(&client, kind, &args.cid).await?;
+    let text = resolve(&client, kind, &args.cid, &from).await?;
     entity_of_kind(&client, &text, kind, from.clone()).await?;
     let versions = client.history(&text, from).await?.ok_or_else(|| not_found(kind, &text))?;
     let rows = versions.into_iter().map(version_json).collect::<Result<Vec<_>, _>>()?;

@@ -16,7 +16,12 @@ use crate::{
 const AT_ONCE: usize = 64;
 
 /// The CID that a text on the command line stands for.
-pub(super) async fn resolve(client: &Client, kind: Kind, text: &str) -> Result<String, ClusterError> {
+pub(super) async fn resolve(
+    client: &Client,
+    kind: Kind,
+    text: &str,
+    from: &ReadFrom,
+) -> Result<String, ClusterError> {
     let no_cid = match cid(text) {
         Err(error) if kind == Kind::Node => error,
         cid => return cid.map(|cid| cid.to_string()),
@@ -34,7 +39,7 @@ pub(super) async fn resolve(client: &Client, kind: Kind, text: &str) -> Result<S
     };
     let keys = &BTreeSet::from([text.to_owned()]);
     let asked = stream::iter(0..partitions)
-        .map(|partition| client.nodes_by_keys(PartitionId(partition), keys, ReadFrom::default()));
+        .map(|partition| client.nodes_by_keys(PartitionId(partition), keys, from.clone()));
     match &asked.buffered(AT_ONCE).try_concat().await?[..] {
         [] => Err(neither("no living node has this key")),
         [node] => Ok(node.cid.clone()),

@@ -14,13 +14,13 @@ use crate::{client::v1, error::ClusterError, graph::Kind};
 
 pub(super) async fn run(args: NeighborsArgs) -> Result<ExitCode, ClusterError> {
     let client = connect(args.connect).await?;
-    let text = resolve(&client, Kind::Node, &args.cid).await?;
+    let from = args.consistency.read_from();
+    let text = resolve(&client, Kind::Node, &args.cid, &from).await?;
     let direction = match args.direction {
         Direction::Out => v1::Direction::Out,
         Direction::In => v1::Direction::In,
         Direction::Both => v1::Direction::Both,
     };
-    let from = args.consistency.read_from();
     let rows = client.neighbors(&text, direction, &args.label, from).await?;
     let json = Json::Array(rows.iter().map(row_json).collect());
     let table = || {

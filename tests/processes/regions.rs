@@ -125,6 +125,8 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
     let since = lost.elapsed().as_millis();
     let (seq, age) = read_near(&near, ahead).await.expect("a learner answers alone");
     assert!(seq == Some(2) && age.map(u128::from) >= Some(since), "{seq:?}, {age:?} ms old after {since} ms");
+    let by_key = run(&["node", "get", "0", "--consistency=eventual", "--endpoints", &near]).await.success();
+    assert!(by_key.stdout.contains(&counters[0].cid), "{by_key:?}");
     assert_eq!(cluster.terminate(learner).await, 0);
 
     for (options, expected) in [(&[][..], [1, 2]), (&["--consistent"], [1, 1])] {

@@ -220,7 +220,7 @@ impl Stage<'_> {
             for round in 0..20 {
                 let (took, age) = self.read(from, v1::Consistency::Eventual).await?;
                 longest = longest.max(took);
-                // A node asks how old its state is only while somebody reads.
+                // A node asks how old its state is more often while somebody reads.
                 oldest = if round < 10 { age } else { oldest.max(age) };
                 sleep(Duration::from_millis(30)).await;
             }
