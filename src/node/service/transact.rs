@@ -110,7 +110,8 @@ impl Dialogue {
         match what.ok_or_else(|| failure(errors::malformed("a request of a transaction is empty")))? {
             Asked::Begin(_) => self.session.begin(&self.transactions, Terms::default()).await?,
             Asked::Commit(_) => {
-                Stopwatch::start(&self.shared, Call::TransactCommit).stop_with(self.session.commit().await)?
+                Stopwatch::start(&self.shared, Call::TransactCommit)
+                    .stop_with(self.session.commit().await)?;
             }
             Asked::RollBack(_) => self.session.roll_back(),
             Asked::Run(statement) => return self.statement(statement).await,
