@@ -150,6 +150,18 @@ pub const BOLT_DEPTH_MAX: usize = 100;
 pub const BOLT_RESULTS_MAX: usize = 1000;
 /// Messages of one connection that wait; behind them nothing is read.
 pub const BOLT_WAITING_MAX: usize = 256;
+/// Rows of a result on the page, and relationships in its picture.
+pub const PAGE_ROWS_MAX: usize = 1000;
+/// Nodes in that picture.
+pub const PAGE_NODES_MAX: usize = 300;
+/// Bytes of the text of those rows.
+pub const PAGE_RESULT_BYTES_MAX: usize = 1 << 20;
+/// Time that a statement from the page may take until its commit.
+pub const PAGE_STATEMENT_MAX: Duration = Duration::from_secs(30);
+/// Slow statements that a node keeps; the oldest is dropped first.
+pub const SLOW_STATEMENTS_MAX: usize = 50;
+/// Bytes that it keeps of each.
+pub const SLOW_STATEMENT_BYTES_MAX: usize = 1024;
 /// Bytes of a user's name.
 pub const USER_NAME_BYTES_MAX: usize = 64;
 /// Bytes of a password.

@@ -166,7 +166,7 @@ fn files(directory: &Path, module: &[String], into: &mut Vec<(String, Vec<String
         let inner: Vec<String> = module.iter().cloned().chain((name != "mod").then_some(name)).collect();
         if path.is_dir() {
             files(&path, &inner, into);
-        } else {
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
             into.push((path.to_string_lossy().into_owned(), inner));
         }
     }

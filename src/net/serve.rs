@@ -2,7 +2,7 @@
 
 use std::{future::Future, io, net::SocketAddr, time::Duration};
 
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use thiserror::Error;
 use tonic::{Status, codegen::http::Response, service::Routes, transport::Endpoint};
 #[cfg(not(madsim))]
@@ -63,6 +63,9 @@ pub(crate) struct Listener {
     /// Counts connections that were not served because there were too many.
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve every connection"))]
     pub(crate) refused: Counter,
+    /// Counts those that are open.
+    #[cfg_attr(madsim, expect(dead_code, reason = "nobody scrapes simulated nodes"))]
+    pub(crate) open: Gauge,
 }
 
 impl Listener {
@@ -74,7 +77,7 @@ impl Listener {
         let bind = |error| ServeError::Bind { address, error };
         let listener = TcpListener::bind(address).await.map_err(bind)?;
         let address = listener.local_addr().map_err(bind)?;
-        Ok(Self { listener, address, refused: Counter::default() })
+        Ok(Self { listener, address, refused: Counter::default(), open: Gauge::default() })
     }
 
     /// Where it listens.
@@ -114,7 +117,7 @@ pub(crate) fn check_entry<B>(mut request: Request<B>) -> Request<B> {
     let path = request.uri().path();
     if !is_grpc(&request) {
         // It may be of a browser that a strange page makes send a write: it reaches no service.
-        if ![METRICS_PATH, LIVE_PATH, READY_PATH].contains(&path) {
+        if ![METRICS_PATH, LIVE_PATH, READY_PATH, "/"].contains(&path) && !path.starts_with("/page/") {
             *request.uri_mut() = Uri::from_static("/not-found");
         }
     } else if !path.starts_with(HEALTH_PATH) && !may_stay(&request) {

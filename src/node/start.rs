@@ -182,7 +182,8 @@ pub(crate) async fn start<S: GraphStore>(
         config.tls.as_ref().map(|files| Tls::load_for_node(files, &named, &config.peers)).transpose()?;
     let metrics = Metrics::default();
     let refused = metrics.connections_refused.clone();
-    let listener = Listener { refused, ..Listener::bind(config.listen).await? };
+    let listener =
+        Listener { refused, open: metrics.connections("grpc"), ..Listener::bind(config.listen).await? };
     let address = listener.address();
     let own_address = config.address.clone().unwrap_or_else(|| address.to_string());
     #[cfg(not(madsim))]
@@ -228,7 +229,12 @@ pub(crate) async fn start<S: GraphStore>(
     services.add_to(&mut routes)?;
     let health = Health::add_to(&mut routes).await;
     routes.add_service(server.clone().into_service());
-    let http = Http { services: services.clone(), health: health.clone(), data_dir: config.data_dir.clone() };
+    let http = Http {
+        services: services.clone(),
+        health: health.clone(),
+        data_dir: config.data_dir.clone(),
+        is_encrypted: tls.is_some(),
+    };
     let routes = http.behind(services.guard(routes.routes()));
     let (stop, stopping) = watch::channel(false);
 
@@ -251,7 +257,9 @@ pub(crate) async fn start<S: GraphStore>(
         let serving =
             tokio::spawn(async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await });
         #[cfg(not(madsim))]
-        let bolt = bolt.map(|bolt| tokio::spawn(bolt.serve(bringing_up.services.clone())));
+        let bolt = bolt.map(|bolt| {
+            tokio::spawn(bolt.serve(bringing_up.services.clone(), bringing_up.metrics.connections("bolt")))
+        });
         #[cfg(not(madsim))]
         let warning = tokio::spawn(exposure.log_warnings());
         let result = bringing_up.run(open_store, stopping, serving).await;

@@ -59,4 +59,4 @@ pub use self::{
     },
 };
 #[cfg(feature = "node")]
-pub(crate) use self::{eval::Same, pool::Share, run::map_bytes};
+pub(crate) use self::{eval::Same, pool::Share, run::map_bytes, syntax::outline};

@@ -64,7 +64,7 @@ impl Driver {
 }
 
 fn text(text: &str) -> Vec<u8> {
-    [&[0xD0, u8::try_from(text.len()).expect("a short text")], text.as_bytes()].concat()
+    [&[0xD1][..], &u16::try_from(text.len()).expect("a short text").to_be_bytes(), text.as_bytes()].concat()
 }
 
 fn map(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {

@@ -29,6 +29,7 @@ mod many_connections;
 mod members;
 mod metrics;
 mod moved_node;
+mod page;
 mod paused_node;
 mod probes;
 mod read_terms;

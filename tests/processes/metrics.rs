@@ -109,6 +109,14 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     driver.run("RETURN 1", &[]).unwrap();
     driver.run("RETURN 1 / 0", &[]).unwrap_err();
     assert_eq!(requests("BoltRun"), (2.0, 1.0));
+    let connections = |port: &str| sum(&format!("kotoba_connections{{port=\"{port}\"}}"));
+    assert!(connections("bolt") == 1.0 && connections("grpc") > 3.0);
+    drop(driver);
+    eventually("end of the connections of driver and commands", PATIENCE, async || {
+        let open = (connections("bolt"), connections("grpc"));
+        if open.0 == 0.0 && open.1 < 40.0 { Ok(()) } else { Err(format!("{open:?}")) }
+    })
+    .await;
     assert!(sum("kotoba_disk_free_bytes") > 1e6 && sum("kotoba_process_resident_memory_bytes") > 1e6);
     assert!((15.0..sum("kotoba_process_max_fds")).contains(&sum("kotoba_process_open_fds")));
 

@@ -141,9 +141,11 @@ impl Processes {
     }
 
     pub(super) fn how_to_talk_to_them(&self) -> String {
-        let endpoints = self.addresses.join(",");
+        let (endpoints, first) = (self.addresses.join(","), &self.addresses[0]);
         format!(
-            "\nThe three nodes stay up until ctrl-c. In another terminal:\n\n  \
+            "\nThe three nodes stay up until ctrl-c. See them and the graph in a browser:\n\n  \
+             http://{first}/\n\n\
+             Or in another terminal:\n\n  \
              export KOTOBA_ENDPOINTS={endpoints}\n  \
              kotoba-cluster status\n  \
              kotoba-cluster node create name=Alice age:=30\n  \

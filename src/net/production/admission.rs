@@ -6,6 +6,7 @@
 
 use std::{
     io,
+    net::SocketAddr,
     pin::Pin,
     sync::{Arc, Mutex, OnceLock, Weak},
     task::{Context, Poll, ready},
@@ -13,7 +14,7 @@ use std::{
 };
 
 use futures_util::{Stream, stream};
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpListener,
@@ -54,6 +55,7 @@ struct Inner {
     newcomers_max: usize,
     newcomers: Mutex<Vec<Newcomer>>,
     refused: Counter,
+    open: Gauge,
     said: Mutex<Option<Instant>>,
 }
 
@@ -83,21 +85,21 @@ impl Newcomer {
 
 impl Admission {
     /// Places for as many clients as this process has files for. `refused` counts connections that got none.
-    pub(crate) fn new(refused: Counter) -> Self {
+    pub(crate) fn new(refused: Counter, open: Gauge) -> Self {
         let places = fs::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 2).min(CONNECTIONS_MAX));
         if places < PLACES_FEW {
             tracing::warn!(
                 "only {places} connections of clients are served: raise the limit of open files (ulimit -n) for more"
             );
         }
-        Self::with_places(places, NEWCOMERS_MAX.min(places / 4).max(1), refused)
+        Self::with_places(places, NEWCOMERS_MAX.min(places / 4).max(1), refused, open)
     }
 
-    fn with_places(places_max: usize, newcomers_max: usize, refused: Counter) -> Self {
+    fn with_places(places_max: usize, newcomers_max: usize, refused: Counter, open: Gauge) -> Self {
         let places = Arc::new(Semaphore::new(places_max));
         let (newcomers, said) = (Mutex::default(), Mutex::default());
         let few = Arc::new(Semaphore::new(BEFORE_CROWD));
-        Self(Arc::new(Inner { places, few, places_max, newcomers_max, newcomers, refused, said }))
+        Self(Arc::new(Inner { places, few, places_max, newcomers_max, newcomers, refused, open, said }))
     }
 
     /// The connections that arrive. What the system cannot give now, it is asked for again later.
@@ -114,9 +116,12 @@ impl Admission {
             }
             loop {
                 match listener.accept().await {
-                    Ok((stream, _)) => {
-                        let guest =
-                            admission.receive(Accepted::new(stream, tls.as_ref()), Silence::new(ping_round));
+                    Ok((stream, from)) => {
+                        let guest = admission.receive(
+                            Accepted::new(stream, tls.as_ref()),
+                            from,
+                            Silence::new(ping_round),
+                        );
                         return Some((guest, (admission, listener, tls)));
                     }
                     // The other side gave up meanwhile.
@@ -130,8 +135,15 @@ impl Admission {
         })
     }
 
-    fn receive(&self, stream: Accepted, silence: Silence) -> Guest {
-        let visitor = Visitor { admission: self.clone(), place: Arc::default(), shown: Arc::default() };
+    fn receive(&self, stream: Accepted, from: SocketAddr, silence: Silence) -> Guest {
+        self.0.open.inc();
+        let is_from_loopback = from.ip().to_canonical().is_loopback();
+        let visitor = Visitor {
+            is_from_loopback,
+            admission: self.clone(),
+            place: Arc::default(),
+            shown: Arc::default(),
+        };
         let end = if visitor.takes_place() { None } else { Some(self.wait(&visitor)) };
         let among_few = Arc::clone(&self.0.few).try_acquire_owned().ok();
         Guest { stream, silence, among_few, visitor, end }
@@ -170,6 +182,7 @@ impl Admission {
 /// What each request knows of its connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Visitor {
+    pub(super) is_from_loopback: bool,
     admission: Admission,
     place: Arc<OnceLock<Place>>,
     shown: Arc<Shown>,
@@ -244,6 +257,7 @@ impl Guest {
 
 impl Drop for Guest {
     fn drop(&mut self) {
+        self.visitor.admission.0.open.dec();
         if self.visitor.place.get().is_none() {
             self.visitor.admission.0.refused.inc();
         }
@@ -325,13 +339,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_place_that_was_taken_late_is_given_back_with_the_connection() {
-        let admission = Admission::with_places(1, 4, Counter::default());
+        let admission = Admission::with_places(1, 4, Counter::default(), Gauge::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let connect = async || {
             let _client = tokio::net::TcpStream::connect(address).await.unwrap();
-            admission
-                .receive(Accepted::new(listener.accept().await.unwrap().0, None), Silence::new(SAY_AGAIN))
+            admission.receive(
+                Accepted::new(listener.accept().await.unwrap().0, None),
+                address,
+                Silence::new(SAY_AGAIN),
+            )
         };
         let first = connect().await;
         let second = connect().await;

@@ -58,7 +58,7 @@ const CROWD_TIMEOUTS: u32 = 10;
 /// # Errors
 /// Where the listener fails.
 pub(crate) async fn serve(
-    Listener { listener, address, refused }: Listener,
+    Listener { listener, address, refused, open }: Listener,
     routes: Routes,
     tls: Option<&Tls>,
     network: &NetworkTuning,
@@ -66,7 +66,8 @@ pub(crate) async fn serve(
 ) -> Result<(), ServeError> {
     lengthen_queue(&listener);
     let (interval, timeout) = (network.keep_alive_interval, network.keep_alive_timeout);
-    let incoming = Admission::new(refused).incoming(listener, tls.cloned(), interval.saturating_add(timeout));
+    let incoming =
+        Admission::new(refused, open).incoming(listener, tls.cloned(), interval.saturating_add(timeout));
     let ((to_few, few), (to_crowd, crowd)) = (mpsc::channel(1), mpsc::channel(1));
     let accepting = async move {
         let mut incoming = pin!(incoming.take_until(shutdown));
@@ -105,6 +106,11 @@ async fn answer(
         .layer(MapResponseLayer::new(code_refusal));
     // Without a signal, even one that never comes, it would not wait for its connections.
     server.add_routes(routes).serve_with_incoming_shutdown(ReceiverStream::new(guests), pending()).await
+}
+
+/// Whether a request's connection comes from a loopback address.
+pub(crate) fn is_from_loopback(request: &tonic::Extensions) -> bool {
+    request.get::<Visitor>().is_some_and(|visitor| visitor.is_from_loopback)
 }
 
 fn busy() -> Result<tonic::codegen::http::Response<String>, Infallible> {

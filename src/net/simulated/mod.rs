@@ -307,3 +307,8 @@ impl fmt::Debug for Watched {
         f.write_str("Watched")
     }
 }
+
+/// Simulated clients are on machines of their own.
+pub(crate) fn is_from_loopback(_request: &tonic::Extensions) -> bool {
+    false
+}

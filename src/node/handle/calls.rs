@@ -37,6 +37,7 @@ pub(crate) enum Call {
     TransactCommit,
     BoltRun,
     BoltCommit,
+    PageRun,
 }
 
 impl Call {
@@ -54,6 +55,7 @@ impl Call {
         Self::TransactCommit,
         Self::BoltRun,
         Self::BoltCommit,
+        Self::PageRun,
     ];
 }
 

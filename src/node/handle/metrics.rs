@@ -55,6 +55,8 @@ pub(crate) struct Metrics {
     pub(crate) store: StoreWatch,
     /// Connections that were not served because there were too many.
     pub(crate) connections_refused: Counter,
+    /// Those that are open.
+    connections: Family<Label, Gauge>,
 }
 
 /// Asks a graph store, whatever its type, for its figures.
@@ -111,11 +113,17 @@ impl Default for Metrics {
             snapshots: Snapshots::default(),
             store: StoreWatch::default(),
             connections_refused: Counter::default(),
+            connections: Family::default(),
         }
     }
 }
 
 impl Metrics {
+    /// Counts the open connections of a port.
+    pub(crate) fn connections(&self, port: &str) -> Gauge {
+        self.connections.get_or_create(&[("port", port.to_owned())]).clone()
+    }
+
     /// Another node answered after so long.
     pub(crate) fn round_trip(&self, node: &NodeId, took: std::time::Duration) {
         self.round_trips.get_or_create(&[("node", node.0.clone())]).observe(took.as_secs_f64());
@@ -137,6 +145,7 @@ impl Metrics {
             snapshots,
             store: _,
             connections_refused,
+            connections,
         } = self;
         registry.register_collector(Box::new(calls.clone()));
         let Snapshots { built, failed, installed, bytes_sent, bytes_received } = snapshots;
@@ -163,6 +172,7 @@ impl Metrics {
         registry.register("raft_commit_duration_seconds", commit_help, commits.clone());
         let sync_help = "Time to write and flush one batch of the log";
         registry.register("wal_fsync_duration_seconds", sync_help, syncs.clone());
+        registry.register("connections", "Accepted connections that are open", connections.clone());
         let trip_help = "Time until another node answered on the stream to it";
         registry.register("peer_round_trip_seconds", trip_help, round_trips.clone());
     }

@@ -19,6 +19,7 @@ mod members;
 pub(crate) mod membership;
 pub(crate) mod metrics;
 mod reads_service;
+mod slow;
 pub(crate) mod status;
 mod timing;
 mod transact;
@@ -50,6 +51,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::{
     members::Hop,
+    slow::SlowStatements,
     users::{Pass, Users},
 };
 use super::{reads::Reads, state::views::VerifyViews};
@@ -82,6 +84,7 @@ pub(crate) struct Serving {
     /// Of writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
     users: Users,
+    slow: Arc<SlowStatements>,
 }
 
 impl Serving {
@@ -94,7 +97,7 @@ impl Serving {
     ) -> Self {
         let reads = Reads::new(Arc::clone(&coordinator));
         let users = Users::new(Arc::clone(&coordinator.handle.shared), Arc::clone(&transactions));
-        Self { coordinator, reads, verify, queue, transactions, own_session, users }
+        Self { coordinator, reads, verify, queue, transactions, own_session, users, slow: Arc::default() }
     }
 }
 

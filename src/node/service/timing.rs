@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Services, Serving};
+use super::{Services, Serving, slow::SlowStatements};
 use crate::{
+    limits::SLOW_STATEMENT_BYTES_MAX,
     node::handle::{
         Shared,
         calls::{Call, Calls, Ending},
@@ -55,6 +56,9 @@ impl Services {
 pub(super) struct StatementClock {
     shared: Arc<Shared>,
     call: Call,
+    slow: Arc<SlowStatements>,
+    /// How the latest statement begins. The next one uses the same memory.
+    text: String,
     /// The time of the latest statement until the last pause, unless it has ended.
     worked: Option<Duration>,
     resumed: Option<Instant>,
@@ -63,11 +67,22 @@ pub(super) struct StatementClock {
 impl StatementClock {
     pub(super) fn new(serving: &Serving, call: Call) -> Self {
         let shared = Arc::clone(&serving.coordinator.handle.shared);
-        Self { shared, call, worked: None, resumed: None }
+        Self {
+            shared,
+            call,
+            slow: Arc::clone(&serving.slow),
+            text: String::new(),
+            worked: None,
+            resumed: None,
+        }
     }
 
-    pub(super) fn begin(&mut self) {
+    pub(super) fn begin(&mut self, text: &str) {
         self.leave();
+        text[..text.floor_char_boundary(SLOW_STATEMENT_BYTES_MAX)].clone_into(&mut self.text);
+        if self.text.len() < text.len() {
+            self.text.push('…');
+        }
         self.worked = Some(Duration::ZERO);
         self.resume();
     }
@@ -86,6 +101,7 @@ impl StatementClock {
         self.pause();
         let Some(took) = self.worked.take() else { return };
         self.shared.metrics.calls.count(self.call, took, ending);
+        self.slow.note(&self.text, self.call, took, ending);
     }
 
     /// A statement whose last rows nobody wanted has not failed; one that is left while it works has.

@@ -123,7 +123,7 @@ impl Dialogue {
         /// There is one at a time.
         const RESULT: u64 = 0;
         let (text, parameters) = (&statement.text, values(statement.parameters).map_err(failure)?);
-        self.clock.begin();
+        self.clock.begin(text);
         let columns = if self.session.is_in_transaction() {
             self.session.run(RESULT, text, parameters).await?
         } else {
@@ -136,7 +136,7 @@ impl Dialogue {
             self.clock.pause();
             self.rows(&rows).await;
             if let Some(end) = end {
-                return Ok(summary(&end));
+                return Ok(Answer::Summary(summary(&end)));
             }
             self.clock.resume();
         }
@@ -167,7 +167,7 @@ impl Dialogue {
     }
 }
 
-fn summary(summary: &Summary) -> Answer {
+pub(super) fn summary(summary: &Summary) -> v1::Summary {
     let counters = summary.counters.named().into_iter().filter(|(_, count)| *count > 0);
     let line = |step: &Description| {
         let counts = step.rows.zip(step.hits).map(|(rows, hits)| format!("  rows: {rows}, hits: {hits}"));
@@ -175,12 +175,12 @@ fn summary(summary: &Summary) -> Answer {
         format!("{indent}{} {}{}\n", step.operator, step.details, counts.unwrap_or_default())
     };
     let plan = summary.plan.iter().flatten().map(line).collect();
-    Answer::Summary(v1::Summary {
+    v1::Summary {
         number: 0,
         r#type: summary.kind.code().to_owned(),
         counters: counters
             .map(|(name, count)| (name.to_owned(), i64::try_from(count).unwrap_or(i64::MAX)))
             .collect(),
         plan,
-    })
+    }
 }

@@ -43,6 +43,29 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(Token, usize, usize)>, Error> {
     }
 }
 
+/// A statement in one line, without comments, and with `?` for every text and number. It ends where it cannot be read.
+#[cfg(feature = "node")]
+pub(crate) fn outline(text: &str) -> String {
+    let (mut lexer, mut outline) = (Lexer { text, at: 0 }, String::new());
+    loop {
+        let before = lexer.at;
+        let skipped = lexer.skip_space();
+        let start = lexer.at;
+        let shown = match skipped.and_then(|()| lexer.token()) {
+            Ok(Token::Integer(_) | Token::Float(_) | Token::BadNumber | Token::Text(_)) => "?",
+            Ok(Token::Word(_) | Token::Quoted(_) | Token::Parameter(_) | Token::Symbol(_)) => {
+                &text[start..lexer.at]
+            }
+            Ok(Token::End) => return outline,
+            Err(_) => return outline + " …",
+        };
+        if start > before && !outline.is_empty() {
+            outline.push(' ');
+        }
+        outline += shown;
+    }
+}
+
 struct Lexer<'a> {
     text: &'a str,
     at: usize,

@@ -13,3 +13,5 @@ mod primary;
 mod schema;
 
 pub(crate) use self::cursor::parse;
+#[cfg(feature = "node")]
+pub(crate) use self::lexer::outline;

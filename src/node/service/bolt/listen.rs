@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream::select_all};
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
     net::TcpListener,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -118,7 +119,7 @@ impl BoltListener {
     }
 
     /// Serves every connection until it is dropped.
-    pub(crate) async fn serve(mut self, services: Services) {
+    pub(crate) async fn serve(mut self, services: Services, open: Gauge) {
         tracing::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
         let places_max = fs::open_files_max().map_or(usize::MAX, share_of).clamp(1, BOLT_CONNECTIONS_MAX);
         let places = Arc::new(Semaphore::new(places_max));
@@ -126,6 +127,7 @@ impl BoltListener {
         let (mut connections, mut number) = (JoinSet::new(), 0);
         let mut strangers = VecDeque::<(Weak<Guest>, AbortHandle)>::new();
         loop {
+            open.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
             let accepted = tokio::select! {
                 biased;
                 Some(_) = connections.join_next() => continue,

@@ -79,7 +79,7 @@ impl Requests {
         // An error drops it while it runs, which counts the statement as failed.
         let mut clock = self.clock.take().unwrap_or_else(|| StatementClock::new(serving, Call::BoltRun));
         match &request {
-            Request::Run(_) => clock.begin(),
+            Request::Run(run) => clock.begin(&run.statement),
             Request::Pull(_) | Request::Discard(_) => clock.resume(),
             _ => clock.end(Ending::Done),
         }

@@ -1,4 +1,17 @@
-//! What a node's port answers that is no gRPC.
+//! What a node's port answers that is no gRPC: probes, metrics, and the page.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `files`, `page/` | what the browser runs, as it is written |
+//! | `guard` | who may see what |
+//! | `overview` | members, partitions, slow statements |
+//! | `query`, `sheet` | the query box, and its bounded result |
+
+mod files;
+mod guard;
+mod overview;
+mod query;
+mod sheet;
 
 use std::{convert::Infallible, path::PathBuf, sync::Arc};
 
@@ -13,7 +26,14 @@ use super::{
     Services,
     health::{Condition, Health},
 };
-use crate::net::{LIVE_PATH, METRICS_PATH, READY_PATH, is_grpc};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    net::{LIVE_PATH, METRICS_PATH, READY_PATH, is_grpc},
+};
+
+/// The page loads nothing from elsewhere, makes no markup of text, and stands in nobody's frame.
+const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+                      require-trusted-types-for 'script'";
 
 /// A node's HTTP endpoints.
 #[derive(Debug)]
@@ -21,6 +41,8 @@ pub(crate) struct Http {
     pub(crate) services: Services,
     pub(crate) health: Health,
     pub(crate) data_dir: PathBuf,
+    /// The port speaks TLS.
+    pub(crate) is_encrypted: bool,
 }
 
 impl Http {
@@ -38,7 +60,7 @@ impl Http {
         if is_grpc(&request) {
             return Status::unimplemented("").into_http();
         }
-        let (head, _) = request.into_parts();
+        let (head, body) = request.into_parts();
         match (&head.method, head.uri.path()) {
             (_, METRICS_PATH) => match self.services.metrics(&self.health, &self.data_dir).await {
                 Ok(text) => respond(StatusCode::OK, prometheus_text::CONTENT_TYPE, text),
@@ -48,7 +70,12 @@ impl Http {
             (&Method::GET | &Method::HEAD | &Method::OPTIONS, path @ (LIVE_PATH | READY_PATH)) => {
                 self.probe(path)
             }
-            _ => line(StatusCode::NOT_FOUND, "not found; next: GET /livez, /readyz or /metrics"),
+            (&Method::POST, "/page/overview") => json(self.overview(&head).await),
+            (&Method::POST, "/page/query") => json(self.query(&head, body).await),
+            (&Method::GET | &Method::HEAD, path) if let Some((kind, file)) = files::at(path) => {
+                respond(StatusCode::OK, kind, file.to_owned())
+            }
+            _ => line(StatusCode::NOT_FOUND, "not found; next: GET /, /livez, /readyz or /metrics"),
         }
     }
 
@@ -68,6 +95,26 @@ impl Http {
     }
 }
 
+/// Why the page gets no answer, as it is shown there.
+struct Refusal(StatusCode, String);
+
+impl From<ClusterError> for Refusal {
+    fn from(error: ClusterError) -> Self {
+        match error.code() {
+            // Without a challenge, after which the browser would keep the password and send it unasked.
+            ErrorCode::Unauthenticated => Self(StatusCode::UNAUTHORIZED, error.what()),
+            _ => Self(StatusCode::SERVICE_UNAVAILABLE, error.report()),
+        }
+    }
+}
+
+fn json(answer: Result<serde_json::Value, Refusal>) -> Response<String> {
+    match answer {
+        Ok(json) => respond(StatusCode::OK, "application/json", json.to_string()),
+        Err(Refusal(status, why)) => line(status, &why),
+    }
+}
+
 fn line(status: StatusCode, text: &str) -> Response<String> {
     respond(status, "text/plain; charset=utf-8", format!("{text}\n"))
 }
@@ -78,6 +125,7 @@ fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Str
         .header(header::CONTENT_TYPE, kind)
         .header(header::CACHE_CONTROL, "no-store")
         .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .header(header::CONTENT_SECURITY_POLICY, POLICY)
         .body(body)
         .expect("the headers are constants")
 }

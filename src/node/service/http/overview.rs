@@ -1,0 +1,54 @@
+//! What the page shows of the cluster.
+
+use axum::http::request::Parts;
+use kotoba_db_cluster_proto::v1;
+use serde_json::{Value as Json, json};
+
+use super::{Http, Refusal, guard::Viewer};
+use crate::node::{
+    handle::calls::{Call, Ending},
+    service::slow::{SLOW, SlowStatement},
+};
+
+impl Http {
+    pub(super) async fn overview(&self, request: &Parts) -> Result<Json, Refusal> {
+        let Viewer { serving, closed, .. } = self.admit(request).await?;
+        let status = self.services.do_status(v1::StatusRequest::default()).await?;
+        let slow = if closed.is_none() { serving.slow.latest() } else { Vec::new() };
+        Ok(json!({
+            "node": self.services.node_id().0,
+            "version": env!("CARGO_PKG_VERSION"),
+            "serving": status.serving,
+            "waiting_for": status.waiting_for,
+            "partition_count": status.partition_count,
+            "replication_factor": status.replication_factor,
+            "nodes": status.nodes.iter().map(node).collect::<Json>(),
+            "closed": closed,
+            "slow_ms": SLOW.as_millis(),
+            "slow": slow.iter().map(statement).collect::<Json>(),
+        }))
+    }
+}
+
+fn node(node: &v1::NodeStatus) -> Json {
+    let replica = |group: Json, v1::PartitionStatus { role, term, commit, lag, fault, .. }: &_| json!({ "group": group, "role": role, "term": term, "commit": commit, "lag": lag, "fault": fault });
+    let meta = node.meta.iter().map(|status| replica("meta".into(), status));
+    let partitions = node.partitions.iter().map(|status| replica(status.partition.into(), status));
+    let replicas: Json = meta.chain(partitions).collect();
+    json!({ "id": node.id, "address": node.address, "state": node.state, "replicas": replicas })
+}
+
+fn statement(slow: &SlowStatement) -> Json {
+    let through = match slow.call {
+        Call::BoltRun => "Bolt",
+        Call::PageRun => "page",
+        _ => "gRPC",
+    };
+    json!({
+        "at": slow.ended.as_millis(),
+        "ms": slow.took.as_millis(),
+        "through": through,
+        "failed": slow.ending == Ending::Failed,
+        "outline": slow.outline,
+    })
+}

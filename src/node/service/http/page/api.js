@@ -1,0 +1,22 @@
+// Asks the node. The password is in this module's memory and nowhere else.
+
+let credentials = {};
+
+export const isLoggedOn = () => "authorization" in credentials;
+
+export function logOn(user, password) {
+  const bytes = new TextEncoder().encode(`${user}:${password}`);
+  credentials = { authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` };
+}
+
+export function logOff() {
+  credentials = {};
+}
+
+/** Throws an error with a `status` where the node refuses, and one without where it does not answer. */
+export async function ask(what, body, signal) {
+  const headers = { "content-type": "application/json", ...credentials };
+  const response = await fetch(`/page/${what}`, { method: "POST", headers, body: JSON.stringify(body), signal });
+  if (!response.ok) throw Object.assign(new Error((await response.text()).trim()), { status: response.status });
+  return response.json();
+}

@@ -1,0 +1,128 @@
+//! What a node's page may ask, and who may. `tests/page/` has what needs a browser.
+
+use kotoba_db_cluster::{client::Credentials, limits};
+use serde_json::{Value as Json, json};
+
+use crate::{
+    bolt::Driver,
+    harness::{Cluster, PATIENCE},
+    http::{get, send},
+};
+
+const JSON: &str = "Content-Type: application/json";
+const LOCAL: &str = "Host: localhost:1";
+/// Only a header: every request goes to the test's node.
+const REMOTE: &str = "Host: 192.0.2.1:1";
+/// `ann:open sesame`
+const ANN: &str = "Authorization: Basic YW5uOm9wZW4gc2VzYW1l";
+
+struct Page(String);
+
+impl Page {
+    async fn start() -> (Cluster, Self) {
+        let mut cluster = Cluster::prepare(1, 2);
+        cluster.launch(0);
+        cluster.until_serving().await;
+        cluster.command(&["query", "RETURN 1"]).await.success();
+        let page = Self(cluster.nodes[0].address.clone());
+        (cluster, page)
+    }
+
+    fn ask(&self, what: &str, headers: &[&str], body: &Json) -> (u16, Json) {
+        let (status, text) = send(&self.0, &format!("POST /page/{what}"), headers, &body.to_string());
+        (status, serde_json::from_str(&text).unwrap_or(Json::String(text)))
+    }
+
+    fn run(&self, statement: &str) -> Json {
+        let (status, result) =
+            self.ask("query", &[JSON, LOCAL], &json!({ "statement": statement, "writes": true }));
+        assert_eq!(status, 200, "{result}");
+        result
+    }
+
+    /// The statuses of the overview and of a query.
+    fn statuses(&self, headers: &[&str]) -> [u16; 2] {
+        ["overview", "query"].map(|what| self.ask(what, headers, &json!({ "statement": "RETURN 1" })).0)
+    }
+
+    fn slow(&self, host: &str) -> String {
+        self.ask("overview", &[JSON, host], &json!({})).1["slow"].to_string()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_is_no_way_around_the_guards() {
+    let (cluster, page) = Page::start().await;
+    for (headers, statuses) in [
+        (&[JSON, LOCAL, "Origin: http://localhost:1"][..], [200, 200]),
+        (&[JSON, "Host: [::1]:1"], [200, 200]),
+        (&[JSON, REMOTE], [200, 403]),
+        (&[JSON, REMOTE, ANN], [200, 403]),
+        (&[JSON, LOCAL, "X-Forwarded-For: 192.0.2.1"], [200, 403]),
+        (&[JSON, LOCAL, "Origin: http://localhost:2"], [403, 403]),
+        (&[JSON, LOCAL, "Origin: null"], [403, 403]),
+        (&[JSON, "Host: localhost.example", "Origin: http://localhost.example"], [403, 403]),
+        (&["Content-Type: text/plain", LOCAL], [403, 403]),
+        (&[JSON], [403, 403]),
+    ] {
+        assert_eq!(page.statuses(headers), statuses, "{headers:?}");
+    }
+    assert_eq!(get(&page.0, "/page/query").0, 404);
+
+    // Ever more work, until it is slow on this machine. What is kept of it ends within a text.
+    let mut driver = Driver::log_on(&cluster.status().await.unwrap().nodes[0].bolt, "", "").unwrap();
+    let long = "secret".repeat(limits::SLOW_STATEMENT_BYTES_MAX);
+    let slow = (5..20).find_map(|doublings| {
+        let work = format!("UNWIND range(1, {}) AS i UNWIND range(1, 999) AS j", 1 << doublings);
+        driver
+            .run(&format!("{work} /* secret */ RETURN sum(j), 'secret', size('{long}') AS s"), &[])
+            .unwrap();
+        Some(page.slow(LOCAL)).filter(|slow| slow.contains("Bolt"))
+    });
+    let slow = slow.expect("one was slow");
+    assert!(
+        slow.contains("range(?, ?) AS j RETURN sum(j), ?, size( …") && !slow.contains("secret"),
+        "{slow}"
+    );
+    assert_eq!(page.slow(REMOTE), "[]");
+
+    cluster.client(PATIENCE).await.add_user(Credentials::new("ann", "open sesame")).await.unwrap();
+    for (headers, statuses) in [
+        (&[JSON, LOCAL, ANN][..], [200, 200]),
+        (&[JSON, LOCAL], [401, 401]),
+        (&[JSON, LOCAL, "Authorization: Basic YW5uOm9wZW4="], [401, 401]),
+        (&[JSON, REMOTE], [403, 403]),
+        (&[JSON, REMOTE, ANN], [403, 403]),
+        (&[JSON, LOCAL, ANN, "Origin: http://localhost:2"], [403, 403]),
+    ] {
+        assert_eq!(page.statuses(headers), statuses, "{headers:?}");
+    }
+    assert_eq!(["/", "/page/main.js", "/livez"].map(|path| get(&page.0, path).0), [200; 3]);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_are_exact_and_bounded() {
+    let (cluster, page) = Page::start().await;
+    let create = "CREATE p = (:A {name: 'a'})<-[:R {n: 9007199254740993}]-() RETURN p";
+    let (status, why) = page.ask("query", &[JSON, LOCAL], &json!({ "statement": create }));
+    assert!(status == 422 && why.to_string().contains("Allow writes"), "{why}");
+    let path = page.run(create);
+    assert_eq!(path["rows"], json!([[r#"(:A {name: "a"})<-[:R {n: 9007199254740993}]-()"#]]));
+    assert_eq!(
+        (&path["graph"]["nodes"][0]["caption"], &path["graph"]["relationships"][0]["end"]),
+        (&json!("a"), &json!(0))
+    );
+
+    let length = |list: &Json| list.as_array().unwrap().len();
+    assert_eq!(page.run("UNWIND range(1, 1000) AS i RETURN i")["is_cut"], false);
+    let endless = page.run("UNWIND range(1, 99999) AS i UNWIND range(1, 99999) AS j RETURN j");
+    assert!(endless["is_cut"] == true && length(&endless["rows"]) == limits::PAGE_ROWS_MAX);
+    let wide = page.run(&format!("WITH '{}' AS s RETURN [i IN range(1, 999) | s]", "é".repeat(9999)));
+    assert!(wide["is_cut"] == true && wide.to_string().len() < limits::PAGE_RESULT_BYTES_MAX + 1000);
+
+    let many = page.run("UNWIND range(1, 1200) AS i CREATE (n:B) RETURN n");
+    assert!(many["graph"]["is_cut"] == true && length(&many["graph"]["nodes"]) == limits::PAGE_NODES_MAX);
+    assert_eq!(page.run("MATCH (n) RETURN count(n)")["rows"], json!([["1202"]]), "only what is shown is cut");
+    cluster.finish();
+}
