@@ -23,6 +23,9 @@ const TEXTS: u64 = 96;
 const GONE: (u64, u64) = (96 * MIB, 64 * MIB);
 /// The same while it is sent the state: four budgets, and what they are exceeded by.
 const SENT_THE_STATE: (u64, u64) = (160 * MIB, 112 * MIB);
+/// Rounds of writes, ever slower, within which a log must shrink: the store may be slower than the writers, and old segments
+/// go only when a new one begins.
+const ROUNDS_BEYOND: u64 = 6;
 /// Writes at the same time.
 const WRITERS: u64 = 8;
 
@@ -34,10 +37,11 @@ impl Cluster {
             .sum()
     }
 
-    /// Fills the log with so many bytes and leaves the state as it is, while no log of the first two nodes may grow beyond
+    /// Fills the log with so many bytes and leaves the state as it is, while no log of the first two nodes may stay beyond
     /// its bound: updates of a node that is deleted are refused when they are applied.
     async fn fill_log(&self, client: &Client, deleted: &str, (bytes, log_max): (u64, u64)) {
-        for round in 1..=bytes / (WRITERS * TEXT_BYTES as u64) {
+        let (mut written, mut beyond) = (0, 0);
+        while written < bytes || beyond > 0 {
             let mut updates = JoinSet::new();
             for writer in 0..WRITERS {
                 let (client, update) = (client.clone(), texts::update(deleted, writer));
@@ -46,10 +50,16 @@ impl Cluster {
             while let Some(outcome) = updates.join_next().await {
                 outcome.expect("nobody panics").expect_err("the node is deleted");
             }
-            for node in 0..2 {
-                let (log, written) = (self.log_bytes(node), round * WRITERS * TEXT_BYTES as u64);
-                assert!(log <= log_max, "{} MiB of log after {} MiB of writes", log / MIB, written / MIB);
-            }
+            written += WRITERS * TEXT_BYTES as u64;
+            let log = self.log_bytes(0).max(self.log_bytes(1));
+            beyond = if log > log_max { beyond + 1 } else { 0 };
+            assert!(
+                beyond <= ROUNDS_BEYOND,
+                "{} MiB of log after {} MiB of writes",
+                log / MIB,
+                written / MIB
+            );
+            tokio::time::sleep(Duration::from_secs(beyond)).await;
         }
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct Schedule {
     persisting: bool,
     /// The log's segment when the whole state was made durable last because the log was long.
     persisted_all: u64,
+    /// The log's newest segment when its length was last looked at.
+    segment: u64,
     /// As counted when it was last told.
     promises_broken: u64,
 }
@@ -55,6 +57,14 @@ impl<V: Send + 'static> Driver<V> {
             );
         }
         self.housekeeping.promises_broken = lost;
+    }
+
+    /// A fast disk takes many segments between two rounds of housekeeping: the log's length is looked at with each new one.
+    pub(super) fn look_at_log(&mut self) {
+        let newest = self.wal.metrics().newest_segment.load(Relaxed);
+        if std::mem::replace(&mut self.housekeeping.segment, newest) != newest && self.log_is_long() {
+            self.persist_when_due();
+        }
     }
 
     /// Asks the applier how far its state is durable, so that the log may forget what it holds: at intervals; and to

@@ -354,6 +354,7 @@ impl<V: Send + 'static> Driver<V> {
         match event {
             Event::Wal(WalEvent::Completed(completion)) => {
                 self.on_written(&completion.tags, &completion.result);
+                self.look_at_log();
             }
             Event::Wal(WalEvent::Full(full)) => {
                 self.full.log = full;
