@@ -419,5 +419,8 @@ mod tests {
         GraphMachine::create(&store, group, GENESIS).unwrap();
         applier.run(apply(Index(2)));
         assert_eq!(reached(), Index(2));
+        // Nor does a machine pass over entries that were lost without a failure.
+        applier.run(apply(Index(4)));
+        assert_eq!(reached(), Index(2));
     }
 }

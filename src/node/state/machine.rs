@@ -146,8 +146,15 @@ impl<S: GraphStore> Machine<S> {
     /// came of them.
     ///
     /// # Errors
-    /// Where the store fails.
+    /// Where the store fails, or there is a gap before the entries.
     pub(crate) fn apply(&mut self, entries: &[Entry]) -> Result<(usize, Batch), StoreError> {
+        let applied = match &self.kind {
+            Kind::Graph(machine) => machine.applied().index,
+            Kind::Meta { applied, .. } => applied.index,
+        };
+        if entries.first().is_some_and(|first| first.index > applied.next()) {
+            return Err(StoreError::Damaged("a state that lacks entries before those to be applied"));
+        }
         match &mut self.kind {
             Kind::Graph(machine) => apply_graph(machine, &self.store, entries),
             Kind::Meta { state, applied, digest } => {
