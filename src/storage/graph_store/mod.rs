@@ -162,6 +162,12 @@ impl Batch {
         Self::default()
     }
 
+    /// An empty batch with room for so many changes.
+    #[must_use]
+    pub fn with_capacity(changes: usize) -> Self {
+        Self { changes: Vec::with_capacity(changes) }
+    }
+
     /// Sets a key.
     pub fn put(&mut self, key: Vec<u8>, value: impl Into<Bytes>) {
         self.changes.push(Change { key, value: Some(value.into()), before: Known::Nothing });

@@ -124,7 +124,12 @@ impl ReadView for TablesStore {
     }
 
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
-        self.view().scan(range, order, visit)
+        let group = range.start.first_chunk::<4>();
+        let view = match group.filter(|&group| range.end.as_ref().is_some_and(|end| end.starts_with(group))) {
+            Some(group) => self.0.group_view(group),
+            None => self.0.view(),
+        };
+        TablesView(view).scan(range, order, visit)
     }
 }
 
@@ -145,7 +150,7 @@ impl GraphStore for TablesStore {
             value,
             fresh: before == Known::Absent,
         });
-        Ok(self.0.commit(changes.collect())?)
+        Ok(self.0.commit(&changes.collect::<Vec<_>>())?)
     }
 
     fn end_group(&self, group: GroupId) -> Result<(), StoreError> {

@@ -12,51 +12,36 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Change, Error, GroupKey, Space, shared_map::SharedMap, tree::Version};
+use super::{
+    Change, Error, GroupKey, Space,
+    leaf::{Row, Value},
+    shared_map::SharedMap,
+    tree::Version,
+};
 
-/// What a row costs in memory besides its key and value, in bytes.
-const ROW_OVERHEAD_BYTES: usize = 96;
-
-/// Changed rows.
+/// Changed rows of a group. Their keys are without its name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rows {
-    pub(super) map: SharedMap<Row>,
+    pub(super) map: SharedMap,
     pub(super) bytes: usize,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Row {
-    /// `None`: it is removed.
-    pub(super) value: Option<Bytes>,
-    /// Whether nothing that is older holds it.
-    fresh: bool,
-}
-
 impl Rows {
-    fn change(&mut self, Change { key, value, fresh }: Change) {
-        let cost = |key: usize, value: &Option<Bytes>| {
-            key + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD_BYTES
-        };
-        let length = key.len();
-        match self.map.find(&key) {
-            Err(place) => {
-                // What is absent below and removed here needs no trace.
-                if value.is_some() || !fresh {
-                    self.bytes += cost(length, &value);
-                    self.map.insert(place, key, Row { value, fresh });
-                }
-            }
-            Ok(place) => {
-                let row = self.map.value_mut(place);
-                self.bytes -= cost(length, &row.value);
-                if value.is_some() || !row.fresh {
-                    self.bytes += cost(length, &value);
-                    row.value = value;
-                } else {
-                    self.map.remove(place);
-                }
-            }
+    fn change(&mut self, mut row: Row<'_>) {
+        let found = self.map.find(row.key);
+        if let Ok(place) = found {
+            let before = self.map.row(place);
+            self.bytes -= before.cost();
+            row.fresh = before.fresh;
         }
+        // What is absent below and removed here needs no trace.
+        match (found, row.value.is_some() || !row.fresh) {
+            (Ok(place), true) => self.map.replace(place, row),
+            (Err(place), true) => self.map.insert(place, row),
+            (Ok(place), false) => return self.map.remove(place),
+            (Err(_), false) => return,
+        }
+        self.bytes += row.cost();
     }
 }
 
@@ -76,9 +61,10 @@ impl Group {
         Self { space, changed: Rows::default(), leaving: Rows::default(), is_lost: false }
     }
 
-    /// A row that is in memory.
-    pub(super) fn row(&self, key: &[u8]) -> Option<&Row> {
-        self.changed.map.get(key).or_else(|| self.leaving.map.get(key))
+    /// The value of a row that is in memory; `Some(None)`: it is removed.
+    pub(super) fn value(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let row = self.changed.map.get(key).or_else(|| self.leaving.map.get(key))?;
+        Some(row.value.map(Value::to_bytes))
     }
 }
 
@@ -89,6 +75,8 @@ pub(super) struct Buffer {
     /// Where the disk says that groups are: it may still name ended ones.
     pub(super) named: BTreeMap<GroupKey, Space>,
     next_space: Space,
+    /// Whether a group was ever lost.
+    has_lost: bool,
     /// What is on disk.
     pub(super) version: Arc<Version>,
     changed_bytes: usize,
@@ -123,6 +111,7 @@ impl Buffer {
             groups: spaces.iter().map(|(&key, &space)| (key, Group::new(space))).collect(),
             named: spaces,
             next_space,
+            has_lost: false,
             version,
             changed_bytes: 0,
             leaving_bytes: 0,
@@ -148,7 +137,7 @@ impl Buffer {
 
     /// Whether one of these rows belongs to a group that is lost.
     pub(super) fn is_lost(&self, changes: &[Change]) -> bool {
-        self.groups.values().any(|group| group.is_lost)
+        self.has_lost
             && changes
                 .iter()
                 .any(|change| self.groups.get(&GroupKey::of(&change.key)).is_some_and(|group| group.is_lost))
@@ -156,6 +145,7 @@ impl Buffer {
 
     /// Gives up groups whose rows on disk are damaged.
     pub(super) fn lose(&mut self, groups: &BTreeSet<GroupKey>) {
+        self.has_lost = true;
         for key in groups {
             self.named.remove(key);
             if let Some(group) = self.groups.get_mut(key) {
@@ -165,7 +155,7 @@ impl Buffer {
         }
     }
 
-    pub(super) fn commit(&mut self, changes: Vec<Change>) {
+    pub(super) fn commit(&mut self, changes: &[Change]) {
         let mut last: Option<(GroupKey, &mut Group)> = None;
         for change in changes {
             let key = GroupKey::of(&change.key);
@@ -179,7 +169,8 @@ impl Buffer {
                 }),
             };
             let before = group.changed.bytes;
-            group.changed.change(change);
+            let value = change.value.as_ref().map(Value::of);
+            group.changed.change(Row { key: key.strip(&change.key), value, fresh: change.fresh });
             self.changed_bytes = self.changed_bytes + group.changed.bytes - before;
             last = Some((key, group));
         }

@@ -11,6 +11,7 @@
 
 mod buffer;
 mod generation;
+mod leaf;
 mod read;
 mod rebuild;
 mod shared_map;
@@ -35,6 +36,7 @@ use bytes::Bytes;
 use self::{
     buffer::{Buffer, Leaving},
     generation::{Generation, Generations},
+    leaf::Value,
     tree::{LEVEL_0_RUNS_MAX, Tree},
 };
 pub(crate) use self::{
@@ -130,15 +132,29 @@ pub(crate) struct Change {
 }
 
 /// The first four bytes of a key, or all of a shorter one. Sorts like the keys do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct GroupKey([u8; 4], u8);
+
+impl Ord for GroupKey {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        (u32::from_be_bytes(self.0), self.1).cmp(&(u32::from_be_bytes(other.0), other.1))
+    }
+}
+
+impl PartialOrd for GroupKey {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl GroupKey {
     fn of(key: &[u8]) -> Self {
-        let mut group = [0; 4];
-        let length = key.len().min(4);
-        group[..length].copy_from_slice(&key[..length]);
-        Self(group, length as u8)
+        Self(leaf::head(key), key.len().min(4) as u8)
+    }
+
+    /// The rest of one of the group's keys.
+    fn strip(self, key: &[u8]) -> &[u8] {
+        &key[usize::from(self.1)..]
     }
 
     fn as_slice(&self) -> &[u8] {
@@ -163,8 +179,8 @@ impl Space {
     }
 
     /// The key on disk of a row of this space.
-    fn key(self, group: GroupKey, key: &[u8]) -> Vec<u8> {
-        [&self.0.to_be_bytes()[..], &key[group.as_slice().len()..]].concat()
+    fn key(self, rest: &[u8]) -> Vec<u8> {
+        [&self.0.to_be_bytes()[..], rest].concat()
     }
 }
 
@@ -329,7 +345,7 @@ impl Tables {
     ///
     /// # Errors
     /// Where the disk failed before.
-    pub(crate) fn commit(&self, changes: Vec<Change>) -> Result<(), Error> {
+    pub(crate) fn commit(&self, changes: &[Change]) -> Result<(), Error> {
         let store = &*self.store;
         let budget = usize::try_from(store.options.write_buffer_bytes).unwrap_or(usize::MAX);
         loop {
@@ -339,7 +355,7 @@ impl Tables {
                 if let Some(error) = &buffer.failed {
                     return Err(error.clone());
                 }
-                if buffer.is_lost(&changes) {
+                if buffer.is_lost(changes) {
                     return Err(Error::lost());
                 }
                 // With a full disk waiting would be in vain: whoever commits asks for that, and stops.
@@ -467,12 +483,12 @@ impl Tables {
             if group.is_lost {
                 return Err(Error::lost());
             }
-            if let Some(row) = group.row(key) {
-                return Ok(row.value.clone());
+            if let Some(value) = group.value(name.strip(key)) {
+                return Ok(value);
             }
             (group.space, Arc::clone(&buffer.version))
         };
-        read::patiently(|| version.get(&space.key(name, key)))
+        read::patiently(|| version.get(&space.key(name.strip(key))))
     }
 
     /// Everything as it is now.
@@ -585,8 +601,8 @@ impl Store {
         let named = leaving.named.iter().map(|(&group, &space)| own::group(group, space));
         own.extend(named.chain(once(own::header(leaving.next_space))).map(|(key, value)| (key, Some(value))));
         let own = own.iter().map(|(key, value)| (key.clone(), value.as_deref()));
-        let rows = leaving.rows.iter().flat_map(|(space, (group, rows))| {
-            rows.map.range(&[], None).map(|(key, row)| (space.key(*group, key), row.value.as_deref()))
+        let rows = leaving.rows.iter().flat_map(|(space, (_, rows))| {
+            rows.map.range(&[], None).map(|row| (space.key(row.key), row.value.map(Value::as_slice)))
         });
         // A merge may begin as soon as the rows are there, and must know whose they are.
         let mut living: BTreeSet<Space> = self.read().named.values().copied().collect();

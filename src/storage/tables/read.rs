@@ -5,11 +5,7 @@ use std::{cmp::Ordering, collections::BTreeMap, ops::ControlFlow, sync::Arc, tim
 use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
-use super::{
-    Error, GroupKey,
-    buffer::{Group, Row},
-    tree::Version,
-};
+use super::{Error, GroupKey, buffer::Group, leaf::Row, tree::Version};
 use crate::runtime::fs;
 
 /// How often, and after which pauses, a read tries to get a file descriptor.
@@ -65,9 +61,9 @@ impl TablesView {
         if group.is_lost {
             return Err(Error::lost());
         }
-        match group.row(key) {
-            Some(row) => Ok(row.value.clone()),
-            None => patiently(|| self.version.get(&group.space.key(name, key))),
+        match group.value(name.strip(key)) {
+            Some(value) => Ok(value),
+            None => patiently(|| self.version.get(&group.space.key(name.strip(key)))),
         }
     }
 
@@ -131,14 +127,12 @@ impl GroupScan<'_> {
     }
 
     fn attempt(&mut self, stretch: &Stretch<'_>, visit: Visit<'_>) -> Result<ControlFlow<()>, Error> {
-        let space = self.group.space;
-        let in_space = |key: &[u8]| (GroupKey::of(key) == self.name).then(|| space.key(self.name, key));
-        let start = in_space(stretch.start).unwrap_or_else(|| space.0.to_be_bytes().to_vec());
-        let end = stretch.end.and_then(in_space).unwrap_or_else(|| space.next().0.to_be_bytes().to_vec());
-        let on_disk = self.version.range(start, Some(end));
-        let group = self.group;
-        let changed = group.changed.map.range(stretch.start, stretch.end);
-        let leaving = group.leaving.map.range(stretch.start, stretch.end);
+        let (name, group) = (self.name, self.group);
+        let within = |key| (GroupKey::of(key) == name).then(|| name.strip(key));
+        let (start, end) = (within(stretch.start).unwrap_or_default(), stretch.end.and_then(within));
+        let behind = end.map_or_else(|| group.space.next().key(&[]), |end| group.space.key(end));
+        let on_disk = self.version.range(group.space.key(start), Some(behind));
+        let (changed, leaving) = (group.changed.map.range(start, end), group.leaving.map.range(start, end));
         if stretch.descending {
             self.merge(changed.rev(), leaving.rev(), on_disk.rev(), Ordering::Greater, visit)
         } else {
@@ -149,8 +143,8 @@ impl GroupScan<'_> {
     /// Shows the rows of three sources in order; `first` says how the next key compares to the others.
     fn merge<'r>(
         &mut self,
-        changed: impl Iterator<Item = (&'r [u8], &'r Row)>,
-        leaving: impl Iterator<Item = (&'r [u8], &'r Row)>,
+        changed: impl Iterator<Item = Row<'r>>,
+        leaving: impl Iterator<Item = Row<'r>>,
         on_disk: impl Iterator<Item = Result<(UserKey, UserValue), Error>>,
         first: Ordering,
         visit: Visit<'_>,
@@ -161,8 +155,8 @@ impl GroupScan<'_> {
         let mut on_disk = on_disk.peekable();
         loop {
             // The next key of each source, without what names the group.
-            let newest = changed.peek().map(|(key, _)| &key[prefix.len()..]);
-            let older = leaving.peek().map(|(key, _)| &key[prefix.len()..]);
+            let newest = changed.peek().map(|row| row.key);
+            let older = leaving.peek().map(|row| row.key);
             let oldest = match on_disk.peek() {
                 Some(Ok((key, _))) => Some(&key[4..]),
                 Some(Err(error)) => return Err(error.clone()),
@@ -191,7 +185,7 @@ impl GroupScan<'_> {
             let older = leaving.next_if(|_| in_older);
             let oldest = on_disk.next_if(|_| in_oldest);
             let flow = match (newest.or(older), oldest) {
-                (Some((_, Row { value: Some(value), .. })), _) => visit(&self.key, value),
+                (Some(Row { value: Some(value), .. }), _) => visit(&self.key, value.as_slice()),
                 (None, Some(Ok((_, value)))) => visit(&self.key, &value),
                 _ => ControlFlow::Continue(()),
             };

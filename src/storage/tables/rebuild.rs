@@ -67,7 +67,7 @@ pub(crate) fn import<V: AsRef<[u8]>, E: From<Error>>(
                 next = space.next();
                 space
             });
-            (space.key(group, key.as_ref()), Some(value.as_ref().to_vec()))
+            (space.key(group.strip(key.as_ref())), Some(value.as_ref().to_vec()))
         }))?;
         if problem.is_some() {
             // What was written is removed when the directory is opened next.

@@ -113,9 +113,34 @@ impl Newest {
 pub(super) struct Sifted(BTreeMap<u64, Arc<Part>>);
 
 impl Sifted {
-    /// Whether a table may hold a key with this hash. Those that nobody knows may hold everything.
-    pub(super) fn may_hold(&self, table: u64, hash: u64) -> bool {
-        self.0.get(&table).is_none_or(|part| part.rows.may_hold(hash))
+    /// Gives runs of tables their filters. The order stays.
+    pub(super) fn sort<R>(&self, runs: impl Iterator<Item = (impl Iterator<Item = u64>, R)>) -> Runs<R> {
+        let same = |one: Option<&Arc<Part>>, other: Option<&Arc<Part>>| {
+            one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
+        };
+        let mut sorted = Runs(Vec::new());
+        for (tables, run) in runs {
+            let mut parts = tables.map(|table| self.0.get(&table));
+            let first = parts.next().flatten();
+            let part = first.filter(|_| parts.all(|part| same(first, part)));
+            match sorted.0.last_mut() {
+                Some((last, runs)) if same(last.as_ref(), part) => runs.push(run),
+                _ => sorted.0.push((part.cloned(), vec![run])),
+            }
+        }
+        sorted
+    }
+}
+
+/// Runs of tables; neighbours that share a filter stand together, so that it is asked once.
+pub(super) struct Runs<R>(Vec<(Option<Arc<Part>>, Vec<R>)>);
+
+impl<R> Runs<R> {
+    /// Those that may hold a key with this hash. One with a table that nobody knows may hold everything.
+    pub(super) fn that_may_hold(&self, hash: u64) -> impl Iterator<Item = &R> {
+        let open =
+            self.0.iter().filter(move |(part, _)| part.as_ref().is_none_or(|part| part.rows.may_hold(hash)));
+        open.flat_map(|(_, runs)| runs)
     }
 }
 
@@ -125,6 +150,12 @@ mod tests {
 
     fn hash(number: u64) -> u64 {
         xxhash_rust::xxh3::xxh3_64(&number.to_le_bytes())
+    }
+
+    impl Sifted {
+        fn may_hold(&self, run: &[u64], hash: u64) -> bool {
+            self.sort([(run.iter().copied(), ())].into_iter()).that_may_hold(hash).next().is_some()
+        }
     }
 
     #[test]
@@ -143,8 +174,9 @@ mod tests {
         part.add(hash(2));
         part.became([2].into_iter());
         let sifted = newest.sift(&BTreeSet::from([1, 2]));
-        assert!(sifted.may_hold(1, hash(1)), "it was there before");
-        assert!(sifted.may_hold(2, hash(2)) && !sifted.may_hold(2, hash(1)));
+        assert!(sifted.may_hold(&[1], hash(1)), "it was there before");
+        assert!(sifted.may_hold(&[2, 1], hash(1)), "also behind another one in a run");
+        assert!(sifted.may_hold(&[2], hash(2)) && !sifted.may_hold(&[2], hash(1)));
     }
 
     #[test]
@@ -157,7 +189,7 @@ mod tests {
         }
         let last = 3 * FLUSHES as u64 - 1;
         let sifted = newest.sift(&BTreeSet::from([last]));
-        assert!(sifted.may_hold(last, hash(last)) && !sifted.may_hold(last, hash(0)));
+        assert!(sifted.may_hold(&[last], hash(last)) && !sifted.may_hold(&[last], hash(0)));
         assert_eq!(newest.parts.lock().unwrap().len(), 1);
     }
 }

@@ -12,7 +12,7 @@ fn damage_that_a_reader_notices_during_a_merge_does_not_stop_the_store() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
     let change = Change { key: vec![0, 0, 0, 1, 1], value: Some(Bytes::from_static(b"x")), fresh: true };
-    tables.commit(vec![change]).expect("it is sound");
+    tables.commit(&[change]).expect("it is sound");
     tables.persist().expect("there is room");
     FOUND_DAMAGED.set(Some(Arc::clone(&tables.store.place().generation)));
     tables.store.merge(|_| match FOUND_DAMAGED.take() {

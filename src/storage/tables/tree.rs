@@ -96,11 +96,11 @@ impl Tree {
         let tables = tree.current_version();
         let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect();
         let sifted = self.newest.sift(&newest);
+        let runs = tables.iter_levels().flat_map(|level| level.iter());
+        let runs = sifted.sort(runs.map(|run| (run.iter().map(lsm_tree::Table::id), Arc::clone(run))));
         let find = move |key: &[u8]| {
             let hash = standard_bloom::Builder::get_hash(key);
-            let runs = tables.iter_levels().flat_map(|level| level.iter());
-            let tables = runs.filter_map(|run| run.get_for_key(key));
-            for table in tables.filter(|table| sifted.may_hold(table.id(), hash)) {
+            for table in runs.that_may_hold(hash).filter_map(|run| run.get_for_key(key)) {
                 if let Some(row) = table.get(key, SeqNo::MAX, hash)? {
                     return Ok((!row.is_tombstone()).then_some(row.value));
                 }
