@@ -54,6 +54,8 @@ pub struct GraphMachine {
     level: FeatureLevel,
     /// See [`txn`](crate::txn).
     clock: Timestamp,
+    /// How many rows are locked. Mostly none, and then no write has to look for a lock.
+    locked: u64,
     sessions: Sessions,
     living: Living,
     defined: Defined,
@@ -114,7 +116,20 @@ impl GraphMachine {
         let level = level::level_of(store, group)?;
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
         let (living, answers) = (Living::default(), Vec::new());
-        Ok(Self { group, applied, content, level, clock, sessions, living, defined, reports, answers })
+        let locked = transaction::count_locked(store, group)?;
+        Ok(Self {
+            group,
+            applied,
+            content,
+            level,
+            clock,
+            locked,
+            sessions,
+            living,
+            defined,
+            reports,
+            answers,
+        })
     }
 
     /// Remembers living nodes together with other machines.
@@ -190,6 +205,7 @@ impl GraphMachine {
             group: self.group,
             level: self.level,
             clock: self.clock,
+            locked: &mut self.locked,
             index: position.index,
             answers: Vec::new(),
             living: &self.living,
@@ -256,6 +272,7 @@ pub(super) struct Applying<'s, S> {
     pub(super) defined: &'s mut Defined,
     reports: &'s mut Vec<Report>,
     pub(super) clock: Timestamp,
+    pub(super) locked: &'s mut u64,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
     /// What came of entries of transactions.

@@ -16,7 +16,7 @@ use crate::{
         operation::{Changes, GraphOperation},
         outcome::{GraphError, Outcome, Receipt, encode_outcome},
         rows::{self, When},
-        session::{Admission, Request, Sessions},
+        session::{Admission, Sessions},
         single::{Extras, Report},
         stored::{Next, Stored},
     },
@@ -90,7 +90,7 @@ impl<S: ReadView> Applying<'_, S> {
     ) -> Result<(Outcome, Report), StoreError> {
         let Execute { client_id, request_id, acked_below, operation } = execute;
         let (index, print) = (self.index, extras.fingerprint(print));
-        let request = Request::new(client_id, request_id, acked_below, print);
+        let request = sessions.request(client_id, request_id, acked_below, print);
         match sessions.admit(&mut self.overlay, &request, index)? {
             Admission::Answer(Ok(outcome)) => {
                 return Report::decode(&outcome).ok_or(StoreError::Damaged("an outcome"));
@@ -129,17 +129,13 @@ impl<S: ReadView> Applying<'_, S> {
 
     /// Whether no transaction has locked a row.
     fn is_free(&mut self, row: &[u8], cid: Cid) -> Refusable<()> {
-        let is_locked = self.has_transactions() && self.holder_of(row)?.is_some();
+        let is_locked = self.holder_of(row)?.is_some();
         Ok(if is_locked { Err(GraphError::Locked { cid }) } else { Ok(()) })
     }
 
-    /// The same for a node's row, whose key is only made where there can be transactions.
+    /// The same for a node's row, whose key is only made where any row is locked.
     fn is_node_free(&mut self, node: Cid) -> Refusable<()> {
-        if self.has_transactions() {
-            self.is_free(&rows::node_key(self.group, node), node)
-        } else {
-            Ok(Ok(()))
-        }
+        if *self.locked > 0 { self.is_free(&rows::node_key(self.group, node), node) } else { Ok(Ok(())) }
     }
 
     fn operation(&mut self, operation: GraphOperation, extras: &Extras) -> Refusable<Done> {
@@ -202,7 +198,7 @@ impl<S: ReadView> Applying<'_, S> {
         let cid = Cid::of(&block);
         let key = rows::out_key(self.group, edge.source, &edge.label, cid);
         permit!(self.is_free(&key, cid));
-        match Stored::edge_at(cid, key, |key| self.overlay.get(key.to_vec()))? {
+        match Stored::edge_at(cid, key, |key| self.overlay.peek(key))? {
             None => {
                 let when = When::at(self.index);
                 Stored::begin_edge(self.group, cid, &edge, block, when, &mut self.overlay, &mut self.sums);
@@ -235,7 +231,7 @@ impl<S: ReadView> Applying<'_, S> {
     }
 
     fn node(&mut self, identity: Cid) -> Result<Option<Stored>, StoreError> {
-        Stored::node(self.group, identity, |key| self.overlay.get(key.to_vec()))
+        Stored::node(self.group, identity, |key| self.overlay.peek(key))
     }
 
     /// The life in which an edge's source is.

@@ -85,6 +85,12 @@ impl<'s, S: ReadView> Overlay<'s, S> {
         }
     }
 
+    /// The same, but the store's answer is not remembered: for a row that is hardly read twice, and whose writer says what
+    /// was there.
+    pub(crate) fn peek(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if self.slots.contains_key(key) { self.get(key.to_vec()) } else { self.store.get(key) }
+    }
+
     /// Sets a row. `before` says what the store holds; it counts only where the batch has not touched the
     /// row yet.
     pub(crate) fn put(&mut self, key: Vec<u8>, value: Bytes, before: Before) {
@@ -151,7 +157,7 @@ impl<'s, S: ReadView> Overlay<'s, S> {
 
     /// The changes as a batch for the store, and what they add to the digest.
     pub(crate) fn finish(self) -> (Batch, u128) {
-        let mut batch = Batch::new();
+        let mut batch = Batch::with_capacity(self.slots.len() + 2);
         let mut delta = 0_u128;
         for (key, slot) in self.slots {
             let (counted, before) = ((self.counts)(&key), slot.before);

@@ -118,7 +118,8 @@ impl Applied {
     /// Its value.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![Self::FORMAT];
+        let mut out = Vec::with_capacity(33);
+        out.push(Self::FORMAT);
         out.extend_from_slice(&self.position.index.0.to_le_bytes());
         out.extend_from_slice(&self.position.term.0.to_le_bytes());
         out.extend_from_slice(&self.digest.to_le_bytes());

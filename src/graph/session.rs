@@ -205,13 +205,37 @@ pub(crate) struct Sessions {
     cached: usize,
     /// Sessions in the cache whose rows are to be written.
     changed: Vec<ClientKey>,
+    /// The client of the last request.
+    last: (String, ClientKey),
 }
 
 impl Sessions {
     pub(crate) fn load(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
         let row = view.get(&Counters::key(group))?;
         let counters = row.map(|row| Counters::decode(&row)).transpose()?.unwrap_or_default();
-        Ok(Self { group, counters, cache: BTreeMap::new(), cached: 0, changed: Vec::new() })
+        Ok(Self {
+            group,
+            counters,
+            cache: BTreeMap::new(),
+            cached: 0,
+            changed: Vec::new(),
+            last: (String::new(), client_key("")),
+        })
+    }
+
+    /// Like [`Request::new`], without hashing the name of one client again and again.
+    pub(crate) fn request(
+        &mut self,
+        client_id: String,
+        request_id: RequestId,
+        acked_below: RequestId,
+        print: Fingerprint,
+    ) -> Request {
+        if self.last.0 != client_id {
+            self.last.0.clone_from(&client_id);
+            self.last.1 = client_key(&client_id);
+        }
+        Request { client: self.last.1, client_id, request_id, acked_below, print }
     }
 
     /// Between two batches: keeps the memory bounded. The rows hold everything.
@@ -471,7 +495,7 @@ impl Session {
         let id = request.request_id.0;
         let at = self.position(id).expect_err("a request is executed only while it is not remembered");
         let key = outcome_key(group, self.client, id);
-        let mut value = Vec::with_capacity(16 + 73);
+        let mut value = Vec::with_capacity(16 + 13 + 73);
         value.extend_from_slice(&request.print);
         encode(&mut value);
         let sum = row_sum(&key, &value);

@@ -251,6 +251,16 @@ pub(super) fn parse_clock(row: &[u8]) -> Result<Timestamp, StoreError> {
     number.map(Timestamp).map_err(|_| StoreError::Damaged("a partition's clock"))
 }
 
+/// How many rows of a partition are locked.
+pub(super) fn count_locked(view: &impl ReadView, group: GroupId) -> Result<u64, StoreError> {
+    let mut locked = 0;
+    view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |_, _| {
+        locked += 1;
+        std::ops::ControlFlow::Continue(())
+    })?;
+    Ok(locked)
+}
+
 /// What a partition knows of a transaction that it is the home of.
 pub(super) fn record_of(
     view: &impl ReadView,
@@ -333,6 +343,9 @@ fn damaged<T>(parsed: Option<T>) -> Result<T, StoreError> {
 impl<S: ReadView> Applying<'_, S> {
     /// Who has locked a row.
     pub(super) fn holder_of(&mut self, row: &[u8]) -> Result<Option<Holder>, StoreError> {
+        if *self.locked == 0 {
+            return Ok(None);
+        }
         let intent = rows::key(self.group, INTENT, &[&row[KEY_PREFIX - 1..]]);
         let found = self.overlay.get(intent)?;
         found.map(|row| Intent::parse(&row).map(|intent| intent.holder)).transpose()
@@ -438,7 +451,9 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         self.overlay.replace(held, Bytes::new())?;
         let intent = Intent { holder, since: self.index.0, block, then };
         let intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
-        self.overlay.replace(rows::key(self.group, INTENT, &[&place.0]), intent.into())
+        let key = rows::key(self.group, INTENT, &[&place.0]);
+        *self.locked += u64::from(self.overlay.get(key.clone())?.is_none());
+        self.overlay.replace(key, intent.into())
     }
 
     fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<(), StoreError> {
@@ -448,6 +463,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
             self.take(key)?;
             let intent = self.take(rows::key(self.group, INTENT, &[&place.0]))?;
             let Intent { block, then, .. } = Intent::parse(&damaged(intent)?)?;
+            *self.locked -= 1;
             if let Some(at) = decision {
                 self.write(Write { place, block, then }, at)?;
             }

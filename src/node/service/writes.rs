@@ -34,7 +34,7 @@ impl Services {
     pub(super) async fn do_execute(&self, request: ClientRequest) -> Result<ClientResponse, ClusterError> {
         let Serving { coordinator, own_session, queue, .. } = self.serving()?;
         if is_eventual(&request) {
-            return Ok(queue.take(request).await);
+            return Ok(Box::pin(queue.take(request)).await);
         }
         if !request.client_id.is_empty() {
             return Ok(coordinator.execute(request).await);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kotoba_db_cluster_proto::v1::{ClientRequest, ClientResponse};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -41,17 +42,12 @@ impl Coordinator {
     }
 
     pub(crate) async fn execute_prepared(self: &Arc<Self>, prepared: Prepared) -> ClientResponse {
-        let pipeline = || Pipeline::new(Arc::clone(self));
         let leads = |partition: &PartitionId| self.routing.route(partition.group(), 0) == Route::Here;
         let (write, partition, command) = match prepared {
             Prepared { write, need: Need::Nothing { partition, command } } if leads(&partition) => {
                 (write, partition, command)
             }
-            prepared => {
-                let mut pipeline = pipeline();
-                pipeline.admit(prepared);
-                return pipeline.next().await;
-            }
+            prepared => return self.in_pipeline(|pipeline| pipeline.admit(prepared)).await,
         };
         let deadline = Instant::now() + self.deadline;
         // Before the proposal, so that no change after it is missed.
@@ -82,11 +78,20 @@ impl Coordinator {
                 response
             }
             attempt => {
-                let mut pipeline = pipeline();
-                pipeline.take_up(write, (partition, command), deadline, attempt);
-                pipeline.next().await
+                self.in_pipeline(|pipeline| pipeline.take_up(write, (partition, command), deadline, attempt))
+                    .await
             }
         }
+    }
+
+    /// In a box: a call's future is copied several times on its way, and few calls need this part.
+    fn in_pipeline(
+        self: &Arc<Self>,
+        begin: impl FnOnce(&mut Pipeline),
+    ) -> BoxFuture<'static, ClientResponse> {
+        let mut pipeline = Pipeline::new(Arc::clone(self));
+        begin(&mut pipeline);
+        Box::pin(async move { pipeline.next().await })
     }
 
     /// Waits for the answer to a proposal, but no longer than this node leads: the next leader may tell sooner, and
