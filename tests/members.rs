@@ -28,7 +28,7 @@ impl Authority {
         Self { pem, issuer: Issuer::new(params, key) }
     }
 
-    /// The files of a side whose certificate this authority signed, and who trusts `trusts`.
+    /// The files of a side whose certificate this authority signed, and who trusts `trusts` too.
     fn files(&self, dir: &Path, trusts: &Self) -> TlsConfig {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("names");
@@ -37,7 +37,7 @@ impl Authority {
         fs::create_dir_all(dir).expect("creates");
         fs::write(&config.cert, cert).expect("writes");
         fs::write(&config.key, key.serialize_pem()).expect("writes");
-        fs::write(&config.ca, &trusts.pem).expect("writes");
+        fs::write(&config.ca, format!("{}{}", self.pem, trusts.pem)).expect("writes");
         config
     }
 }
