@@ -1,4 +1,4 @@
-//! The log stays within its budget whatever a follower lacks: one that is gone gets a snapshot when it is back, and one
+//! The log shrinks to its bound whatever a follower lacks: one that is gone gets a snapshot when it is back, and one
 //! that is being sent it for long may need another one.
 
 use std::{fs, time::Duration};
