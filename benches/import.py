@@ -2,7 +2,7 @@
 """Imports the same nodes from CSV and from JSON lines, each time into three new nodes on loopback. Needs Linux.
 
 Exits with 1 where CSV has less than 0.8 times the speed, or where the importer needs more than 1.25 times the memory that it
-needs for a quarter of the rows; its buffers fill during the first few hundred thousand, so a small run fails that.
+needs for a quarter of the rows; its buffers fill during the first hundred thousand, so a small run fails that.
 Times are those of the whole command, reading and checking included.
 """
 

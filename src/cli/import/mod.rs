@@ -9,6 +9,7 @@ mod formats;
 mod load;
 mod matching;
 mod notes;
+mod pages;
 mod steps;
 #[cfg(test)]
 mod tests;

@@ -1,19 +1,15 @@
-//! What an import remembers of each name and each edge: in memory while that is little, then in sorted tables.
+//! What an import remembers of each name and each edge: in memory while that is little, then in a file.
 #![expect(clippy::disallowed_types, reason = "notes are only looked up")]
 
 use std::collections::HashMap;
 
 use serde::{Serialize, de::DeserializeOwned};
-use tempfile::TempDir;
 
-use crate::{
-    cli::files::no_room,
-    error::ClusterError,
-    storage::graph_store::{Batch, GraphStore as _, ReadView as _, TablesOptions, TablesStore},
-};
+use super::pages::Pages;
+use crate::{cli::files::no_room, error::ClusterError};
 
 /// About so much memory holds the newest notes.
-const BYTES: usize = if cfg!(test) { 512 } else { 16 << 20 };
+const BYTES: usize = if cfg!(test) { 512 } else { 8 << 20 };
 
 /// Stands for what a note is about.
 pub(super) type Subject = [u8; 16];
@@ -25,15 +21,15 @@ pub(super) fn subject(bytes: &[u8]) -> Subject {
 #[derive(Default)]
 pub(super) struct Notes<T> {
     newest: HashMap<Subject, T>,
-    older: Option<(TablesStore, TempDir)>,
+    older: Option<Pages>,
 }
 
 impl<T: Copy + Serialize + DeserializeOwned> Notes<T> {
     pub(super) fn get(&self, subject: Subject) -> Result<Option<T>, ClusterError> {
         match (self.newest.get(&subject), &self.older) {
-            (None, Some((store, _))) => {
-                let row = store.get(&key(subject)).map_err(no_room)?;
-                row.map(|row| postcard::from_bytes(&row).map_err(no_room)).transpose()
+            (None, Some(pages)) => {
+                let note = pages.get(subject, |bytes| postcard::from_bytes(bytes));
+                note.map_err(no_room)?.transpose().map_err(no_room)
             }
             (note, _) => Ok(note.copied()),
         }
@@ -44,27 +40,15 @@ impl<T: Copy + Serialize + DeserializeOwned> Notes<T> {
         if self.newest.len() * size_of::<(Subject, T)>() < BYTES {
             return Ok(());
         }
-        let (store, _) = match &mut self.older {
+        let pages = match &mut self.older {
             Some(older) => older,
-            none => {
-                let directory = tempfile::tempdir().map_err(no_room)?;
-                let store = TablesStore::open(&directory.path().join("notes"), &TablesOptions::default());
-                none.insert((store.map_err(no_room)?, directory))
-            }
+            none => none.insert(Pages::new().map_err(no_room)?),
         };
-        let mut notes = self.newest.drain().peekable();
-        while notes.peek().is_some() {
-            let mut batch = Batch::new();
-            for (subject, note) in notes.by_ref().take(4096) {
-                batch.put(key(subject), postcard::to_allocvec(&note).expect("plain data always encodes"));
-            }
-            store.commit(batch).map_err(no_room)?;
-        }
+        let mut notes: Vec<_> = self.newest.iter().collect();
+        notes.sort_unstable_by_key(|(subject, _)| u128::from_be_bytes(**subject));
+        let encode = |note| postcard::to_allocvec(note).expect("plain data always encodes");
+        pages.set(notes.into_iter().map(|(subject, note)| (*subject, encode(note)))).map_err(no_room)?;
+        self.newest.clear();
         Ok(())
     }
-}
-
-/// The store's keys begin with a group and a table.
-fn key(subject: Subject) -> Vec<u8> {
-    [&[0, 0, 0, 1, 0x18][..], &subject].concat()
 }
