@@ -20,7 +20,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     net::tls::{
         Pem, Trust,
-        certificate::{USERS_UNIT, date},
+        certificate::{CLIENTS_UNIT, USERS_UNIT, date},
         server_name,
     },
     runtime::{clock, random},
@@ -80,7 +80,10 @@ pub(super) fn run(CertArgs { kind, dir, days }: CertArgs) -> Result<ExitCode, Cl
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
             ("node", name)
         }
-        Kind::Client { name } => ("client", name),
+        Kind::Client { name } => {
+            params.distinguished_name.push(DnType::OrganizationalUnitName, CLIENTS_UNIT);
+            ("client", name)
+        }
         Kind::User { name } => {
             params.distinguished_name.push(DnType::OrganizationalUnitName, USERS_UNIT);
             ("user", name)

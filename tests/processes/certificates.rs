@@ -4,8 +4,13 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use kotoba_db_cluster::{
     TlsConfig,
-    client::{Client, ClientOptions},
+    client::{Client, ClientOptions, v1},
 };
+use kotoba_db_cluster_proto::v1::{
+    cluster_service_client::ClusterServiceClient, peer_service_client::PeerServiceClient,
+    transaction_service_client::TransactionServiceClient,
+};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
     command::{Finished, run},
@@ -115,6 +120,45 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
     ask("user list", &cert(&dir, "user ann").await).await.success();
     for nobody in ["client ann", "user bob"] {
         ask("user list", &cert(&dir, nobody).await).await.refused(1, "KDB-0048");
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_certificate_of_a_node_speaks_as_one() {
+    let mut cluster = Cluster::prepare(1, 1);
+    let dir = cluster.path("certs");
+    for what in ["authority", "client app", "user ann"] {
+        cert(&dir, what).await;
+    }
+    cluster.launch_with(0, &[cluster.command_line(0), cert(&dir, "node n1 127.0.0.1").await].concat());
+    let read = |name: &str, ending: &str| fs::read(dir.join(name).with_extension(ending)).unwrap();
+    for (name, is_refused) in [("node-n1", false), ("client-app", true), ("user-ann", true)] {
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(read("ca", "pem")))
+            .identity(Identity::from_pem(read(name, "pem"), read(name, "key")));
+        let endpoint = Endpoint::from_shared(format!("https://{}", cluster.nodes[0].address)).unwrap();
+        let channel = endpoint.tls_config(tls).unwrap().connect_lazy();
+        let mut service = ClusterServiceClient::new(channel.clone());
+        eventually("answer to a client's call", PATIENCE, async || {
+            service.list_members(v1::ListMembersRequest {}).await.map_err(|status| status.to_string())
+        })
+        .await;
+        let mut signed = tonic::Request::new(v1::ListMembersRequest {});
+        signed.metadata_mut().insert("authorization", "Member AAAAAAAAAAAAAAAAAAAAAA==".parse().unwrap());
+        let join = v1::JoinRequest { incarnation: vec![7; 16].into(), ..Default::default() };
+        let errors = [
+            PeerServiceClient::new(channel.clone()).handshake(v1::Hello::default()).await.err(),
+            TransactionServiceClient::new(channel)
+                .set_register(v1::SetRegisterRequest::default())
+                .await
+                .err(),
+            service.append_entries(v1::AppendEntriesRequest::default()).await.err(),
+            service.join_cluster(join).await.err(),
+            service.list_members(signed).await.err(),
+        ];
+        let refused = errors.map(|error| error.is_some_and(|error| error.message().contains("only a node")));
+        assert_eq!(refused, [is_refused; 5], "{name}");
     }
     cluster.finish();
 }

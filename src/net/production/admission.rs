@@ -29,7 +29,10 @@ use super::{
 };
 use crate::{
     limits::{CONNECTIONS_MAX, NEWCOMERS_MAX},
-    net::{serve::is_of_member, tls::Tls},
+    net::{
+        serve::is_of_member,
+        tls::{Tls, certificate::Holder},
+    },
     runtime::fs,
 };
 
@@ -193,7 +196,7 @@ pub(crate) struct Visitor {
 struct Shown {
     asker: OnceLock<Asker>,
     /// Whom its certificate was made for.
-    user: OnceLock<String>,
+    holder: OnceLock<Holder>,
 }
 
 /// Tells a request's connection that it is in use.
@@ -209,9 +212,14 @@ pub(super) fn note<B>(request: http::Request<B>) -> http::Request<B> {
 
 /// The user whose certificate the client of a gRPC call has shown.
 pub(crate) fn certified_user(call: &http::request::Parts) -> Option<&str> {
-    let user = call.extensions.get::<Visitor>()?.shown.user.get()?;
+    let Holder::User(user) = call.extensions.get::<Visitor>()?.shown.holder.get()? else { return None };
     // A browser shows its certificate for strange pages too, but does not let them send this type.
     call.headers.get(http::header::CONTENT_TYPE)?.as_bytes().starts_with(b"application/grpc").then_some(user)
+}
+
+/// Whether the certificate of a request's connection says that it is no node's.
+pub(crate) fn is_certified_client(request: &http::Extensions) -> bool {
+    request.get::<Visitor>().is_some_and(|visitor| visitor.shown.holder.get().is_some())
 }
 
 impl Visitor {
@@ -230,7 +238,9 @@ impl Visitor {
 
     /// Another member made a call on the connection: it stays, however many clients there are.
     pub(crate) fn is_member(&self) {
-        let _ = self.place.set(Place::OfMember);
+        if self.shown.holder.get().is_none() {
+            let _ = self.place.set(Place::OfMember);
+        }
     }
 }
 
@@ -251,7 +261,7 @@ impl Guest {
     }
 
     fn socket(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Socket>>> {
-        self.stream.poll_open(context, &self.visitor.shown.user)
+        self.stream.poll_open(context, &self.visitor.shown.holder)
     }
 }
 

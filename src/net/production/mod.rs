@@ -42,7 +42,7 @@ use crate::{
 };
 
 pub(crate) use self::{
-    admission::{Visitor, certified_user},
+    admission::{Visitor, certified_user, is_certified_client},
     dial::{Dial, Timing, dial},
     socket::{Socket, lengthen_queue},
 };

@@ -14,7 +14,10 @@ use tokio::{
 };
 use tokio_rustls::Accept;
 
-use crate::net::tls::{Tls, certificate};
+use crate::net::tls::{
+    Tls,
+    certificate::{self, Holder},
+};
 
 /// Connections that the system keeps until they are accepted, if it allows as many.
 const BACKLOG: i32 = 4096;
@@ -46,19 +49,19 @@ impl Accepted {
         }
     }
 
-    /// The socket, after the handshake. `user` is told whom the client's certificate was made for.
+    /// The socket, after the handshake. `holder` is told whom the client's certificate was made for.
     pub(super) fn poll_open(
         &mut self,
         context: &mut Context<'_>,
-        user: &OnceLock<String>,
+        holder: &OnceLock<Holder>,
     ) -> Poll<io::Result<Pin<&mut dyn Socket>>> {
         if let Self::Handshake(handshake) = self {
             let ended = ready!(Pin::new(handshake).poll(context));
             *self = Self::Ended;
             let stream = ended?;
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            if let Some(name) = shown.and_then(|shown| certificate::user(shown)) {
-                user.get_or_init(|| name);
+            if let Some(named) = shown.and_then(|shown| certificate::holder(shown)) {
+                holder.get_or_init(|| named);
             }
             *self = Self::Open(Box::new(stream));
         }

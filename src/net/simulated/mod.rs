@@ -90,6 +90,11 @@ pub(crate) fn certified_user(_call: &http::request::Parts) -> Option<&str> {
     None
 }
 
+/// Nor any that differ from those of nodes.
+pub(crate) fn is_certified_client(_request: &http::Extensions) -> bool {
+    false
+}
+
 /// Makes a call that this side gives up after `deadline`.
 ///
 /// # Errors

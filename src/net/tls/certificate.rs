@@ -6,6 +6,8 @@ use crate::runtime::clock;
 
 /// The organisational unit of a certificate whose common name is that of a user.
 pub(crate) const USERS_UNIT: &str = "KotobaDB users";
+/// That of a certificate for any other client.
+pub(crate) const CLIENTS_UNIT: &str = "KotobaDB clients";
 
 /// Places among the signed fields, behind the version.
 const VALIDITY: usize = 3;
@@ -57,9 +59,17 @@ pub(crate) fn date(seconds: u64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
 }
 
-/// The user whom a certificate was made for, if any.
-#[cfg_attr(madsim, expect(dead_code, reason = "simulated clients have no certificates of users"))]
-pub(crate) fn user(certificate: &[u8]) -> Option<String> {
+/// Whom a certificate was made for that is no node's.
+#[derive(Debug)]
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated clients have the certificates of nodes"))]
+pub(crate) enum Holder {
+    Client,
+    User(String),
+}
+
+/// `None` where it does not say, and may be a node's.
+#[cfg_attr(madsim, expect(dead_code, reason = "simulated clients have the certificates of nodes"))]
+pub(crate) fn holder(certificate: &[u8]) -> Option<Holder> {
     let parts = items(&field(certificate, SUBJECT)?)?;
     let attribute = |wanted: [u64; 4]| {
         parts.iter().find_map(|part| {
@@ -70,7 +80,11 @@ pub(crate) fn user(certificate: &[u8]) -> Option<String> {
             value.as_str().filter(|_| *kind.components() == wanted).map(str::to_owned)
         })
     };
-    attribute(COMMON_NAME).filter(|_| attribute(UNIT).as_deref() == Some(USERS_UNIT))
+    match attribute(UNIT)?.as_str() {
+        USERS_UNIT => Some(attribute(COMMON_NAME).map_or(Holder::Client, Holder::User)),
+        CLIENTS_UNIT => Some(Holder::Client),
+        _ => None,
+    }
 }
 
 fn field(certificate: &[u8], place: usize) -> Option<Vec<u8>> {

@@ -15,7 +15,9 @@ use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 use thiserror::Error;
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{ClientConfig, ServerConfig, client::Resumption, pki_types::ServerName},
+    rustls::{
+        ClientConfig, ServerConfig, client::Resumption, pki_types::ServerName, server::NoServerSessionStorage,
+    },
 };
 use tonic::Status;
 
@@ -147,6 +149,7 @@ impl Sides {
         client.alpn_protocols = vec![b"h2".to_vec()];
         // A resumed session would not look at the certificates again.
         client.resumption = Resumption::disabled();
+        server.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(Self {
             server: Arc::new(server).into(),
             client: Arc::new(client),

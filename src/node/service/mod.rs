@@ -341,6 +341,11 @@ impl ClusterService for Services {
         if request.get_ref().incarnation.is_empty() && !is_admitted {
             return answer(Err(users::nameless()));
         }
+        if !request.get_ref().incarnation.is_empty()
+            && let Err(error) = users::nodes_only::check_node(request.extensions())
+        {
+            return answer(Err(error));
+        }
         answer(self.do_join(request.into_inner(), hop).await)
     }
 

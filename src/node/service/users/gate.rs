@@ -67,6 +67,7 @@ impl Services {
     }
 
     async fn let_in(&self, call: &http::request::Parts) -> Result<Pass, ClusterError> {
+        super::nodes_only::check_call(call)?;
         let path = call.uri.path();
         if !path.starts_with(OURS) || path.starts_with(PEERS) || (path == STATUS && self.serving().is_err()) {
             return Ok(Pass::Nobody);

@@ -5,6 +5,7 @@
 mod changes;
 mod gate;
 mod list;
+pub(super) mod nodes_only;
 
 use std::{
     collections::BTreeMap,
