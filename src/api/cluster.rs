@@ -573,6 +573,7 @@ impl KotobaCluster {
                 .bolt
                 .map(|address| BoltConfig { listen: Some(address), ..BoltConfig::default() }),
             without_passwords: false,
+            tie_breaker: false,
         }
     }
 }
@@ -619,7 +620,11 @@ fn describe(serving: &Serving, status: &mut ClusterStatus) {
                 _ if votes => NodeRole::Follower,
                 _ => NodeRole::Learner,
             };
-            let partitions = meta.map.replicas_of(peer).filter_map(|(group, _)| PartitionId::of_group(group));
+            let partitions = meta
+                .map
+                .replicas_of(peer)
+                .filter_map(|(group, _)| PartitionId::of_group(group))
+                .filter(|_| !peer.is_tie_breaker());
             NodeInfo {
                 id: member.node.clone(),
                 address,

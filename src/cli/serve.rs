@@ -73,6 +73,7 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
         tuning: settings.tuning,
         tls: settings.tls,
         zone: settings.zone,
+        tie_breaker: settings.tie_breaker,
         replication: settings.replication,
         membership: settings.membership,
         max_feature_level: settings.max_feature_level,

@@ -45,6 +45,7 @@ pub(super) struct Settings {
     pub(super) tls: Option<TlsConfig>,
     /// Empty where nothing was said.
     pub(super) zone: String,
+    pub(super) tie_breaker: bool,
     pub(super) max_feature_level: FeatureLevel,
     /// Where Neo4j's drivers are served, if they are.
     pub(super) bolt: Option<BoltConfig>,
@@ -70,6 +71,7 @@ struct File {
     partitions: Option<u32>,
     replication_factor: Option<u32>,
     zone: Option<String>,
+    tie_breaker: Option<bool>,
     max_feature_level: Option<u32>,
     bolt_address: Option<String>,
     bolt_advertised_address: Option<String>,
@@ -178,6 +180,13 @@ impl Settings {
         if !zone.is_empty() && !NodeId(zone.clone()).is_valid() {
             return Err(usage(format!("{zone:?} cannot be a zone: it has white space or a wrong length")));
         }
+        let tie_breaker = args.tie_breaker
+            || match variable("KOTOBA_TIE_BREAKER") {
+                Some(text) => text
+                    .parse()
+                    .map_err(|_| usage(format!("KOTOBA_TIE_BREAKER is {text:?}, not true or false")))?,
+                None => file.tie_breaker.unwrap_or(false),
+            };
         let level =
             number(args.max_feature_level, &variable, "KOTOBA_MAX_FEATURE_LEVEL", file.max_feature_level)?;
         let max_feature_level = level
@@ -241,6 +250,7 @@ impl Settings {
             replication_factor,
             tls,
             zone,
+            tie_breaker,
             max_feature_level,
             tuning,
             replication,

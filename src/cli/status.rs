@@ -215,7 +215,11 @@ fn partition_rows(nodes: &[v1::NodeStatus], partitions: &[Partition<'_>]) -> Vec
         Some(row) => {
             let behind = if row.lag > 0 { format!(" -{}", row.lag) } else { String::new() };
             let digest = row.digest.get(..8).unwrap_or(&row.digest);
-            format!("{}{behind} {}", row.applied, if row.role == "faulted" { "faulted" } else { digest })
+            format!(
+                "{}{behind} {}",
+                row.applied,
+                if row.role == "faulted" || digest.is_empty() { &row.role } else { digest }
+            )
         }
     };
     let rows = partitions.iter().map(|(partition, replicas)| {

@@ -91,6 +91,8 @@ pub(crate) struct NodeConfig {
     pub(crate) tls: Option<TlsConfig>,
     /// What may fail together with it; empty where that is not known.
     pub(crate) zone: String,
+    /// It joins to vote, and holds no data.
+    pub(crate) tie_breaker: bool,
     pub(crate) replication: ReplicationConfig,
     pub(crate) membership: MembershipConfig,
     /// The highest feature level that the node says it can do.
@@ -195,8 +197,9 @@ pub(crate) async fn start<S: GraphStore>(
     let lock = DataDirLock::acquire(&config.data_dir)?;
     let identity = Identity::open(&config.data_dir, &config.node_id)?;
     let (partitions, factor) = config.counts();
-    let plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
+    let mut plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
         .expecting(config.expected.iter().cloned());
+    plan.is_tie_breaker = config.tie_breaker;
     let hello = LocalHello::new(&identity, own_address.clone(), plan.addresses(), partitions, factor);
     if !config.tuning.raft.hesitation.is_zero() {
         hello.hesitate();
@@ -465,7 +468,7 @@ impl<S: GraphStore> Loaded<S> {
         let tuning = &node.config.tuning;
         let peer = membership.peer;
         let clock = Clock::start();
-        let replica = ReplicaSettings::new(&tuning.raft, recovery.boot)?;
+        let replica = ReplicaSettings::new(&tuning.raft, peer, recovery.boot)?;
         let (pure, groups) = held.recover(&store, &mut writer, &recovery, &replica, clock)?;
 
         let (meta, level) = (Arc::new(held.meta), held.level);

@@ -112,7 +112,7 @@ impl MetaState {
             return Err("more members than are remembered");
         }
         for (peer, member) in &self.members {
-            if peer.0 == 0 || peer.0 >= self.next_peer {
+            if peer.serial() == 0 || peer.serial() >= self.next_peer {
                 return Err("a member has a number that was never given out");
             }
             if !member.node.is_valid() || super::meta::check_address(&member.address).is_err() {
@@ -200,7 +200,7 @@ fn check_map_shape(map: &PartitionMap, replication_factor: u32) -> Result<(), &'
         if group.group != GroupId(number) {
             return Err("the groups are not in order");
         }
-        if group.replicas.is_empty() || group.replicas.len() + group.learners.len() > MEMBERS_MAX {
+        if group.data_voters().next().is_none() || group.replicas.len() + group.learners.len() > MEMBERS_MAX {
             return Err("a group has no replica, or too many");
         }
         if group.retired.len() > MEMBERS_REMEMBERED_MAX || group.changing.len() > MEMBERS_MAX {

@@ -244,8 +244,8 @@ impl View {
 impl Decided {
     fn of(state: &MetaState) -> Self {
         let partitions = (0..state.map.partition_count).map(PartitionId).map(|partition| {
-            let places = state.map.partition(partition).map_or(&[][..], |group| &group.replicas);
-            places.iter().filter_map(|place| state.members.get(&place.peer)).map(|m| m.node.clone()).collect()
+            let places = state.map.partition(partition).into_iter().flat_map(|group| group.data_voters());
+            places.filter_map(|place| state.members.get(&place.peer)).map(|m| m.node.clone()).collect()
         });
         Self {
             epoch: state.map.epoch,

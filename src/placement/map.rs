@@ -74,6 +74,7 @@ impl GroupDescriptor {
         !configuration.is_joint()
             && same(&self.replicas, &configuration.voters)
             && same(&self.learners, &configuration.learners)
+            && (!configuration.lone_copy || !configuration.witnesses.is_empty())
     }
 
     /// Whether `peer` has a part in a change that the group has not taken in.
@@ -129,9 +130,13 @@ impl GroupDescriptor {
             ids.sort_unstable();
             ids
         };
+        let witnesses: Vec<_> =
+            self.replicas.iter().copied().filter(|place| place.peer.is_witness_of(self.group)).collect();
         Configuration {
             voters: ids(&self.replicas),
             learners: ids(&self.learners),
+            witnesses: ids(&witnesses),
+            lone_copy: !witnesses.is_empty(),
             ..Configuration::default()
         }
     }

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ADDRESS_BYTES_MAX, Announcement, ClusterId, Duty, Incarnation, Member, MemberStatus, MetaCommand,
-    MetaOutcome, MetaRefusal, NodeId, PartitionMap,
+    MetaOutcome, MetaRefusal, NodeId, PartitionMap, tie_breaker::Kind,
 };
 use crate::raft::{Configuration, GroupId, PeerId, ReplicaId};
 
@@ -63,7 +63,7 @@ impl MetaState {
                 self.announce_node(node_id, Announcement { address, duty }).map(done)
             }
             MetaCommand::AddNode { node_id, address, incarnation } => {
-                self.add_node(&node_id, address, incarnation).map(MetaOutcome::Member)
+                self.add_node(&node_id, address, incarnation, Kind::Data).map(MetaOutcome::Member)
             }
             MetaCommand::AssignDuty { node_id, duty, copies_min } => {
                 self.assign_duty(&node_id, duty, copies_min).map(done)
@@ -99,9 +99,9 @@ impl MetaState {
         self.active().map(|(peer, _)| peer).chain(places.map(|place| place.peer))
     }
 
-    /// The members whose replicas vote, or will.
+    /// The members whose replicas vote and hold data, or will.
     pub fn voting(&self) -> impl Iterator<Item = (PeerId, &Member)> {
-        self.active().filter(|(_, member)| member.duty == Duty::Vote)
+        self.active().filter(|(peer, member)| member.duty == Duty::Vote && !peer.is_tie_breaker())
     }
 
     /// What `peer` is there for, where it is a member that counts.

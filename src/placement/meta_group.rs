@@ -5,12 +5,15 @@
 //! all can. Where another node was let in before it is applied it changes nothing: that is what the released program makes of
 //! an entry that it cannot read, so that old and new members still agree.
 
-use alloc::vec::Vec;
+use alloc::{string::String, vec::Vec};
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{DecodeError, MetaCommand, MetaOutcome, MetaState, RegisterChange, Registers, codec};
+use super::{
+    DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaState, NodeId, RegisterChange, Registers, codec,
+    tie_breaker::Kind,
+};
 use crate::{level::FeatureLevel, raft::PeerId};
 
 /// Behind it stand the level and the bytes of the [`MetaState`]. Written above the first level only.
@@ -56,6 +59,17 @@ pub enum LevelCommand {
     },
     /// Changes a register.
     Set(RegisterChange),
+    /// Lets a new node in that votes and holds no data.
+    AdmitTieBreaker {
+        /// What the node can do.
+        level: FeatureLevel,
+        /// Its name.
+        node_id: NodeId,
+        /// Where it is reached.
+        address: String,
+        /// Its data directory.
+        incarnation: Incarnation,
+    },
 }
 
 /// Why the level did not allow a command. The state is unchanged.
@@ -139,6 +153,14 @@ impl MetaGroup {
             LevelCommand::Admit { level, command } => Some(self.carry_out(command, level)),
             LevelCommand::Reserve { .. } if self.level < FeatureLevel::TRANSACTIONS => None,
             LevelCommand::Set(_) if self.level < FeatureLevel::CATALOGUE => None,
+            LevelCommand::AdmitTieBreaker { .. } if self.level < FeatureLevel::TIE_BREAKERS => None,
+            LevelCommand::AdmitTieBreaker { level, .. } if level < self.level => {
+                Some(Err(LevelRefusal::Joiner { needed: self.level }))
+            }
+            LevelCommand::AdmitTieBreaker { node_id, address, incarnation, .. } => {
+                let added = self.state.add_node(&node_id, address, incarnation, Kind::TieBreaker);
+                Some(Ok(added.map_or_else(MetaOutcome::Refused, MetaOutcome::Member)))
+            }
             LevelCommand::Set(change) => {
                 self.registers.apply(change);
                 Some(Ok(MetaOutcome::Done))
@@ -241,7 +263,11 @@ impl LevelCommand {
             Self::Admit { command, .. } if !lets_in(command) => {
                 Err(DecodeError::Contradiction("a node is let in by a command that lets in nobody"))
             }
-            Self::Admit { .. } | Self::Raise { .. } | Self::Reserve { .. } | Self::Set(_) => Ok(command),
+            Self::Admit { .. }
+            | Self::Raise { .. }
+            | Self::Reserve { .. }
+            | Self::Set(_)
+            | Self::AdmitTieBreaker { .. } => Ok(command),
         }
     }
 }

@@ -26,6 +26,7 @@ mod plan;
 mod registers;
 mod ring;
 mod step;
+mod tie_breaker;
 
 #[cfg(feature = "std")]
 pub mod manager;
@@ -41,6 +42,8 @@ pub use meta_group::{LevelCommand, LevelRefusal, MetaGroup};
 pub use plan::{Outstanding, Plan};
 pub use registers::{Register, RegisterChange, Registers};
 pub use ring::{HashRing, RingError, partition_of};
+#[cfg(any(feature = "node", test))]
+pub(crate) use step::next_step_by_map;
 pub use step::{next_step, next_step_towards};
 
 /// Nodes of one cluster, and of one ring. Every node is a member of the meta group, and so may be

@@ -11,7 +11,7 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use super::{
     Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
-    PartitionId, ReplicaPlace, genesis::META_RING_KEY,
+    PartitionId, ReplicaPlace, genesis::META_RING_KEY, tie_breaker::Kind,
 };
 use crate::raft::{GroupId, PeerId};
 
@@ -106,7 +106,10 @@ impl<'a> Plan<'a> {
     }
 
     fn target(&self, group: GroupId) -> Target {
-        let peers = |nodes: Vec<&NodeId>| nodes.into_iter().map(|node| self.peers[node]).collect::<Vec<_>>();
+        let peers = |nodes: Vec<&NodeId>| {
+            let tie_breaker = self.state.tie_breaker_for(group, nodes.len());
+            nodes.into_iter().map(|node| self.peers[node]).chain(tie_breaker).collect::<Vec<_>>()
+        };
         match PartitionId::of_group(group) {
             Some(partition) => {
                 let factor = self.state.replication_factor as usize;
@@ -152,10 +155,11 @@ impl Plan<'_> {
 /// The members one step nearer to the target; `None` where the group has them.
 fn next_target(group: &GroupDescriptor, target: &Target) -> Option<Target> {
     let (voters, mut learners) = (peers_of(&group.replicas), peers_of(&group.learners));
-    let (now, then) = (voters.len(), target.voters.len());
-    // A group that has too few grows before anybody goes, one that has too many shrinks before anybody comes.
-    let comes = target.voters.iter().copied().find(|peer| now <= then && !voters.contains(peer));
-    let goes = voters.iter().copied().find(|peer| now >= then && !target.voters.contains(peer));
+    // A tie-breaker never takes the place of a copy. It moves last: its vote may be needed to let a dead node go.
+    let (comes, goes) = match exchange(Kind::Data, &voters, &target.voters) {
+        (None, None) => exchange(Kind::TieBreaker, &voters, &target.voters),
+        of_data => of_data,
+    };
     if comes.is_none() && goes.is_none() {
         // No vote moves. Copies that nobody wants go first: they make room.
         let wanted = |peer: &PeerId| target.learners.contains(peer);
@@ -175,6 +179,17 @@ fn next_target(group: &GroupDescriptor, target: &Target) -> Option<Target> {
     Some(Target { voters: after, learners })
 }
 
+/// Which voter of a kind comes next, and which goes.
+fn exchange(kind: Kind, now: &[PeerId], then: &[PeerId]) -> (Option<PeerId>, Option<PeerId>) {
+    let of_kind =
+        |peers: &[PeerId]| peers.iter().copied().filter(|peer| Kind::of(*peer) == kind).collect::<Vec<_>>();
+    let (now, then) = (of_kind(now), of_kind(then));
+    // A group that has too few grows before anybody goes, one that has too many shrinks before anybody comes.
+    let comes = then.iter().copied().find(|peer| now.len() <= then.len() && !now.contains(peer));
+    let goes = now.iter().copied().find(|peer| now.len() >= then.len() && !then.contains(peer));
+    (comes, goes)
+}
+
 /// The members without one that is on its way and not wanted any more as what it is to become: it may never
 /// arrive. `None` where there is none.
 fn called_off(group: &GroupDescriptor, target: &Target) -> Option<Target> {
@@ -186,7 +201,8 @@ fn called_off(group: &GroupDescriptor, target: &Target) -> Option<Target> {
     let (mut voters, mut learners) = (peers_of(&group.replicas), peers_of(&group.learners));
     if let Some(off) = off(&group.replicas, &target.voters) {
         voters.retain(|peer| *peer != off);
-        voters.extend(target.voters.iter().find(|peer| !voters.contains(peer)));
+        let alike = |peer: &&PeerId| Kind::of(**peer) == Kind::of(off);
+        voters.extend(target.voters.iter().filter(alike).find(|peer| !voters.contains(peer)));
         learners.retain(|peer| !voters.contains(peer));
         learners.extend(Some(off).filter(|peer| target.learners.contains(peer)));
     } else {

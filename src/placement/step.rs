@@ -73,6 +73,20 @@ pub fn next_step_towards(
     promoted.map(ConfigurationChange::Promote).or(removed.map(remove)).filter(|_| stuck)
 }
 
+/// The same for a group of the map, which accepts a lone copy before a tie-breaker comes, and until it has gone.
+#[cfg(any(feature = "node", test))]
+pub(crate) fn next_step_by_map(
+    current: &Configuration,
+    desired: &Configuration,
+    caught_up: impl Fn(ReplicaId) -> bool,
+    answers: impl Fn(ReplicaId) -> bool,
+) -> Option<ConfigurationChange> {
+    if current.lone_copy != desired.lone_copy && current.witnesses.is_empty() && !current.is_joint() {
+        return Some(ConfigurationChange::AcceptLoneCopy(desired.lone_copy));
+    }
+    next_step_towards(current, desired, caught_up, answers)
+}
+
 /// As many newcomers as there are places for, and who leaves them: one of the same kind where there is one, so that
 /// witnesses stay as many.
 fn replacements(

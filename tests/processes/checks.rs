@@ -69,7 +69,7 @@ pub(crate) fn canonical(line: &str) -> String {
 }
 
 /// The numbers in a counter's history as one member has it, up to its last acknowledged write at least.
-async fn history_at(address: &str, ledger: &Ledger) -> Vec<u64> {
+pub(crate) async fn history_at(address: &str, ledger: &Ledger) -> Vec<u64> {
     let options = v1::ReadOptions {
         consistency: v1::Consistency::Session.into(),
         min_index: ledger.index,

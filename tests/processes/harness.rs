@@ -406,7 +406,9 @@ impl Cluster {
                     continue;
                 }
                 let row = rows(own).find(|(its, _)| its == group).ok_or(format!("no group {group:?}"))?.1;
-                if row.applied < *commit || !["leader", "follower"].contains(&row.role.as_str()) {
+                if row.applied < *commit
+                    || !["leader", "follower", "tie-breaker"].contains(&row.role.as_str())
+                {
                     return Err(format!("group {group:?} needs {commit}: {row:?}"));
                 }
             }

@@ -44,6 +44,7 @@ mod spread_partitions;
 mod stopped_node;
 mod supervised;
 mod texts;
+mod tie_breaker;
 mod transfers;
 mod unknown_outcome;
 mod upgrade;

@@ -27,6 +27,8 @@ pub(crate) struct Plan {
     pub(crate) partition_count: u32,
     /// Replication factor of a cluster to begin.
     pub(crate) replication_factor: u32,
+    /// It joins as one, and begins no cluster.
+    pub(crate) is_tie_breaker: bool,
 }
 
 impl Plan {
@@ -39,7 +41,14 @@ impl Plan {
     ) -> Self {
         let peers: BTreeSet<String> = peers.into_iter().filter(|peer| *peer != address).collect();
         let peers = peers.into_iter().collect();
-        Self { address, peers, expected: BTreeMap::new(), partition_count, replication_factor }
+        Self {
+            address,
+            peers,
+            expected: BTreeMap::new(),
+            partition_count,
+            replication_factor,
+            is_tie_breaker: false,
+        }
     }
 
     /// Also says who is expected at which address.
@@ -54,10 +63,13 @@ impl Plan {
         &self.peers
     }
 
-    /// The addresses of all nodes, sorted: what has to be the same on each of them.
+    /// The addresses of all nodes, sorted: what has to be the same on each of them. A tie-breaker leaves its own out, so that
+    /// nobody begins a cluster with it.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let mut addresses = self.peers.clone();
-        addresses.push(self.address.clone());
+        if !self.is_tie_breaker {
+            addresses.push(self.address.clone());
+        }
         addresses.sort_unstable();
         addresses
     }
@@ -149,6 +161,10 @@ pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>)
     let clusters: BTreeMap<ClusterId, &PeerCluster> =
         hellos().filter_map(|hello| hello.cluster.as_ref()).map(|c| (c.cluster_id, c)).collect();
     match clusters.len() {
+        0 if plan.is_tie_breaker => {
+            let what = "none of the peers answers from a cluster, and a tie-breaker begins none: start them without its address";
+            return Decision::Wait(vec![Reason::new(ErrorCode::PeersDown, what)]);
+        }
         0 => {}
         1 => return enter(own, &clusters.into_values().next().expect("there is one").genesis),
         _ => {

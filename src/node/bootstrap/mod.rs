@@ -78,6 +78,9 @@ use crate::{
 /// The pause between two rounds of questions.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
+/// The duty by which a joining node asks to be a tie-breaker: to hold no partition.
+pub(crate) const TIE_BREAKER: v1::Duty = v1::Duty::Rest;
+
 /// How the node came to its cluster. Which one it is says its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -136,6 +139,11 @@ pub(crate) async fn run(
         }
         None => enter(identity, plan, hello, connector, waiting).await?,
     };
+    if plan.is_tie_breaker && identity.membership().is_some_and(|own| !own.peer.is_tie_breaker()) {
+        let what =
+            format!("node {} is a member with data, and cannot become a tie-breaker", identity.node_id());
+        return Err(ClusterError::new(ErrorCode::Configuration, what));
+    }
     hello.update(identity);
     tell(waiting, Vec::new());
     Ok(outcome)
@@ -184,16 +192,14 @@ async fn enter(
                 identity.found(genesis)?;
                 return Ok(Outcome::Founded);
             }
-            Decision::Join(genesis) => {
-                match ask_to_join(&own, plan, &genesis, hello.offered(), connector).await {
-                    Ok((peer, meta_state)) => {
-                        identity.join(genesis, peer, meta_state)?;
-                        return Ok(Outcome::Joined);
-                    }
-                    Err(reason) if is_final(reason.code) => return Err(reason.into()),
-                    Err(reason) => vec![reason],
+            Decision::Join(genesis) => match ask_to_join(&own, plan, &genesis, hello, connector).await {
+                Ok((peer, meta_state)) => {
+                    identity.join(genesis, peer, meta_state)?;
+                    return Ok(Outcome::Joined);
                 }
-            }
+                Err(reason) if is_final(reason.code) => return Err(reason.into()),
+                Err(reason) => vec![reason],
+            },
             Decision::Wait(reasons) => reasons,
             Decision::Refuse(reason) => return Err(reason.into()),
         };
@@ -281,7 +287,7 @@ async fn ask_to_join(
     own: &Own,
     plan: &Plan,
     genesis: &Genesis,
-    level: FeatureLevel,
+    hello: &LocalHello,
     connector: &Connector,
 ) -> Result<(PeerId, Vec<u8>), Reason> {
     let cluster_id = genesis.state().map_err(|error| internal(&error))?.cluster_id;
@@ -292,7 +298,7 @@ async fn ask_to_join(
     addresses.dedup();
     let mut last = Reason::new(ErrorCode::PeersDown, "no member of the cluster is known by its address");
     for address in addresses {
-        match ask_member(own, plan, (cluster_id, level), address, connector).await {
+        match ask_member(own, plan, cluster_id, hello, address, connector).await {
             Ok(joined) => return Ok(joined),
             Err(reason) if is_final(reason.code) => return Err(reason),
             Err(reason) => last = reason,
@@ -304,7 +310,8 @@ async fn ask_to_join(
 async fn ask_member(
     own: &Own,
     plan: &Plan,
-    (cluster_id, level): (ClusterId, FeatureLevel),
+    cluster_id: ClusterId,
+    hello: &LocalHello,
     address: &str,
     connector: &Connector,
 ) -> Result<(PeerId, Vec<u8>), Reason> {
@@ -312,8 +319,17 @@ async fn ask_member(
         Reason::new(code, format!("the cluster does not let node {} in at {address}: {why}", own.node_id))
     };
     let channel = connector.channel(address).map_err(|why| refused(ErrorCode::Network, &why))?;
+    let mut request = join_request(&own.node_id, &plan.address, cluster_id, own.incarnation, hello.offered());
+    if plan.is_tie_breaker {
+        // An older program would let it in as an ordinary node.
+        let answer =
+            ask(channel.clone(), hello.current(), connector.patience(), connector.tls.is_some()).await;
+        if !matches!(answer, Answer::Hello(member) if member.level >= FeatureLevel::TIE_BREAKERS) {
+            return Err(refused(ErrorCode::Unavailable, "nobody answers there who can do feature level 5"));
+        }
+        request.set_duty(TIE_BREAKER);
+    }
     let mut client = ClusterServiceClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX);
-    let request = join_request(&own.node_id, &plan.address, cluster_id, own.incarnation, level);
     let patience = connector.network.request_timeout + connector.patience();
     let response = match timeout(patience, client.join_cluster(request)).await {
         Ok(Ok(response)) => response.into_inner(),

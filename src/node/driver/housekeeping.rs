@@ -111,7 +111,10 @@ impl<V: Send + 'static> Driver<V> {
         // Entries that a follower still needs may be in the oldest segment of all: it gets a snapshot then.
         let keep_bytes = if self.log_is_long() { 0 } else { self.settings.keep_bytes };
         let most_bytes = if self.log_must_shrink() { 0 } else { u64::MAX };
-        for &(group, index) in reached {
+        // Witnesses wait for no state. Left to themselves, quiet ones would keep old segments for ever.
+        let witnesses = self.node.groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
+        let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
+        for &(group, index) in reached.iter().chain(&witnessed) {
             self.step_group(group, Input::Compact { index, keep_bytes, most_bytes });
         }
     }
@@ -142,7 +145,11 @@ impl<V: Send + 'static> Driver<V> {
                     leader,
                     last: status.last.index,
                     commit: status.commit,
-                    applied: state.applied,
+                    applied: if self.shared.peer.is_witness_of(group) {
+                        status.commit
+                    } else {
+                        state.applied
+                    },
                     elections: status.counters.campaigns,
                     follower_lags: replica.followers().filter_map(lag).collect(),
                     digest,

@@ -83,7 +83,7 @@ impl<V: Send + 'static> Driver<V> {
     fn rightful_leader(&self, group: GroupId, now: Instant, quiet: Duration) -> Option<ReplicaId> {
         let descriptor = self.meta.map.group(group).filter(|descriptor| descriptor.is_settled())?;
         let willing = |place: &&ReplicaPlace| !self.hesitates(place.peer);
-        let first = descriptor.replicas.iter().find(willing).or_else(|| descriptor.replicas.first())?;
+        let first = descriptor.data_voters().find(willing).or_else(|| descriptor.data_voters().next())?;
         if first.peer == self.shared.peer {
             return None;
         }

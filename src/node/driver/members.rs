@@ -11,7 +11,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::Driver;
 use crate::{
     node::handle::Responder,
-    placement::{MetaCommand, MetaState, Plan, next_step_towards},
+    placement::{MetaCommand, MetaState, Plan, next_step_by_map},
     raft::{ConfigurationChange, GroupId, Input, PeerId, ReconfigurationRefusal, RoleKind},
     wire::{GroupMembers, members_to_wire},
 };
@@ -149,7 +149,7 @@ impl<V: Send + 'static> Driver<V> {
             Some(peer) => peer == self.shared.peer || self.peers.is_connected(peer),
             None => false,
         };
-        next_step_towards(&status.configuration, &desired, |member| replica.has_caught_up(member), answers)
+        next_step_by_map(&status.configuration, &desired, |member| replica.has_caught_up(member), answers)
     }
 
     /// Reports groups led here that have the members the map wants, where the map does not know it.

@@ -87,7 +87,8 @@ impl<V: Send + 'static> Driver<V> {
         self.log.submitted(&write);
         watcher::wrote(&write, &self.log);
         self.writes.push(write);
-        let then = match install {
+        // A witness has no state to install: its log begins anew, and that is all.
+        let then = match install.filter(|_| !self.shared.peer.is_witness_of(group)) {
             Some(meta) => {
                 self.supersede(group);
                 Then::Install(token, meta)

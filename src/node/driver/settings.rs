@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     error::{ClusterError, ErrorCode},
-    raft::{BootEpoch, GroupId, LeaseKind, LeaseTerms, Limits, Promise, ReplicaId, Settings, Timing},
+    raft::{BootEpoch, GroupId, LeaseKind, LeaseTerms, Limits, PeerId, Promise, ReplicaId, Settings, Timing},
     runtime::random,
     types::RaftTuning,
 };
@@ -12,13 +12,14 @@ use crate::{
 /// What every replica of a node is told.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaSettings {
+    peer: PeerId,
     boot: BootEpoch,
     seed: u64,
     timing: Timing,
 }
 
 impl ReplicaSettings {
-    pub(crate) fn new(tuning: &RaftTuning, boot: BootEpoch) -> Result<Self, ClusterError> {
+    pub(crate) fn new(tuning: &RaftTuning, peer: PeerId, boot: BootEpoch) -> Result<Self, ClusterError> {
         let mut seed = [0; 8];
         random::fill(&mut seed).map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
         let timing = Timing {
@@ -29,7 +30,7 @@ impl ReplicaSettings {
             hesitation: tuning.hesitation,
             ..Timing::default()
         };
-        Ok(Self { boot, seed: u64::from_le_bytes(seed), timing })
+        Ok(Self { peer, boot, seed: u64::from_le_bytes(seed), timing })
     }
 
     /// A follower waits so long for its leader.
@@ -50,7 +51,7 @@ impl ReplicaSettings {
             seed: self.seed ^ (u64::from(group.0) << 32),
             timing: self.timing,
             limits: Limits::default(),
-            witness: false,
+            witness: self.peer.is_witness_of(group),
         }
     }
 }

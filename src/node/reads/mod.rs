@@ -256,6 +256,7 @@ impl Reads {
         }
         let found = match terms.freshness {
             Freshness::Strong => self.coordinator.locate(cid).await?,
+            _ if self.coordinator.handle.shared.peer.is_tie_breaker() => self.coordinator.locate(cid).await?,
             // Nothing is waited for: what this node does not hold yet, it has not heard of.
             Freshness::Session(_) | Freshness::Eventual => self.coordinator.locate_here(&cid)?,
         };

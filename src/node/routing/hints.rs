@@ -96,8 +96,14 @@ impl Routing {
         match self.own(group) {
             Some(hint) if hint.leads() => Some(self.shared().peer),
             Some(hint) => hint.leader(),
-            None => self.learnt().get(&group).copied(),
+            None => self.heard_of(group),
         }
+    }
+
+    /// The leader of a group whose state is not here. A witness follows it all the same.
+    fn heard_of(&self, group: GroupId) -> Option<PeerId> {
+        let witness = self.shared().peer.is_witness_of(group).then(|| self.handle.hint(group)?.leader());
+        witness.flatten().or_else(|| self.learnt().get(&group).copied())
     }
 
     /// Whether another node is believed to lead a group.
@@ -118,7 +124,7 @@ impl Routing {
             };
         }
         // Every second attempt distrusts what was learnt: the node may be gone.
-        if let (Some(&peer), 0) = (self.learnt().get(&group), attempt % 2) {
+        if let (Some(peer), 0) = (self.heard_of(group), attempt % 2) {
             return Route::Peer(peer);
         }
         let others = self.replicas(group);
@@ -128,12 +134,17 @@ impl Routing {
         }
     }
 
-    /// The other nodes that hold a replica of the group, in the ring's order.
+    /// The other nodes that vote in the group and hold its state, in the ring's order.
     pub(crate) fn replicas(&self, group: GroupId) -> Vec<PeerId> {
         let own = self.shared().peer;
         let meta = self.meta();
         let Some(descriptor) = meta.map.group(group) else { return Vec::new() };
-        descriptor.replicas.iter().map(|place| place.peer).filter(|&peer| peer != own).collect()
+        descriptor
+            .replicas
+            .iter()
+            .map(|place| place.peer)
+            .filter(|&peer| peer != own && !peer.is_witness_of(group))
+            .collect()
     }
 
     /// Remembers what another node said about the leader of a group.

@@ -154,7 +154,7 @@ impl Comparison<'_> {
     /// Adds the digests that are missing, as far as their nodes are there and tell them.
     async fn ask(&self, digests: &mut Digests) {
         for place in self.members.places() {
-            if digests.contains_key(&place.replica) {
+            if digests.contains_key(&place.replica) || place.peer.is_tie_breaker() {
                 continue;
             }
             match self.digest_of(place, Is::Unknown).await {

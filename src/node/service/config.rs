@@ -42,7 +42,14 @@ fn config_of(routing: &Routing) -> v1::ClusterConfig {
     });
     let partitions = routing.partitions().map(|partition: PartitionId| {
         let group = meta.map.partition(partition);
-        let names = |places: &[ReplicaPlace]| places.iter().filter_map(|place| name(place.peer)).collect();
+        let names = |places: &[ReplicaPlace]| {
+            // Clients look for data.
+            places
+                .iter()
+                .filter(|place| !place.peer.is_tie_breaker())
+                .filter_map(|place| name(place.peer))
+                .collect()
+        };
         v1::PartitionReplicas {
             partition: partition.0,
             nodes: group.map_or_else(Vec::new, |group| names(&group.replicas)),

@@ -235,6 +235,12 @@ impl Services {
         if duty != Duty::Vote
             && let Some(peer) = meta.active_peer(node)
         {
+            if duty == Duty::Learn && peer.is_tie_breaker() {
+                return Err(ClusterError::new(
+                    ErrorCode::MembersRefused,
+                    format!("{what}: a tie-breaker holds no data"),
+                ));
+            }
             self.check_majorities(&meta, peer, &command, &what)?;
             if duty == Duty::Leave {
                 self.check_queue(peer, &what).await?;
@@ -297,7 +303,12 @@ impl Services {
         for group in concerned {
             let Some(partition) = PartitionId::of_group(group.group) else { continue };
             let present: Vec<_> = group.replicas.iter().map(|place| place.peer).collect();
-            for (voters, tense) in [(present, "has"), (plan.voters_of(partition), "would have")] {
+            let wanted = plan.voters_of(partition);
+            // Copies move first, beside the tie-breaker that is there.
+            let copies = wanted.iter().filter(|peer| !peer.is_tie_breaker());
+            let between =
+                copies.chain(present.iter().filter(|peer| peer.is_tie_breaker())).copied().collect();
+            for (voters, tense) in [(present, "has"), (between, "would have"), (wanted, "would have")] {
                 let (answer, needed) = (count_of(&voters, &answering), voters.len() / 2 + 1);
                 if answer < needed {
                     let what = format!(

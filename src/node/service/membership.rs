@@ -14,7 +14,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     node::{
-        bootstrap::{is_final, join_request},
+        bootstrap::{TIE_BREAKER, is_final, join_request},
         data_dir::identity::{Identity, Membership},
         handle::NodeHandle,
         peers::{GoneReason, PROTOCOL_VERSION},
@@ -43,6 +43,11 @@ impl Services {
         }
         let joiner = Joiner::parse(&request)?;
         joiner.check_cluster(&handle.meta())?;
+        // Before it is passed on: an older leader would take it for an ordinary node.
+        if joiner.is_tie_breaker && routing.level() < FeatureLevel::TIE_BREAKERS {
+            let what = "a tie-breaker needs feature level 5, which the cluster does not have yet";
+            return Err(ClusterError::new(ErrorCode::Unavailable, what));
+        }
         match joiner.standing(&handle.meta())? {
             Standing::Member if joiner.is_in_its_zone(&handle.meta()) => return Ok(joined(routing)),
             // What this node has not applied yet the meta group's leader may have.
@@ -93,6 +98,11 @@ impl Services {
                 self.check_moved(joiner, &meta, peer).await?;
                 MetaCommand::UpdateAddress { peer, address: joiner.address.clone() }
             }
+            Standing::Replacement(old) if joiner.is_tie_breaker && !old.is_tie_breaker() => {
+                let what =
+                    format!("node {} is a member with data: a tie-breaker needs another id", joiner.node);
+                return Err(ClusterError::new(ErrorCode::NodeIdMismatch, what));
+            }
             Standing::Replacement(old) => {
                 self.check_gone(joiner, &meta, old).await?;
                 MetaCommand::ReplaceNode {
@@ -113,11 +123,16 @@ impl Services {
             );
             return Err(ClusterError::new(ErrorCode::ProtocolVersion, what));
         }
-        let entry = match needed {
-            // All that members of the first level read.
-            FeatureLevel::FIRST => command.encode(),
-            _ if lets_in => LevelCommand::Admit { level: joiner.level, command }.encode(),
-            _ => command.encode(),
+        let level = joiner.level;
+        let entry = match command {
+            MetaCommand::AddNode { node_id, address, incarnation } if joiner.is_tie_breaker => {
+                LevelCommand::AdmitTieBreaker { level, node_id, address, incarnation }.encode()
+            }
+            // Members of the first level read only the command itself.
+            command if lets_in && needed > FeatureLevel::FIRST => {
+                LevelCommand::Admit { level, command }.encode()
+            }
+            command => command.encode(),
         };
         match self.decide(entry).await? {
             MetaOutcome::Member(_) | MetaOutcome::Done => Ok(()),
@@ -251,6 +266,7 @@ struct Joiner {
     cluster: Option<ClusterId>,
     zone: Option<String>,
     level: FeatureLevel,
+    is_tie_breaker: bool,
 }
 
 /// What a joiner is to the cluster, as far as this node knows.
@@ -298,6 +314,7 @@ impl Joiner {
             cluster,
             zone: request.zone.clone(),
             level: FeatureLevel::common(request.feature_level),
+            is_tie_breaker: request.duty() == TIE_BREAKER,
         })
     }
 

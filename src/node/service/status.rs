@@ -76,10 +76,18 @@ impl Services {
             bolt: self.bolt_address(serving).unwrap_or_default(),
             ..v1::NodeStatus::default()
         };
+        let is_tie_breaker = coordinator.handle.shared.peer.is_tie_breaker();
         for group in groups {
             let partition = PartitionId::of_group(group.group);
             let unhealed = group.fault.as_ref().and_then(|_| self.why_unhealed(group.group));
             let mut status = group_status(&meta, group);
+            if is_tie_breaker && partition.is_some() {
+                status.digest.clear();
+                status.feature_level = coordinator.routing.level().number();
+                if status.role == "follower" {
+                    status.role = "tie-breaker".into();
+                }
+            }
             if let Some(why) = unhealed {
                 status.fault = format!("{}; not replaced yet: {why}", status.fault);
             }
@@ -87,6 +95,11 @@ impl Services {
                 Some(_) => node.partitions.push(status),
                 None => node.meta = Some(status),
             }
+        }
+        if is_tie_breaker && node.partitions.is_empty() {
+            node.warnings.push(
+                "this tie-breaker votes in no partition: one is used where there are two copies".into(),
+            );
         }
         let leader = coordinator.routing.leader(GroupId::META);
         Ok(v1::StatusResponse {

@@ -6,7 +6,7 @@ use super::{MetaState, check_address};
 use crate::{
     placement::{
         Announcement, Duty, Incarnation, MEMBERS_REMEMBERED_MAX, Member, MemberStatus, MetaRefusal,
-        NODES_MAX, NodeId, ReplicaPlace,
+        NODES_MAX, NodeId, ReplicaPlace, tie_breaker::Kind,
     },
     raft::{GroupId, PeerId, ReplicaId},
 };
@@ -14,6 +14,11 @@ use crate::{
 /// Whether a text can be a zone's name: the same as a node's.
 pub(in crate::placement) fn is_zone(name: &str) -> bool {
     NodeId::from(name).is_valid()
+}
+
+/// A learner is there for its data.
+fn check_duty(kind: Kind, duty: Duty) -> Result<(), MetaRefusal> {
+    if (kind, duty) == (Kind::TieBreaker, Duty::Learn) { Err(MetaRefusal::Misplaced) } else { Ok(()) }
 }
 
 impl MetaState {
@@ -37,11 +42,12 @@ impl MetaState {
         Ok(())
     }
 
-    pub(super) fn add_node(
+    pub(in crate::placement) fn add_node(
         &mut self,
         node: &NodeId,
         address: String,
         incarnation: Incarnation,
+        kind: Kind,
     ) -> Result<PeerId, MetaRefusal> {
         if let Some(peer) = self.known(node, incarnation)? {
             return Ok(peer);
@@ -61,7 +67,8 @@ impl MetaState {
             return Err(MetaRefusal::TooManyNodes);
         }
         let duty = announcement.map_or(Duty::Vote, |announcement| announcement.duty);
-        let peer = self.admit(node, address, incarnation, duty)?;
+        check_duty(kind, duty)?;
+        let peer = self.admit(node, address, incarnation, duty, kind)?;
         self.announced.remove(node);
         // Every node follows the meta group from its first moment: it has to learn what it shall hold.
         let replica = self.mint_replica();
@@ -84,7 +91,7 @@ impl MetaState {
         }
         check_address(&address)?;
         let duty = self.members[&old].duty;
-        let new = self.admit(node, address, incarnation, duty)?;
+        let new = self.admit(node, address, incarnation, duty, Kind::of(old))?;
         if !mutant!(M178) {
             self.members.get_mut(&old).expect("it was found above").status = MemberStatus::Replaced;
         }
@@ -112,11 +119,12 @@ impl MetaState {
         address: String,
         incarnation: Incarnation,
         duty: Duty,
+        kind: Kind,
     ) -> Result<PeerId, MetaRefusal> {
         if self.members.len() >= MEMBERS_REMEMBERED_MAX {
             return Err(MetaRefusal::TooManyMembers);
         }
-        let peer = PeerId(self.next_peer);
+        let peer = kind.peer(self.next_peer);
         self.next_peer += 1;
         let member = Member { node: node.clone(), address, incarnation, status: MemberStatus::Active, duty };
         let previous = self.members.insert(peer, member);
@@ -154,7 +162,8 @@ impl MetaState {
     ) -> Result<(), MetaRefusal> {
         let Some(peer) = self.active_peer(node) else { return self.change_announcement(node, duty) };
         let before = self.members[&peer].duty;
-        if before == Duty::Vote && duty != Duty::Vote {
+        check_duty(Kind::of(peer), duty)?;
+        if before == Duty::Vote && duty != Duty::Vote && !peer.is_tie_breaker() {
             let left = self.voting().count() as u32 - 1;
             let copies = copies_min.min(self.replication_factor);
             if left == 0 {

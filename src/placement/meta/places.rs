@@ -53,7 +53,9 @@ impl MetaState {
         // Who stops following the meta group hears of nothing any more.
         let stays = |place: &ReplicaPlace| named.contains(&place.peer);
         let follow = !is_meta || descriptor.replicas.iter().chain(&descriptor.learners).all(stays);
-        if once && vote && learn && follow { Ok(()) } else { Err(MetaRefusal::Misplaced) }
+        let tie_breakers = |peers: &[PeerId]| peers.iter().filter(|peer| peer.is_tie_breaker()).count();
+        let hold = tie_breakers(voters) <= 1 && (is_meta || tie_breakers(learners) == 0);
+        if once && vote && learn && follow && hold { Ok(()) } else { Err(MetaRefusal::Misplaced) }
     }
 
     /// One voter comes, one goes, and there are as many as there can be.
@@ -69,8 +71,9 @@ impl MetaState {
             _ => self.replication_factor as usize,
         };
         let possible = self.voting().count().min(most);
-        if voters.len() < possible.min(before.len()).max(1) {
-            return Err(MetaRefusal::TooFewVoters { voters: voters.len() as u32, possible: possible as u32 });
+        let copies = voters.iter().filter(|peer| !peer.is_tie_breaker()).count();
+        if copies < possible.min(descriptor.data_voters().count()).max(1) {
+            return Err(MetaRefusal::TooFewVoters { voters: copies as u32, possible: possible as u32 });
         }
         Ok(())
     }

@@ -119,3 +119,16 @@ fn what_is_not_well_formed_is_no_entry() {
         assert!(MetaGroup::decode(&bytes).is_err());
     }
 }
+
+#[test]
+fn a_tie_breaker_waits_for_its_level_and_stays_one_without_its_disk() {
+    let MetaCommand::AddNode { node_id, address, incarnation } = add("node-4") else { unreachable!() };
+    let entry = LevelCommand::AdmitTieBreaker { level: SECOND, node_id, address, incarnation }.encode();
+    let mut group = MetaGroup::new(cluster().into_state(), FeatureLevel::CATALOGUE);
+    assert_eq!(group.apply(&entry), None);
+    group.apply(&raise(1..=3));
+    for (entry, number) in [(&entry, 0x8000_0000_0000_0004), (&admit(replace(4)), 0x8000_0000_0000_0005)] {
+        assert_eq!(group.apply(entry), Some(Ok(MetaOutcome::Member(PeerId(number)))));
+        assert_eq!(MetaGroup::decode(&group.encode()).as_ref(), Ok(&group));
+    }
+}

@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     placement::{
         MetaOutcome, NodeId, genesis::tests::members, meta::tests::add, meta::tests::assign,
-        next_step_towards, step::tests::take,
+        next_step_by_map, step::tests::take,
     },
     raft::{Configuration, ReplicaId},
 };
@@ -39,6 +39,18 @@ impl Cluster {
         outcome
     }
 
+    fn add_tie_breaker(&mut self, node: u8) -> Option<PeerId> {
+        let MetaCommand::AddNode { node_id, address, incarnation } = add(node) else { unreachable!() };
+        self.state.add_node(&node_id, address, incarnation, Kind::TieBreaker).ok()
+    }
+
+    /// Voters and witnesses, which all partitions have alike when they have come to rest.
+    fn shape_at_rest(&mut self) -> (usize, usize) {
+        self.run_to_rest();
+        self.check_rest();
+        (self.groups[1].voters.len(), self.groups[1].witnesses.len())
+    }
+
     /// The leader of the meta group proposes what the plan says.
     fn propose(&mut self) -> usize {
         let commands = Plan::of(&self.state).next_commands();
@@ -56,7 +68,7 @@ impl Cluster {
         // Learners receive the data of whoever leads.
         let lives =
             |member: ReplicaId| descriptor.peer_of(member).is_some_and(|peer| !self.dead.contains(&peer));
-        let change = next_step_towards(current, &desired, |replica| self.copies.contains(&replica), lives);
+        let change = next_step_by_map(current, &desired, |replica| self.copies.contains(&replica), lives);
         let changes = change.is_some();
         change.into_iter().for_each(|change| take(current, change));
         let alive = current.learners.iter().filter(|learner| lives(**learner));
@@ -89,6 +101,10 @@ impl Cluster {
             for voter in &configuration.voters {
                 assert!(self.copies.contains(voter), "{voter} votes without data: {group:?}");
                 let peer = group.peer_of(*voter);
+                assert_eq!(
+                    peer.map(|peer| peer.is_witness_of(group.group)),
+                    Some(configuration.is_witness(*voter))
+                );
                 assert!(peer.is_some_and(|peer| group.living_at(peer) == Some(*voter)), "{voter}: {group:?}");
             }
         }
@@ -102,9 +118,17 @@ impl Cluster {
         let voting: BTreeSet<_> = self.state.voting().map(|(peer, _)| peer).collect();
         let copies = voting.len().min(self.state.replication_factor as usize);
         let learning = self.state.active().filter(|(_, member)| member.duty == Duty::Learn).count();
-        for group in self.state.map.partitions() {
-            assert_eq!((group.replicas.len(), group.learners.len()), (copies, learning), "{group:?}");
-            assert!(group.replicas.iter().all(|place| voting.contains(&place.peer)), "{group:?}");
+        let willing =
+            self.state.active().any(|(peer, member)| peer.is_tie_breaker() && member.duty == Duty::Vote);
+        let is_broken = copies == 2 && willing;
+        for (group, configuration) in self.state.map.partitions().zip(&self.groups[1..]) {
+            assert_eq!((group.data_voters().count(), group.learners.len()), (copies, learning), "{group:?}");
+            assert_eq!(
+                (configuration.witnesses.len(), configuration.lone_copy),
+                (is_broken.into(), is_broken)
+            );
+            assert!(group.is_made_of(configuration), "{group:?}");
+            assert!(group.data_voters().all(|place| voting.contains(&place.peer)), "{group:?}");
         }
         let outstanding = Plan::of(&self.state).outstanding();
         assert!(outstanding.values().all(|rest| *rest == Outstanding::default()), "{outstanding:?}");
@@ -234,8 +258,32 @@ fn a_cluster_of_one_grows_and_shrinks() {
     assert_eq!(cluster.loads(), vec![8]);
 }
 
+#[test]
+fn a_tie_breaker_votes_while_there_are_two_copies() {
+    let mut cluster = Cluster::new(2, 8, 3);
+    let first = cluster.add_tie_breaker(7).expect("a new name");
+    cluster.add_tie_breaker(8);
+    assert_eq!(cluster.shape_at_rest(), (3, 1));
+    assert_eq!(cluster.loads(), [8, 8, 8, 0]);
+    assert_eq!((cluster.groups[0].voters.len(), cluster.groups[0].witnesses.len()), (3, 0));
+    assert_ne!(cluster.apply(assign(7, Duty::Learn, 1)), MetaOutcome::Done);
+    assert_ne!(cluster.apply(assign(1, Duty::Leave, 2)), MetaOutcome::Done, "it counts as no copy");
+    cluster.dead.insert(first);
+    for (command, shape) in [
+        (assign(7, Duty::Leave, 3), (3, 1)),
+        (add(3), (3, 0)),
+        (assign(1, Duty::Leave, 2), (3, 1)),
+        (assign(2, Duty::Leave, 1), (1, 0)),
+    ] {
+        assert!(!matches!(cluster.apply(command), MetaOutcome::Refused(_)));
+        assert_eq!(cluster.shape_at_rest(), shape);
+    }
+    assert_ne!(cluster.apply(assign(3, Duty::Leave, 1)), MetaOutcome::Done, "the last copy stays");
+}
+
 #[derive(Clone, Debug)]
 enum Event {
+    TieBreaker(u8),
     Operator(MetaCommand),
     Step(usize),
     Plan,
@@ -248,6 +296,7 @@ fn events() -> impl Strategy<Value = Event> {
         1 => (1_u8..9).prop_map(add).prop_map(Event::Operator),
         1 => (1_u8..9, duty, 1_u32..4).prop_map(|(node, duty, copies)| Event::Operator(assign(node, duty, copies))),
         8 => (0_usize..7).prop_map(Event::Step),
+        1 => (5_u8..9).prop_map(Event::TieBreaker),
         3 => Just(Event::Plan),
         1 => (1_u64..12).prop_map(Event::Die),
     ]
@@ -266,7 +315,8 @@ proptest! {
                 Event::Operator(command) => { cluster.apply(command); }
                 Event::Step(group) => { cluster.step(group); }
                 Event::Plan => { cluster.propose(); }
-                Event::Die(peer) => { cluster.dead.insert(PeerId(peer)); }
+                Event::TieBreaker(node) => { cluster.add_tie_breaker(node); }
+                Event::Die(peer) => { cluster.dead.extend([Kind::Data, Kind::TieBreaker].map(|kind| kind.peer(peer))); }
             }
             cluster.check();
         }

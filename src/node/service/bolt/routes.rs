@@ -27,7 +27,8 @@ pub(super) fn table(
         if peer == own {
             return Some((services.bolt_address(serving)?, true));
         }
-        let advertised = coordinator.peers.bolt_address(peer)?;
+        // A tie-breaker is a small machine, far from the data.
+        let advertised = coordinator.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
         let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
         let address = if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? };
         Some((address, coordinator.peers.is_connected(peer)))
