@@ -641,3 +641,6 @@ fn pace(replication: &ReplicationConfig) -> Pace {
         later: replication.status_check_interval,
     }
 }
+
+#[cfg(test)]
+mod tests;

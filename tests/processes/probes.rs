@@ -7,6 +7,7 @@ use tonic_health::pb::{
 use crate::{
     harness::{Cluster, PATIENCE, channel, eventually},
     http::{get, send},
+    texts,
 };
 
 async fn grpc_health(address: &str, service: &str) -> Result<bool, String> {
@@ -48,5 +49,41 @@ async fn a_node_without_quorum_is_live_and_not_ready() {
     cluster.launch(1);
     until_readiness(&address, 200, "ok").await;
     until_readiness(&cluster.nodes[1].address, 200, "ok").await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_without_a_leader_leave_the_other_nodes_ready() {
+    let mut cluster = Cluster::prepare(3, 16);
+    (0..3).for_each(|node| cluster.launch_with_settings(node, "replication_factor = 1"));
+    cluster.until_serving().await;
+    cluster.kill(2);
+    // What it says after a restart is not left over from before the loss.
+    cluster.kill(1);
+    cluster.launch(1);
+    for node in [1, 0] {
+        until_readiness(&cluster.nodes[node].address, 200, "ok").await;
+        assert!(!cluster.status_of(node).await.unwrap().serving);
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_not_ready_until_it_has_its_replicas_back() {
+    let mut cluster = Cluster::prepare(3, 1);
+    (0..3).for_each(|node| cluster.launch_with_settings(node, crate::slow_snapshots::SETTINGS));
+    cluster.until_serving().await;
+    cluster.kill(2);
+    cluster.wipe(2);
+    let client = cluster.client(PATIENCE).await;
+    for nth in 0..8 {
+        client.execute(texts::create(nth), None).await.expect("a majority");
+    }
+    // Their snapshot takes seconds to send.
+    cluster.launch(2);
+    until_readiness(&cluster.nodes[2].address, 503, "catching up").await;
+    until_readiness(&cluster.nodes[2].address, 200, "ok").await;
+    let status = cluster.status_of(2).await.unwrap();
+    assert!(status.nodes[2].partitions[0].applied > 8, "{status:?}");
     cluster.finish();
 }

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The log forgets at once what is applied, so a node without a disk needs a snapshot.
-const SETTINGS: &str = "[raft]\nkeep_bytes = 0\n[store]\npersist_interval = \"100ms\"\n\
+pub(crate) const SETTINGS: &str = "[raft]\nkeep_bytes = 0\n[store]\npersist_interval = \"100ms\"\n\
     [network]\nsnapshot_bytes_per_second = 1048576\n";
 const FORGETTING: Duration = Duration::from_secs(2);
 /// Four megabytes together.

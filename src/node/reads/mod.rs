@@ -210,7 +210,7 @@ impl Reads {
         let here = routing.is_here(partition.group());
         if !terms.forwarded {
             let for_leader = terms.place == ReadPlace::Leader && routing.is_led_elsewhere(partition.group());
-            return Ok(here && !for_leader);
+            return Ok(here && !for_leader && !routing.is_stalled(partition.group()));
         }
         if here {
             return Ok(true);

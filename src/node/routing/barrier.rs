@@ -73,7 +73,12 @@ impl Barriers {
         mode: ReadMode,
     ) -> Result<Index, ClusterError> {
         let until = Instant::now() + self.deadline;
-        let index = self.confirm_until(partition.group(), mode, ReadUntil::Applied, until).await?;
+        let goal = if self.routing.is_stalled(partition.group()) {
+            ReadUntil::Confirmed
+        } else {
+            ReadUntil::Applied
+        };
+        let index = self.confirm_until(partition.group(), mode, goal, until).await?;
         self.applied_until(partition, index, until).await
     }
 
@@ -119,6 +124,10 @@ impl Barriers {
             && hint.applied() >= index
         {
             return Ok(hint.applied());
+        }
+        if self.routing.is_stalled(group) {
+            let what = format!("this node's disk is full, and it is behind in partition {}", partition.0);
+            return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
         match timeout(left(until), self.handle.wait_applied(group, index)).await {
             Ok(answer) => answer.map_err(|error| of_request(error, partition)),

@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
 };
 
 use crate::{
@@ -68,6 +68,16 @@ impl Routing {
     /// Whether this node holds a replica of the group that is in service.
     pub(crate) fn is_here(&self, group: GroupId) -> bool {
         self.own(group).is_some()
+    }
+
+    /// Whether the group goes on without the replica here, which applies nothing while the disk is full.
+    pub(crate) fn is_stalled(&self, group: GroupId) -> bool {
+        self.shared().disk_full.load(Relaxed) && self.is_led_elsewhere(group)
+    }
+
+    /// Whether this node has a replica of the group that is worth waiting for.
+    pub(crate) fn keeps_up(&self, group: GroupId) -> bool {
+        self.is_here(group) && !self.is_stalled(group)
     }
 
     /// How much of the group's log this node has applied, where it has a replica.

@@ -121,7 +121,7 @@ impl Coordinator {
         partition: PartitionId,
         cids: Vec<Cid>,
     ) -> Result<Vec<u64>, ClusterError> {
-        if self.routing.is_here(partition.group()) {
+        if self.routing.keeps_up(partition.group()) {
             self.barriers.fresh(partition, ReadMode::Index).await?;
             return self.reads.generations(partition, &cids);
         }
@@ -135,7 +135,7 @@ impl Coordinator {
         partition: PartitionId,
         targets: Vec<(Cid, u64)>,
     ) -> Result<Vec<u64>, ClusterError> {
-        if self.routing.is_here(partition.group()) {
+        if self.routing.keeps_up(partition.group()) {
             self.barriers.fresh(partition, ReadMode::Index).await?;
             return self.reads.target_lives(partition, &targets);
         }
@@ -306,7 +306,7 @@ impl Coordinator {
         partition: PartitionId,
         cid: Cid,
     ) -> Result<Option<Bytes>, ClusterError> {
-        if self.routing.is_here(partition.group()) {
+        if self.routing.keeps_up(partition.group()) {
             self.barriers.fresh(partition, ReadMode::Index).await?;
             return self.reads.block(partition, &cid);
         }

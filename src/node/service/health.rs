@@ -1,6 +1,8 @@
 //! Whether a node is live and ready. One loop finds out; the probes and gRPC health tell what it found last.
 //!
 //! Liveness never depends on other nodes: restarting this one would not bring them back.
+//! Readiness does not depend on single partitions: one without a leader would take all nodes out of service, and no other node
+//! could do better.
 
 use std::{
     sync::{Arc, Mutex, atomic::Ordering::Relaxed},
@@ -8,18 +10,28 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::service::RoutesBuilder;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use super::{Services, Serving, status::groups_without_leader};
-use crate::{node::handle::status::GroupStatus, placement::PartitionId, raft::ReadMode};
+use super::{
+    Services, Serving,
+    status::{LEADER_TIMEOUT, silent_groups},
+};
+use crate::{
+    error::ErrorCode,
+    node::handle::status::GroupStatus,
+    placement::PartitionId,
+    raft::{GroupId, ReadMode},
+};
 
 /// The pause between two checks of a node that is ready, and of one that is not.
 const READY_INTERVAL: Duration = Duration::from_secs(2);
 const UNREADY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the driver may take to answer. It never waits for a disk or the network.
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node that has found its cluster waits for leaders of all partitions, before it does without some.
+const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The names under which gRPC health tells readiness, and liveness.
 const READINESS: [&str; 3] = ["", "kotoba.cluster.v1.ClusterService", "readiness"];
 const LIVENESS: &str = "liveness";
@@ -30,7 +42,7 @@ pub(crate) enum Condition {
     Starting,
     Ready,
     /// Clients are better served elsewhere, for this reason.
-    Unready(String),
+    Unready(&'static str),
     /// Only a restart helps.
     Stuck,
     Stopping,
@@ -60,19 +72,10 @@ impl Health {
 
     /// Keeps the condition up to date, for ever.
     pub(crate) async fn watch(self, services: Services) {
-        let (serving, mut was_ready) = (services.opened().await, false);
+        let mut checks = Checks { serving: services.opened().await, in_touch: None, was_ready: false };
         loop {
-            let condition = match timeout(DRIVER_TIMEOUT, serving.coordinator.handle.status()).await {
-                Ok(Ok(groups)) => match hindrance(serving, &groups).await {
-                    Some(why) => Condition::Unready(why),
-                    // A rolling restart must not take the next node before this one can stand in for it.
-                    None if was_ready || catch_up(serving, &groups).await => Condition::Ready,
-                    None => Condition::Unready("its replicas are catching up".into()),
-                },
-                Ok(Err(_)) | Err(_) => Condition::Stuck,
-            };
+            let condition = checks.condition(&self.condition()).await;
             let is_ready = condition == Condition::Ready;
-            was_ready |= is_ready;
             self.tell(condition).await;
             sleep(if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL }).await;
         }
@@ -109,23 +112,67 @@ fn status(holds: bool) -> ServingStatus {
     if holds { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
-/// Why some request would fail here. Everybody may read it, so it names no file and no data.
-async fn hindrance(serving: &Serving, groups: &[GroupStatus]) -> Option<String> {
-    if serving.coordinator.handle.shared.disk_full.load(Relaxed) {
-        return Some("its disk is full".into());
-    }
-    if groups.iter().any(|group| group.fault.is_some()) {
-        return Some("it has replicas that are out of service".into());
-    }
-    let missing = groups_without_leader(serving).await;
-    (!missing.is_empty()).then(|| format!("it waits for {}", missing.join(" and ")))
+/// What a node asks itself again and again.
+struct Checks<'a> {
+    serving: &'a Serving,
+    /// When the meta group's leader first answered.
+    in_touch: Option<Instant>,
+    was_ready: bool,
 }
 
-/// Waits until the partitions here have applied what is committed now. False where that takes too long.
-async fn catch_up(Serving { coordinator, .. }: &Serving, groups: &[GroupStatus]) -> bool {
-    let here = groups.iter().map(|status| status.group).filter(|group| coordinator.routing.is_here(*group));
-    let reads = here
-        .filter_map(PartitionId::of_group)
-        .map(|partition| coordinator.barriers.fresh(partition, ReadMode::Index));
-    join_all(reads).await.iter().all(Result::is_ok)
+impl Checks<'_> {
+    async fn condition(&mut self, before: &Condition) -> Condition {
+        let Ok(Ok(groups)) = timeout(DRIVER_TIMEOUT, self.serving.coordinator.handle.status()).await else {
+            return Condition::Stuck;
+        };
+        // So it is after one of the node's threads has died.
+        let fault = self.serving.coordinator.routing.fault(GroupId::META);
+        if fault.is_some_and(|fault| fault.code() == ErrorCode::Internal) {
+            return Condition::Stuck;
+        }
+        let hindrance = self.hindrance(&groups, before).await;
+        self.was_ready |= hindrance.is_none();
+        hindrance.map_or(Condition::Ready, Condition::Unready)
+    }
+
+    /// Why clients are better served elsewhere. Everybody may read it, so it names no file and no data.
+    async fn hindrance(&mut self, groups: &[GroupStatus], before: &Condition) -> Option<&'static str> {
+        let coordinator = &self.serving.coordinator;
+        if coordinator.handle.shared.disk_full.load(Relaxed) {
+            return Some("its disk is full");
+        }
+        if coordinator.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {
+            return Some("it waits for a leader of the meta group");
+        }
+        if *before == Condition::Ready && groups.iter().all(|group| group.fault.is_none()) {
+            return None;
+        }
+        let is_early = self.in_touch.get_or_insert_with(Instant::now).elapsed() < ELECTIONS_TIMEOUT;
+        let silent = silent_groups(self.serving).await;
+        if is_early && !self.was_ready && !silent.is_empty() {
+            return Some("it waits for leaders of partitions");
+        }
+        let led = groups.iter().filter(|status| silent.binary_search(&status.group).is_err());
+        if led.clone().any(|status| status.fault.is_some()) {
+            return Some("it has replicas that are out of service");
+        }
+        // A rolling restart must not take the next node before this one can stand in for it.
+        let caught_up = join_all(led.map(|status| self.catch_up(status.group))).await;
+        caught_up.contains(&false).then_some("its replicas are catching up")
+    }
+
+    /// Waits until the replica here has applied what is committed now. False where that takes too long.
+    async fn catch_up(&self, group: GroupId) -> bool {
+        let coordinator = &self.serving.coordinator;
+        let (meta, own) = (coordinator.routing.meta(), coordinator.handle.shared.peer);
+        let is_arriving = meta.map.group(group).is_some_and(|group| {
+            group.replica_at(own).is_some_and(|replica| group.changing.contains(&replica))
+        });
+        match PartitionId::of_group(group).filter(|_| coordinator.routing.is_here(group)) {
+            // What moves to a node that has served does not hinder it.
+            _ if is_arriving => self.was_ready,
+            Some(partition) => coordinator.barriers.fresh(partition, ReadMode::Index).await.is_ok(),
+            None => true,
+        }
+    }
 }

@@ -18,7 +18,7 @@ use crate::{
 /// How long another node may take to say what it is doing before it is shown as unreachable.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a group may take to confirm its leader before the cluster is shown as not serving.
-const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
 /// How often the start looks whether the cluster serves.
 const READY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -173,9 +173,8 @@ fn told_of(answer: v1::StatusResponse, id: &str, cluster_id: &str) -> Option<v1:
     answer.nodes.into_iter().find(|node| is_ours && node.id == id)
 }
 
-/// What keeps the cluster from serving: a sentence for each kind of group that has no leader that
-/// answers.
-pub(super) async fn groups_without_leader(serving: &Serving) -> Vec<String> {
+/// The groups that have no leader that answers, in order.
+pub(super) async fn silent_groups(serving: &Serving) -> Vec<GroupId> {
     let coordinator = &serving.coordinator;
     let groups: Vec<GroupId> =
         coordinator.routing.meta().map.groups.iter().map(|group| group.group).collect();
@@ -191,6 +190,12 @@ pub(super) async fn groups_without_leader(serving: &Serving) -> Vec<String> {
     let mut silent: Vec<GroupId> =
         rounds.join_all().await.into_iter().filter_map(|(group, ok)| (!ok).then_some(group)).collect();
     silent.sort_unstable();
+    silent
+}
+
+/// What keeps the cluster from serving: a sentence for each kind of such groups.
+async fn groups_without_leader(serving: &Serving) -> Vec<String> {
+    let mut silent = silent_groups(serving).await;
     let mut waiting = Vec::new();
     if silent.first() == Some(&GroupId::META) {
         waiting.push("a leader of the meta group".to_owned());

@@ -81,7 +81,9 @@ impl Http {
 
     fn probe(&self, path: &str) -> Response<String> {
         let why = match self.health.condition() {
-            Condition::Stuck => "not live: its consensus loop does not answer; next: restart it".to_owned(),
+            Condition::Stuck => {
+                "not live: its consensus loop or a thread has stopped; next: restart it".to_owned()
+            }
             Condition::Ready => return line(StatusCode::OK, "ok"),
             _ if path == LIVE_PATH => return line(StatusCode::OK, "ok"),
             Condition::Starting => match self.services.serving() {
