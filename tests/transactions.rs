@@ -7,7 +7,9 @@ use std::{
     sync::Arc,
 };
 
-use kotoba_db_cluster::{ClusterConfig, ErrorCode, KotobaCluster, NodeId, Parameters, query::Value};
+use kotoba_db_cluster::{
+    ClusterConfig, ErrorCode, KotobaCluster, NodeId, Operation, Parameters, query::Value,
+};
 use tempfile::TempDir;
 
 /// Nodes in this process.
@@ -183,4 +185,36 @@ async fn batches_are_committed_one_after_the_other() {
     assert_eq!(number(&node, "MATCH (n:Part) RETURN count(n)").await, 2);
     let error = node.begin().await.unwrap().run(add, Parameters::new()).await.unwrap_err();
     assert!(error.to_string().contains("outside of a transaction"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_that_share_a_snapshot_on_one_node_see_every_acknowledged_write() {
+    let cluster = Cluster::of(1).await;
+    let (node, other) = (cluster.node(0), cluster.node(0));
+    rows(&node, "CREATE (:Hub {id: 0})").await;
+    // Makes snapshots while writes are under way.
+    let reading = tokio::spawn(async move {
+        loop {
+            assert_eq!(number(&other, "MATCH (:Hub {id: 0})-->(n) RETURN count(n)").await % 2, 0);
+            tokio::task::yield_now().await;
+        }
+    });
+    // From the third reader on the snapshot is shared.
+    let stays = async |statement: &str, expected| {
+        for _ in 0..4 {
+            assert_eq!(number(&node, statement).await, expected, "{statement}");
+        }
+    };
+    for id in 1..=20 {
+        let sought = format!("MATCH (n:Leaf {{id: {id}}}) RETURN count(n)");
+        stays(&sought, 0).await;
+        rows(&node, &format!("MATCH (h:Hub) CREATE (:Leaf {{id: {id}}})<-[:TO]-(h)-[:TO]->(:Leaf)")).await;
+        stays(&sought, 1).await;
+        stays("MATCH (:Hub {id: 0})-->(n) RETURN count(n)", 2 * id).await;
+        let properties = [("single".to_owned(), kotoba_db_cluster::Value::Int(id))].into();
+        node.execute_operation(Operation::CreateNode { properties }).await.expect("it is written");
+        stays("MATCH (n) RETURN count(n.single)", id).await;
+    }
+    reading.abort();
+    assert!(reading.await.is_err_and(|ended| ended.is_cancelled()));
 }

@@ -14,6 +14,7 @@ fn the_generated_code_is_of_todays_proto_files() {
     let encoded = descriptors.encode_to_vec();
     tonic_prost_build::configure()
         .bytes(".")
+        .codec_path("crate::codec::Codec")
         .out_dir(out.path())
         .compile_fds(descriptors)
         .expect("code can be generated");

@@ -3,7 +3,7 @@
 //! Protobuf lets a message be continued by appending fields, so the one field that changes from sending
 //! to sending, `acked_below`, is written behind the encoded rest.
 
-use bytes::{BufMut, Bytes};
+use bytes::{Buf as _, BufMut, Bytes};
 use kotoba_db_cluster_proto::v1;
 use prost::{Message as _, encoding};
 use tonic::{
@@ -62,7 +62,9 @@ impl Decoder for StreamCodec {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<v1::ClientResponse>, Status> {
-        v1::ClientResponse::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
+        v1::ClientResponse::decode(buffer.copy_to_bytes(buffer.remaining()))
+            .map(Some)
+            .map_err(|error| Status::internal(error.to_string()))
     }
 }
 

@@ -308,7 +308,7 @@ impl Sessions {
 
     /// Writes the rows of sessions that changed. Must be called before a batch ends.
     pub(crate) fn save<S: ReadView>(&mut self, overlay: &mut Overlay<'_, S>) {
-        for client in std::mem::take(&mut self.changed) {
+        while let Some(client) = self.changed.pop() {
             let group = self.group;
             self.session(client).save(group, overlay);
         }

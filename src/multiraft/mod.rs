@@ -13,13 +13,13 @@ mod routes;
 
 use alloc::{
     boxed::Box,
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::time::Duration;
 
 use crate::raft::{
-    Body, GroupId, Input, Instant, Message, Now, Output, PeerId, Replica, ReplicaId, WriteToken,
+    Body, GroupId, GroupMap, Input, Instant, Message, Now, Output, PeerId, Replica, ReplicaId, WriteToken,
 };
 use pulse::{Heard, Pulses};
 
@@ -101,8 +101,8 @@ pub struct NodeCounters {
 /// before the next `handle`; carry out writes in order and durably before reporting them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Node {
-    /// Boxed, because the tree leaves room for as much again.
-    groups: BTreeMap<GroupId, Box<Group>>,
+    /// Boxed, because the map leaves room for as much again.
+    groups: GroupMap<Box<Group>>,
     deadlines: BTreeSet<(Instant, GroupId)>,
     outputs: VecDeque<NodeOutput>,
     /// What is due for each peer, in the order of peers.

@@ -500,6 +500,7 @@ impl<S: GraphStore> Loaded<S> {
             metrics: metrics.clone(),
             events: broadcast::channel(1024).0,
             changes: watch::channel(0).0,
+            stirred: 0.into(),
             disk_full: AtomicBool::new(false),
             peer,
         });

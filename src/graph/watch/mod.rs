@@ -12,7 +12,7 @@ mod search;
 mod sieves;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     ops::ControlFlow,
     sync::{Arc, Mutex, MutexGuard},
 };
@@ -28,7 +28,7 @@ use super::{
     transaction::clock_of,
 };
 use crate::{
-    raft::{GroupId, Index},
+    raft::{GroupId, GroupMap, Index},
     storage::graph_store::{
         Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
     },
@@ -42,7 +42,7 @@ const LOCKED_MAX: usize = 256;
 #[derive(Clone, Debug)]
 pub(crate) struct Watched<S> {
     store: S,
-    posts: Arc<Mutex<BTreeMap<GroupId, Arc<Mutex<Post>>>>>,
+    posts: Arc<Mutex<GroupMap<Arc<Mutex<Post>>>>>,
 }
 
 /// Where a group's batches pass.
@@ -161,7 +161,7 @@ impl<S: GraphStore> Watched<S> {
     }
 
     fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
-        Arc::clone(lock(&self.posts).entry(group).or_default())
+        Arc::clone(lock(&self.posts).get_or_insert_with(group, Arc::default))
     }
 }
 

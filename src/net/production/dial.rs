@@ -17,7 +17,7 @@ use tonic::{
 };
 use tower::{Service, ServiceExt as _};
 
-use super::socket::Socket;
+use super::{gathering::Gathering, socket::Socket};
 use crate::net::tls::{Tls, server_name};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,7 +85,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Box<dyn Socket>>;
+    type Response = TokioIo<Gathering<Box<dyn Socket>>>;
     /// By this type callers know that nothing was sent.
     type Error = ConnectError;
     type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
@@ -96,6 +96,6 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.clone().connect(uri);
-        Box::pin(async move { connecting.await.map(TokioIo::new).map_err(ConnectError) })
+        Box::pin(async move { connecting.await.map(Gathering::new).map(TokioIo::new).map_err(ConnectError) })
     }
 }

@@ -2,6 +2,7 @@
 
 mod admission;
 mod dial;
+mod gathering;
 mod silence;
 mod socket;
 
@@ -27,7 +28,10 @@ use tower::{
     util::{MapRequestLayer, MapResponseLayer},
 };
 
-use self::admission::{Admission, Guest};
+use self::{
+    admission::{Admission, Guest},
+    gathering::Gathering,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     net::{
@@ -74,7 +78,7 @@ pub(crate) async fn serve(
         while let Some(guest) = incoming.next().await {
             let to = if guest.is_of_crowd() { &to_crowd } else { &to_few };
             // A server that has ended tells why.
-            let _ = to.send(Ok(guest)).await;
+            let _ = to.send(Ok(Gathering::new(guest))).await;
         }
         Ok(())
     };
@@ -91,7 +95,7 @@ pub(crate) async fn serve(
 
 /// Serves connections until no more can come, then lets the calls under way finish. A server pings all of them alike.
 async fn answer(
-    guests: mpsc::Receiver<io::Result<Guest>>,
+    guests: mpsc::Receiver<io::Result<Gathering<Guest>>>,
     routes: Routes,
     (ping_interval, ping_timeout): (Duration, Duration),
 ) -> Result<(), Error> {

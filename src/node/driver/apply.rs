@@ -3,7 +3,10 @@
 //! An entry that somebody waits for is applied at once. On a follower nobody does, nearly always: there the
 //! entries of all groups wait a moment and are applied together, which costs much less than one by one.
 
-use std::{collections::VecDeque, mem::take, time::Duration};
+use std::{
+    mem::{replace, take},
+    time::Duration,
+};
 
 use tokio::{sync::oneshot, time::Instant};
 
@@ -113,8 +116,7 @@ impl<V: Send + 'static> Driver<V> {
         state.dispatched = index;
         let log = &self.log;
         let durations = &self.shared.metrics.commits;
-        let waiters = state.take_committed(index, |at| log.term_at(group, at), durations);
-        let mut waiters = VecDeque::from(waiters);
+        let mut waiters = state.take_committed(index, |at| log.term_at(group, at), durations);
         while first <= index {
             let (entries, last) = match self.log.entries(group, first, index, APPLY_BYTES_MAX) {
                 Ok(entries) => {
@@ -133,10 +135,8 @@ impl<V: Send + 'static> Driver<V> {
                 }
             };
             let last = last.expect("a range with entries gathers at least one");
-            let mut answered = Vec::new();
-            while let Some(waiter) = waiters.pop_front_if(|(at, _)| *at <= last) {
-                answered.push(waiter);
-            }
+            let later = waiters.split_off(waiters.partition_point(|(at, _)| *at <= last));
+            let answered = replace(&mut waiters, later);
             self.applying_bytes += match &entries {
                 Committed::Entries(entries) => entries.iter().map(|entry| entry.payload.len() as u64).sum(),
                 Committed::OnDisk(_) => APPLY_BYTES_MAX,
@@ -153,7 +153,7 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn submit_entries(&mut self) {
         self.applying_bytes = 0;
         if !self.applying.is_empty() {
-            self.applier.send(Job::Apply(take(&mut self.applying)));
+            self.applier.send(Job::Apply(self.applying.split_off(0)));
         }
     }
 

@@ -15,7 +15,7 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn raise_partitions(&mut self) {
         let level = self.shared.level();
         let mut below = Vec::new();
-        for (&group, state) in &mut self.groups {
+        for (&group, state) in self.groups.iter_mut() {
             let leads = self.node.replica(group).is_some_and(|it| it.role().role == RoleKind::Leader);
             if group == GroupId::META || !leads || state.level >= level {
                 continue;

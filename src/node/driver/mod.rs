@@ -60,7 +60,7 @@ use crate::{
     level::FeatureLevel,
     multiraft::{Node, NodeInput},
     placement::MetaState,
-    raft::{GroupId, Index, Input, ReadId, ReplicaId, SnapshotMeta, WriteToken},
+    raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
     storage::wal::{GroupWrite, LogIndex, WalEvent, WalHandle},
     txn::Timestamp,
 };
@@ -136,6 +136,8 @@ pub(crate) struct DriverSettings {
 pub(crate) struct Driver<V> {
     node: Node,
     clock: Clock,
+    /// The time of this turn, taken after all that it handles has arrived: leases rest on that.
+    now: Now,
     shared: Arc<Shared>,
     log: LogIndex,
     wal: WalHandle<u64>,
@@ -147,7 +149,7 @@ pub(crate) struct Driver<V> {
     settings: DriverSettings,
     room: Arc<Room>,
     full: Full,
-    groups: BTreeMap<GroupId, GroupState>,
+    groups: GroupMap<GroupState>,
     /// Groups whose last replica here is still being forgotten.
     ending: BTreeSet<GroupId>,
     unhurried: apply::Unhurried,
@@ -206,14 +208,15 @@ impl<V: Send + 'static> Driver<V> {
         let meta = Arc::clone(&parts.shared.meta.read().expect("no holder of this lock panics"));
         let mut moves = members::Moves::default();
         moves.follow(&meta);
-        let groups: BTreeMap<_, _> =
+        let groups: GroupMap<_> =
             parts.groups.into_iter().map(|held| (held.group, GroupState::held(held))).collect();
         let mut hints = parts.shared.hints.write().expect("no holder of this lock panics");
-        hints.extend(groups.iter().map(|(&group, state)| (group, Arc::clone(&state.hint))));
+        groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
         drop(hints);
         let driver = Self {
             node: parts.node,
             clock: parts.clock,
+            now: parts.clock.now(),
             shared: parts.shared,
             log: parts.log,
             wal: parts.wal,
@@ -261,7 +264,9 @@ impl<V: Send + 'static> Driver<V> {
         loop {
             let deadline = self.node.deadline().map(|at| self.clock.at(at));
             let deadline = deadline.into_iter().chain(self.unhurried.due).min();
-            match intake.next_turn(deadline).await {
+            let turn = intake.next_turn(deadline).await;
+            self.now = self.clock.now();
+            match turn {
                 Turn::KeepHouse => self.keep_house(),
                 Turn::Work => {}
                 Turn::End => break,
@@ -275,7 +280,7 @@ impl<V: Send + 'static> Driver<V> {
             self.look_after_moves();
             self.propose_gathered();
             self.apply_gathered();
-            if self.node.deadline().is_some_and(|at| at <= self.clock.now().monotonic) {
+            if self.node.deadline().is_some_and(|at| at <= self.now.monotonic) {
                 self.step(NodeInput::Tick);
             }
             self.submit_writes();
@@ -313,7 +318,7 @@ impl<V: Send + 'static> Driver<V> {
     /// Hands one input to the core and carries out what follows. Where an invariant of a group
     /// does not hold, that group is taken out and the others go on.
     fn step(&mut self, input: NodeInput) {
-        let now = self.clock.now();
+        let now = self.now;
         watcher::given(now, &input, &self.node);
         let node = &mut self.node;
         if catch_unwind(AssertUnwindSafe(|| node.handle(now, input))).is_err() {
@@ -342,6 +347,7 @@ impl<V: Send + 'static> Driver<V> {
     /// other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
         tracing::error!("{}", fault.error(group).report());
+        self.shared.stir();
         if let Some(state) = self.groups.get_mut(&group) {
             state.fail(fault);
         }
@@ -436,7 +442,7 @@ impl<V: Send + 'static> Driver<V> {
         mut events: mpsc::UnboundedReceiver<Event>,
         done: tokio::sync::oneshot::Sender<()>,
     ) {
-        for state in self.groups.values_mut() {
+        for (_, state) in self.groups.iter_mut() {
             state.leadership_lost();
         }
         self.room.give_up();

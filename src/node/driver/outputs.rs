@@ -74,6 +74,7 @@ impl<V: Send + 'static> Driver<V> {
     /// Adds a plan to this turn's submission.
     fn write(&mut self, group: GroupId, plan: WritePlan) {
         let WritePlan { token, hard_state, install, truncate_from, append } = plan;
+        self.shared.stir();
         let install = install.map(|meta| *meta);
         let entries = append.map(|append| self.entries_of(append)).unwrap_or_default();
         let write = GroupWrite {
@@ -133,8 +134,8 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.next_submission += 1;
         let tag = self.next_submission;
-        let writes = std::mem::take(&mut self.writes);
-        let submitted = std::mem::take(&mut self.submitting);
+        // The next turn gathers in the same memory.
+        let (writes, submitted) = (self.writes.split_off(0), self.submitting.split_off(0));
         self.submitted.insert(tag, submitted);
         watcher::submitted(tag);
         if self.wal.submit(WalRequest { tag, writes }).is_err() {
@@ -150,8 +151,8 @@ impl<V: Send + 'static> Driver<V> {
             self.log.written(receipt);
         }
         let result = result.as_ref().map(|_| ()).map_err(WriteError::as_fault);
-        let submitted: Vec<_> = tags.iter().filter_map(|tag| self.submitted.remove(tag)).flatten().collect();
-        for Submitted { group, then } in submitted {
+        let submitted: Vec<_> = tags.iter().filter_map(|tag| self.submitted.remove(tag)).collect();
+        for Submitted { group, then } in submitted.into_iter().flatten() {
             match (then, result) {
                 // Durable in the log; the write is complete when the state is installed too.
                 (Then::Install(token, meta), Ok(())) => {

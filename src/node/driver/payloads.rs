@@ -3,8 +3,6 @@
 //! Received entries and proposed ones are kept here under a number while the core looks at their
 //! metadata; a write plan takes them, anything else forgets them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use crate::{
@@ -16,7 +14,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Payloads {
     next: u64,
-    kept: BTreeMap<PayloadId, Payload>,
+    /// Each is kept for one step, so there is hardly a second one.
+    kept: Vec<(PayloadId, Payload)>,
 }
 
 /// What is kept.
@@ -34,7 +33,7 @@ impl Payloads {
     /// Keeps a payload under a new number.
     pub(super) fn keep(&mut self, payload: Payload) -> PayloadId {
         let id = self.reserve();
-        self.kept.insert(id, payload);
+        self.kept.push((id, payload));
         id
     }
 
@@ -46,11 +45,12 @@ impl Payloads {
 
     /// Takes a payload that the core asked for.
     pub(super) fn take(&mut self, id: PayloadId) -> Option<Payload> {
-        self.kept.remove(&id)
+        let at = self.kept.iter().position(|(kept, _)| *kept == id)?;
+        Some(self.kept.swap_remove(at).1)
     }
 
     /// Forgets a payload that the core did not ask for.
     pub(super) fn forget(&mut self, id: PayloadId) {
-        self.kept.remove(&id);
+        self.take(id);
     }
 }

@@ -60,7 +60,7 @@ impl<V: Send + 'static> Driver<V> {
             return;
         }
         let settings = self.settings.replica.settings(group, id);
-        match Replica::recover(settings, Restored::default(), self.clock.now()) {
+        match Replica::recover(settings, Restored::default(), self.now) {
             Ok(replica) => {
                 tracing::info!(%group, replica = %id, "a new replica begins");
                 self.node.add_group(group, replica, routes_of(&self.meta, group));

@@ -25,12 +25,19 @@ use crate::{
 pub(super) struct Proposals {
     /// Of this turn, per group, or held back until the leader may write.
     pub(super) gathered: BTreeMap<GroupId, Gathered>,
-    /// Handed to the core, until it says where they stand.
-    proposed: BTreeMap<PayloadId, Proposed>,
+    /// Handed to the core, which says within the step where they stand.
+    proposed: Option<Proposed>,
+}
+
+impl Proposals {
+    fn take(&mut self, payload: PayloadId) -> Option<Proposed> {
+        self.proposed.take_if(|proposed| proposed.payload == payload)
+    }
 }
 
 #[derive(Debug)]
 struct Proposed {
+    payload: PayloadId,
     responders: Vec<Responder>,
     /// The number that the entry writes down.
     number: Option<Timestamp>,
@@ -124,11 +131,11 @@ impl<V: Send + 'static> Driver<V> {
         let count = u32::try_from(gathered.entries.len()).expect("bounded by one message");
         let bytes = gathered.bytes;
         let payload = self.payloads.keep(Payload::Proposal(gathered.entries));
-        self.proposals.proposed.insert(payload, Proposed { responders: gathered.responders, number });
+        self.proposals.proposed = Some(Proposed { payload, responders: gathered.responders, number });
         self.step_group(group, Input::Propose(Proposal { count, bytes, payload }));
         self.payloads.forget(payload);
         // A group that was quarantined by this very step answers nobody.
-        let left = self.proposals.proposed.remove(&payload);
+        let left = self.proposals.take(payload);
         for responder in left.into_iter().flat_map(|proposed| proposed.responders) {
             responder.answer(Err(RequestError::OutcomeUnknown));
         }
@@ -136,7 +143,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// The core appended a proposal.
     pub(super) fn on_proposed(&mut self, group: GroupId, payload: PayloadId, first: Index, last: Position) {
-        let Some(Proposed { responders, number }) = self.proposals.proposed.remove(&payload) else { return };
+        let Some(Proposed { responders, number, .. }) = self.proposals.take(payload) else { return };
         self.shared.metrics.proposals.inc_by(responders.len() as u64);
         if let Some(state) = self.groups.get_mut(&group) {
             if let (Some(number), Some(led)) = (number, &mut state.led) {
@@ -151,7 +158,7 @@ impl<V: Send + 'static> Driver<V> {
         if let Refusal::Reconfiguration(why) = reason {
             self.moves.refused(group, why);
         }
-        let Some(Proposed { responders, .. }) = self.proposals.proposed.remove(&payload) else { return };
+        let Some(Proposed { responders, .. }) = self.proposals.take(payload) else { return };
         self.shared.metrics.proposals_refused.inc_by(responders.len() as u64);
         for responder in responders {
             responder.answer(Err(RequestError::Refused(reason)));

@@ -11,7 +11,6 @@ mod recency;
 pub(crate) mod status;
 
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, RwLock,
@@ -35,7 +34,8 @@ use crate::{
     level::FeatureLevel,
     placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Registers},
     raft::{
-        Body, GroupId, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term, TransferOutcome,
+        Body, GroupId, GroupMap, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term,
+        TransferOutcome,
     },
     runtime::clock,
     storage::wal::WalMetrics,
@@ -89,7 +89,7 @@ pub(crate) enum Command {
 /// From which index on a partition's state answers a reader. The local state includes it.
 #[derive(Debug)]
 pub(crate) enum Admission {
-    /// Nothing had to be waited for.
+    /// This node is the only voter, and has applied its whole log.
     Now(Index),
     /// It will be told.
     Later(oneshot::Receiver<Result<Index, RequestError>>),
@@ -187,7 +187,7 @@ pub(crate) struct Shared {
     /// Partitions whose leader, which is this node in that term, wants a number.
     pub(crate) numbers_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
     /// Per group: who leads, as far as this node knows.
-    pub(crate) hints: RwLock<BTreeMap<GroupId, Arc<GroupHint>>>,
+    pub(crate) hints: RwLock<GroupMap<Arc<GroupHint>>>,
     /// Figures of the log's writer.
     pub(crate) log: Arc<WalMetrics>,
     /// What is measured.
@@ -196,6 +196,8 @@ pub(crate) struct Shared {
     pub(crate) events: broadcast::Sender<ClusterEvent>,
     /// Changes whenever any group's role or leader does.
     pub(crate) changes: watch::Sender<u64>,
+    /// Rises before a log of this node grows, and when a replica fails.
+    pub(crate) stirred: AtomicU64,
     /// There is no room on the disk.
     pub(crate) disk_full: AtomicBool,
     /// This node's number.
@@ -288,6 +290,11 @@ impl GroupHint {
 }
 
 impl Shared {
+    /// See [`Shared::stirred`].
+    pub(crate) fn stir(&self) {
+        self.stirred.fetch_add(1, Ordering::Release);
+    }
+
     /// The cluster's feature level.
     pub(crate) fn level(&self) -> FeatureLevel {
         FeatureLevel::common(self.level.load(Ordering::Acquire))

@@ -4,6 +4,8 @@
 //! wants ([`Barriers`](crate::node::routing::barrier::Barriers)); else it passes the question on to a
 //! node that has one, once. An edge is visible only while both its ends live the lives it was
 //! created in, so the ends are looked up as well, batched by partition.
+//!
+//! Calls to other nodes are boxed: a read's future is copied several times, and few reads make one.
 
 pub(crate) mod neighbors;
 pub(crate) mod remote;
@@ -188,7 +190,8 @@ impl Reads {
         cids: &[Cid],
         terms: Terms<'_>,
     ) -> Result<Vec<u64>, ClusterError> {
-        let found = self.coordinator.lookup(partition, cids, Vec::new(), terms.to_wire(partition)).await?;
+        let found =
+            Box::pin(self.coordinator.lookup(partition, cids, Vec::new(), terms.to_wire(partition))).await?;
         terms.note_wire(found.staleness);
         Ok(found.generations)
     }
@@ -239,7 +242,7 @@ impl Reads {
         }
         let found = match self.coordinator.locate_here(cid)? {
             Some(found) => Some(found),
-            None => self.coordinator.locate(*cid).await?,
+            None => Box::pin(self.coordinator.locate(*cid)).await?,
         };
         Ok(found.unwrap_or(home))
     }
@@ -254,11 +257,12 @@ impl Reads {
         if terms.forwarded {
             return Ok(None);
         }
-        let found = match terms.freshness {
-            Freshness::Strong => self.coordinator.locate(cid).await?,
-            _ if self.coordinator.handle.shared.peer.is_tie_breaker() => self.coordinator.locate(cid).await?,
+        let is_tie_breaker = self.coordinator.handle.shared.peer.is_tie_breaker();
+        let found = if terms.freshness == Freshness::Strong || is_tie_breaker {
+            Box::pin(self.coordinator.locate(cid)).await?
+        } else {
             // Nothing is waited for: what this node does not hold yet, it has not heard of.
-            Freshness::Session(_) | Freshness::Eventual => self.coordinator.locate_here(&cid)?,
+            self.coordinator.locate_here(&cid)?
         };
         Ok(found.filter(|partition| *partition != first))
     }
@@ -332,7 +336,7 @@ impl Reads {
         terms: Terms<'_>,
     ) -> Result<Option<Found<Entity>>, ClusterError> {
         if !self.answers_here(partition, terms)? {
-            return remote::entity(self, partition, cid, terms).await;
+            return Box::pin(remote::entity(self, partition, cid, terms)).await;
         }
         let index = self.freshen(partition, terms).await?;
         let Some(entity) = self.coordinator.reads.entity(partition, &cid)? else {

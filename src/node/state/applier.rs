@@ -6,7 +6,7 @@
 //! between two entries, and takes the views that snapshots are built from.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     mem::take,
     path::PathBuf,
     sync::Arc,
@@ -23,7 +23,7 @@ use crate::{
     level::FeatureLevel,
     node::handle::{Applied, AppliedOutcome, ProposalResult, RequestError, Responder, Shared},
     placement::{MetaGroup, MetaState},
-    raft::{GroupId, Index, SnapshotMeta, WriteToken},
+    raft::{GroupId, GroupMap, Index, SnapshotMeta, WriteToken},
     storage::{
         graph_store::{GraphStore, StoreError},
         wal::{Entry, ReadPlan},
@@ -135,10 +135,10 @@ pub(crate) enum ApplyEvent {
 /// The state machines of a node.
 pub(crate) struct Applier<S: GraphStore> {
     store: S,
-    machines: BTreeMap<GroupId, Machine<S>>,
+    machines: GroupMap<Machine<S>>,
     /// Groups whose failure was reported. Entries that were queued by then would be applied behind a gap.
     failed: BTreeSet<GroupId>,
-    applied: BTreeMap<GroupId, Index>,
+    applied: GroupMap<Index>,
     /// How far the states were when the store had committed so much.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
     living: Arc<LivingNodes>,
@@ -162,9 +162,9 @@ impl<S: GraphStore> Applier<S> {
     ) -> Self {
         Self {
             store,
-            machines: BTreeMap::new(),
+            machines: GroupMap::default(),
             failed: BTreeSet::new(),
-            applied: BTreeMap::new(),
+            applied: GroupMap::default(),
             marks: VecDeque::new(),
             living: Arc::new(living),
             reader,

@@ -22,7 +22,7 @@ use crate::{
     level::FeatureLevel,
     placement::PartitionId,
     query::{Fragment, Value},
-    raft::{Index, PeerId},
+    raft::{GroupMap, Index, PeerId},
     runtime::tasks,
     txn::Timestamp,
     wire::errors,
@@ -101,7 +101,7 @@ impl Transactions {
             let memory = self.remembered.read();
             for partition in partitions {
                 let Some(leader) = self.leader_of(partition, 0) else { return false };
-                let admitted = view.admitted.get(&partition).copied().unwrap_or(Index::ZERO);
+                let admitted = view.admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO);
                 routes.entry(leader).or_default().push(Since {
                     partition: partition.0,
                     admitted,
@@ -121,7 +121,7 @@ impl Transactions {
         let (mut memory, mut heard) = (self.remembered.write(), 0);
         for (since, told) in routes.values().zip(told).flat_map(|(asked, told)| asked.iter().zip(told)) {
             let Some((admitted, news)) = told else { continue };
-            view.admitted.insert(PartitionId(since.partition), admitted);
+            view.admitted.insert(PartitionId(since.partition).group(), admitted);
             if let Some(news) = news {
                 memory.hear(PartitionId(since.partition), &news, number);
                 heard += 1;
@@ -166,16 +166,16 @@ impl Transactions {
             return Err(unreadable());
         };
         let fragment = Fragment::parse(&text, Arc::unwrap_or_clone(parameters)).map_err(to_cluster_error)?;
-        let mut admitted = BTreeMap::new();
+        let mut admitted = GroupMap::default();
         for (part, index) in &parts {
-            admitted.insert(self.coordinator.checked_partition(part.partition)?, *index);
+            admitted.insert(self.coordinator.checked_partition(part.partition)?.group(), *index);
         }
         let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
         let view = View { number, committing: None, admitted: &mut admitted };
         let (mut nodes, mut ends) = (Vec::new(), Vec::new());
         for (part, page) in parts.iter().zip(self.pages(&scan, &parts, view, None).await?) {
             nodes.extend(page.items);
-            ends.push((admitted[&PartitionId(part.partition)], page.resume));
+            ends.push((admitted[&PartitionId(part.partition).group()], page.resume));
         }
         let (context, pool) = (context().map_err(to_cluster_error)?, self.pool.clone());
         let rows = tasks::blocking(move || fragment.apply(nodes, context, pool)).await;

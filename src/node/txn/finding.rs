@@ -87,15 +87,16 @@ impl Transaction {
     pub(super) async fn edges(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
         let mut found = Vec::new();
         for named in Vec::from_iter(ids).chunks(NAMED_MAX) {
-            let answers = self.ask(self.everywhere(Question::Edges(named.to_vec())).collect()).await?;
+            let answers = self.ask(self.everywhere(Question::Edges(named.to_vec()))).await?;
             found.extend(self.with_living_targets(answers).await?);
         }
         Ok(found)
     }
 
-    fn everywhere(&self, question: Question) -> impl Iterator<Item = Ask> + use<> {
+    fn everywhere(&self, question: Question) -> Vec<Ask> {
         let question = Arc::new(question);
-        self.shell.partitions().map(move |partition| Ask::new(partition, Arc::clone(&question)))
+        let partitions = self.shell.partitions().filter(|partition| self.may_find(*partition, &question));
+        partitions.map(|partition| Ask::new(partition, Arc::clone(&question))).collect()
     }
 
     /// The edges of some answers whose targets live, in the life that they belong to.
@@ -124,7 +125,7 @@ impl Transaction {
         let (mut found, mut bytes) = (vec![Vec::new(); filters.len()], 0);
         for (filters, found) in filters.chunks(2 * NAMED_MAX).zip(found.chunks_mut(2 * NAMED_MAX)) {
             let asks = self.everywhere(Question::NodesLike(filters.iter().map(values::filter).collect()));
-            let mut asks: Vec<_> = asks.map(|ask| Ask { limit: FOUND_MAX, ..ask }).collect();
+            let mut asks: Vec<_> = asks.into_iter().map(|ask| Ask { limit: FOUND_MAX, ..ask }).collect();
             while !asks.is_empty() {
                 let answers = self.ask(asks.clone()).await?;
                 for stored in answers.iter().flat_map(|answer| &answer.found) {
@@ -158,7 +159,7 @@ impl Transaction {
         let mut schema = Schema::default();
         for of_edges in [false, true] {
             // At first a partition reads much for its answer.
-            let all: Vec<_> = self.everywhere(Question::Names { of_edges }).collect();
+            let all = self.everywhere(Question::Names { of_edges });
             for mut asks in all.chunks(16).map(<[Ask]>::to_vec) {
                 while !asks.is_empty() {
                     let answers = self.ask(asks.clone()).await?;

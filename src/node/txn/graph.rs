@@ -28,7 +28,8 @@ impl Graph for Transaction {
 
     fn is_spread(&self) -> bool {
         let shell = &self.shell;
-        shell.has_errands()
+        !self.is_alone
+            && shell.has_errands()
             && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
     }
 
@@ -59,7 +60,7 @@ impl Graph for Transaction {
         }
         // Something has to stand in its place meanwhile, and only what begins after the commit sees it.
         let (age, empty) = (self.age(), self.shell.begin().await.map_err(failure)?);
-        let is_committed = match std::mem::replace(self, empty).commit().await {
+        let is_committed = match Box::pin(std::mem::replace(self, empty).commit()).await {
             Ok(()) => true,
             Err(error) if error.code() == ErrorCode::Conflict => false,
             Err(error) => return Err(failure(error)),
@@ -158,6 +159,6 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.shell.change_schema(change).await
+        Box::pin(self.shell.change_schema(change)).await
     }
 }

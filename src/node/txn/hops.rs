@@ -18,7 +18,7 @@ use crate::{
         look::{Ends, Question},
     },
     placement::PartitionId,
-    query::{Direction, Expansion, Hop, Node, NodeId, Page, Relationship},
+    query::{Direction, Expansion, Hop, Node, NodeFilter, NodeId, Page, Relationship},
 };
 
 /// Relationships of a page, about.
@@ -83,7 +83,9 @@ impl Transaction {
         if is_last && !self.changes.edges.is_empty() {
             items.extend(self.new_hops(expansion).await?);
         }
-        items.retain(|hop| values::passes(&hop.node, &expansion.to));
+        if expansion.to != NodeFilter::default() {
+            items.retain(|hop| values::passes(&hop.node, &expansion.to));
+        }
         // Whoever asked goes through the nodes in their order.
         items.sort_by_key(|hop| hop.from);
         Ok(Page {

@@ -277,7 +277,7 @@ impl Transactions {
         let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
         let mut client = self.coordinator.channels.transactions(&address)?;
         let call = |request| async move { client.look(request).await };
-        let answer = net::within(within, request, call).await;
+        let answer = Box::pin(net::within(within, request, call)).await;
         Ok(answer.map_err(|status| errors::of_status(&status))?.into_inner().answers)
     }
 

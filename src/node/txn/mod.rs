@@ -28,13 +28,13 @@ mod scans;
 mod sent;
 pub(crate) mod session;
 mod singles;
+mod standing;
 pub(crate) mod statements;
 pub(crate) mod terms;
 mod tidy;
 mod values;
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -46,16 +46,15 @@ use tokio::{sync::mpsc, time::Instant};
 
 use self::{
     changes::Changes, contended::Contended, numbers::Asker, planning::Planning, reads::Asked,
-    remembered::Remembered,
+    remembered::Remembered, standing::Standing,
 };
 use super::{routing::Coordinator, writes::OwnSession};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     limits::NODE_MEMORY_BYTES_MAX,
-    placement::PartitionId,
     query::Pool,
-    raft::{GroupId, Index, Term},
+    raft::{GroupId, GroupMap, Index, Term},
     runtime::random,
     txn::{Attempt, Timestamp},
 };
@@ -79,6 +78,7 @@ pub(crate) struct Transactions {
     contended: Contended,
     planning: Planning,
     remembered: Remembered,
+    standing: Standing,
     /// The memory of all statements and transactions.
     pool: Pool,
 }
@@ -103,6 +103,7 @@ impl Transactions {
             contended: Contended::default(),
             planning: Planning::default(),
             remembered: Remembered::default(),
+            standing: Standing::default(),
             pool: Pool::new(NODE_MEMORY_BYTES_MAX),
         });
         tokio::spawn(numbers::provide(Arc::downgrade(&transactions), numbers_wanted));
@@ -133,21 +134,25 @@ impl Transactions {
     ) -> Result<Transaction, ClusterError> {
         let until = Instant::now() + self.coordinator.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
-        let number = self.draw(until).await?;
+        Ok(self.at(self.draw(until).await?, age))
+    }
+
+    fn at(self: &Arc<Self>, number: Timestamp, age: Option<Timestamp>) -> Transaction {
         let (age, coordinator) = (age.unwrap_or(number), self.own);
         let attempt = Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) };
-        Ok(Transaction {
+        Transaction {
             shell: Arc::clone(self),
             attempt,
             number,
-            admitted: BTreeMap::new(),
+            admitted: GroupMap::default(),
             asked: Asked::new(self.pool.clone()),
             changes: Changes::new(self.pool.clone()),
             is_read_only: false,
             expects_changes: false,
             is_of_one_statement: false,
             is_informed: None,
-        })
+            is_alone: false,
+        }
     }
 
     /// A cluster that has just begun, or was upgraded, gets there by itself.
@@ -175,7 +180,7 @@ pub(crate) struct Transaction {
     /// It sees what is below.
     number: Timestamp,
     /// From which index on the partitions' states answer.
-    admitted: BTreeMap<PartitionId, Index>,
+    admitted: GroupMap<Index>,
     /// What it has asked, to see before the commit whether it would still be answered the same.
     asked: Asked,
     changes: Changes,
@@ -187,6 +192,8 @@ pub(crate) struct Transaction {
     is_of_one_statement: bool,
     /// Whether it has the news of all partitions, where it has asked for them.
     is_informed: Option<bool>,
+    /// It only reads, and this node has let it into all partitions.
+    is_alone: bool,
 }
 
 impl Transaction {

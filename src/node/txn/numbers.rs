@@ -106,7 +106,7 @@ impl Transactions {
                 Route::Here => self.draw_here().await,
                 Route::Peer(peer) => match self.coordinator.routing.address(peer) {
                     Some(address) => {
-                        timeout(left(until), self.draw_at(&address)).await.ok().and_then(Result::ok)
+                        timeout(left(until), Box::pin(self.draw_at(&address))).await.ok().and_then(Result::ok)
                     }
                     None => None,
                 },

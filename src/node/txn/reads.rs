@@ -19,7 +19,7 @@ use crate::{
     limits::TRANSACTION_MEMORY_BYTES_MAX,
     placement::PartitionId,
     query::{Expansion, Pool, Share},
-    raft::Index,
+    raft::{GroupMap, Index},
     txn::{Attempt, Timestamp},
     wire::errors,
 };
@@ -164,7 +164,7 @@ pub(super) struct View<'a> {
     /// Who looks whether its reads still hold.
     pub(super) committing: Option<Attempt>,
     /// From which index on the partitions' states answer.
-    pub(super) admitted: &'a mut BTreeMap<PartitionId, Index>,
+    pub(super) admitted: &'a mut GroupMap<Index>,
 }
 
 impl Transaction {
@@ -224,7 +224,7 @@ impl Transaction {
     ) -> Result<bool, ClusterError> {
         asked.check()?;
         assert!(asked.owed.is_empty(), "a transaction that writes has asked for all that it has read");
-        let ((asks, digests), mut admitted) = (asked.again(), BTreeMap::new());
+        let ((asks, digests), mut admitted) = (asked.again(), GroupMap::default());
         for (asks, digests) in asks.chunks(REPEATED_MAX).zip(digests.chunks(REPEATED_MAX)) {
             let view = View { number, committing: Some(attempt), admitted: &mut admitted };
             let answers = match shell.ask(asks, view).await {
@@ -265,7 +265,7 @@ impl Transactions {
         while !pending.is_empty() {
             let visits = pending.iter().map(|Pending { place, encounters }| {
                 let ask = asks[*place].clone();
-                let admitted = view.admitted.get(&ask.partition).filter(|_| !encounters.looks_again);
+                let admitted = view.admitted.get(&ask.partition.group()).filter(|_| !encounters.looks_again);
                 Visit {
                     ask,
                     admitted: admitted.copied().unwrap_or(Index::ZERO),
@@ -278,16 +278,17 @@ impl Transactions {
                 let partition = asks[one.place].partition;
                 match looked {
                     Ok((index, looked)) if looked.met.is_empty() => {
-                        view.admitted.insert(partition, index);
+                        view.admitted.insert(partition.group(), index);
                         answers[one.place] = Some(looked);
                     }
                     Ok((index, looked)) => {
-                        view.admitted.insert(partition, index);
+                        view.admitted.insert(partition.group(), index);
                         one.encounters.looks_again = false;
                         for holder in looked.met {
                             let (committing, number) = (view.committing, view.number);
                             let encounters = &mut one.encounters;
-                            self.encounter(partition, holder, committing, number, encounters).await?;
+                            Box::pin(self.encounter(partition, holder, committing, number, encounters))
+                                .await?;
                         }
                         pending.push(one);
                     }

@@ -7,7 +7,6 @@
 //! meet the lock there.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
@@ -22,7 +21,7 @@ use crate::{
     limits::REMEMBERED_BYTES_MAX,
     placement::PartitionId,
     query::{Node, Relationship},
-    raft::Index,
+    raft::{GroupMap, Index},
     txn::Timestamp,
 };
 
@@ -88,7 +87,7 @@ impl Remembered {
 
 pub(super) struct Memory {
     /// Up to where the changes of each partition are in the stamps.
-    heard: BTreeMap<PartitionId, Index>,
+    heard: GroupMap<Index>,
     stamps: Vec<u64>,
     /// The stamp of everything, and the largest of all.
     floor: Timestamp,
@@ -117,7 +116,7 @@ struct Entry<T> {
 impl Default for Memory {
     fn default() -> Self {
         Self {
-            heard: BTreeMap::new(),
+            heard: GroupMap::default(),
             stamps: vec![0; STAMPS],
             floor: Timestamp::ZERO,
             latest: Timestamp::ZERO,
@@ -132,7 +131,7 @@ impl Default for Memory {
 impl Memory {
     /// Behind which entry a partition's news begin.
     pub(super) fn heard(&self, partition: PartitionId) -> Index {
-        self.heard.get(&partition).copied().unwrap_or(Index::ZERO)
+        self.heard.get(&partition.group()).copied().unwrap_or(Index::ZERO)
     }
 
     /// Enters what a reader at a number was told.
@@ -147,7 +146,7 @@ impl Memory {
             *stamp = at.0.max(*stamp);
             self.latest = self.latest.max(at);
         }
-        let heard = self.heard.entry(partition).or_insert(Index::ZERO);
+        let heard = self.heard.get_or_insert_with(partition.group(), || Index::ZERO);
         *heard = Index(news.index).max(*heard);
     }
 

@@ -139,7 +139,7 @@ impl Transaction {
         let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
         // An index answers at once, wherever the nodes are.
         let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
-        let parts = rest.take(if is_indexed { u32::MAX } else { FIRST_ROUND });
+        let mut parts = rest.take(if is_indexed { u32::MAX } else { FIRST_ROUND });
         let (mut items, read) = if asked.equal.is_empty() && !self.may_write() {
             self.inform().await;
             let scan = rest.scan(&filter.labels);
@@ -150,6 +150,7 @@ impl Transaction {
             (nodes, read)
         } else {
             let question = Arc::new(Question::NodesLike(vec![asked]));
+            parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
             let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
             together(parts, answers.into_iter().map(page_of).collect::<Result<_, _>>()?)
         };
@@ -186,7 +187,7 @@ impl Transaction {
                 Some(leader) => routes
                     .entry(leader)
                     .or_default()
-                    .push((part, self.admitted.get(&partition).copied().unwrap_or(Index::ZERO))),
+                    .push((part, self.admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO))),
                 None => own.push(part),
             }
         }
@@ -204,7 +205,7 @@ impl Transaction {
             };
             rows.extend(outcome.rows);
             for (part, (admitted, resume)) in parts.zip(outcome.parts) {
-                self.admitted.insert(PartitionId(part.partition), admitted);
+                self.admitted.insert(PartitionId(part.partition).group(), admitted);
                 applied.push((part, resume));
             }
         }

@@ -117,7 +117,7 @@ impl Transactions {
                     return Err(failure(conflict()).into());
                 }
                 Ok((done, transaction)) => {
-                    transaction.commit().await.map_err(|error| failure(error).into()).map(|()| done)
+                    Box::pin(transaction.commit()).await.map_err(|error| failure(error).into()).map(|()| done)
                 }
                 Err(error) => Err(error),
             };
@@ -135,12 +135,15 @@ impl Transactions {
         terms: Terms,
         age: Option<Timestamp>,
     ) -> Result<Transaction, Error> {
-        let mut transaction =
-            terms.within(async { Ok(self.begin_again(age).await.map_err(failure)?) }).await?;
+        let beginning = async {
+            let begun = match terms.only_reads {
+                true => self.begin_reading(terms.after).await,
+                false => self.begin_again(age).await,
+            };
+            Ok(begun.map_err(failure)?)
+        };
+        let transaction = terms.within(beginning).await?;
         terms.check_order(&transaction)?;
-        if terms.only_reads {
-            transaction.only_reads();
-        }
         Ok(transaction)
     }
 

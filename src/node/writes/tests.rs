@@ -151,6 +151,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         log: Arc::default(),
         events: broadcast::channel(1).0,
         changes: watch::channel(0).0,
+        stirred: 0.into(),
         disk_full: AtomicBool::new(false),
         peer: PeerId(1),
     })

@@ -24,6 +24,8 @@ use crate::hashed::HashMap;
 const NAME: &str = "shortestPath()";
 /// Searches that share their questions.
 const SEARCHES: usize = 128;
+/// Nodes of a step's first question.
+const FIRST_NODES: usize = 2;
 /// What a search keeps for a step.
 const STEP_BYTES: usize = 128;
 
@@ -115,7 +117,14 @@ impl Stage {
             side.depth += 1;
             side.frontier.drain(..).for_each(|node| frontier.entry(node).or_default().push(place));
         }
-        for part in Vec::from_iter(frontier).chunks(BATCH) {
+        let frontier = Vec::from_iter(frontier);
+        // The sides often meet at one of the first nodes: where questions are cheap, they begin small.
+        let (mut rest, mut most) =
+            (&frontier[..], if session.graph.is_spread() { BATCH } else { FIRST_NODES });
+        while !rest.is_empty() && !open.iter().all(|search| search.has_enough()) {
+            let part;
+            (part, rest) = rest.split_at(most.min(rest.len()));
+            most = BATCH.min(most + most / 2);
             let from = part.iter().map(|(node, _)| *node).collect();
             let expansion =
                 Expansion { from, direction, kinds: expand.kinds.clone(), to: NodeFilter::default() };
@@ -176,6 +185,10 @@ impl Search {
         self.met.is_empty() && self.sides.iter().all(|side| !side.frontier.is_empty())
     }
 
+    fn has_enough(&self) -> bool {
+        self.kind == Shortest::One && !self.met.is_empty()
+    }
+
     /// Follows a hop from the frontier of one end. Returns whether it is kept.
     fn step(
         &mut self,
@@ -185,13 +198,11 @@ impl Search {
         expand: &Expand,
         env: &Environment<'_>,
     ) -> Result<bool, Error> {
-        let wants_one = self.kind == Shortest::One;
+        let (wants_one, has_enough) = (self.kind == Shortest::One, self.has_enough());
         let [from, to] = &mut self.sides;
         let (side, other) = if end == End::From { (from, to) } else { (to, from) };
         let (far, depth) = (hop.node.id, side.depth);
-        if (wants_one && !self.met.is_empty())
-            || side.reached.get(&far).is_some_and(|known| wants_one || known.depth < depth)
-        {
+        if has_enough || side.reached.get(&far).is_some_and(|known| wants_one || known.depth < depth) {
             return Ok(false);
         }
         let near = Arc::clone(&side.reached[&near].node);

@@ -14,6 +14,9 @@ use std::{
 
 use tokio::sync::oneshot;
 
+/// Lets threads go first that wait for this processor.
+pub(crate) use std::thread::yield_now;
+
 /// Sends to an [`Inbox`].
 pub(crate) use std::sync::mpsc::Sender as Outbox;
 

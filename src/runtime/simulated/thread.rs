@@ -74,3 +74,6 @@ impl<T> Inbox<T> {
 pub(crate) async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
+
+/// The simulator decides who goes first.
+pub(crate) fn yield_now() {}

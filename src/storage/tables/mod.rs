@@ -32,6 +32,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use lsm_tree::UserKey;
 
 use self::{
     buffer::{Buffer, Leaving},
@@ -600,9 +601,14 @@ impl Store {
             leaving.ended.iter().map(|&group| (own::group_key(group), None)).collect();
         let named = leaving.named.iter().map(|(&group, &space)| own::group(group, space));
         own.extend(named.chain(once(own::header(leaving.next_space))).map(|(key, value)| (key, Some(value))));
-        let own = own.iter().map(|(key, value)| (key.clone(), value.as_deref()));
+        let own = own.iter().map(|(key, value)| (UserKey::new(key), value.as_deref()));
         let rows = leaving.rows.iter().flat_map(|(space, (_, rows))| {
-            rows.map.range(&[], None).map(|row| (space.key(row.key), row.value.map(Value::as_slice)))
+            let mut key = space.key(&[]);
+            rows.map.range(&[], None).map(move |row| {
+                key.truncate(size_of::<Space>());
+                key.extend_from_slice(row.key);
+                (UserKey::new(&key), row.value.map(Value::as_slice))
+            })
         });
         // A merge may begin as soon as the rows are there, and must know whose they are.
         let mut living: BTreeSet<Space> = self.read().named.values().copied().collect();

@@ -7,7 +7,7 @@
 //! that are not stay, and are bounded by the engine's own limits.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::fmt;
@@ -16,7 +16,7 @@ use super::{
     Damage, Entry, EntryIndex, GroupId, GroupWrite, Place, Recovery, SegmentNumber, WriteReceipt,
     mending::mends,
 };
-use crate::raft::{Index, Position, TermRuns};
+use crate::raft::{GroupMap, Index, Position, TermRuns};
 
 /// What an entry costs in memory besides its payload, in bytes.
 const ENTRY_OVERHEAD_BYTES: u64 = 64;
@@ -85,7 +85,7 @@ impl core::error::Error for GatherError {}
 /// The logs of all groups of a node.
 #[derive(Clone, Debug, Default)]
 pub struct LogIndex {
-    groups: BTreeMap<GroupId, KnownLog>,
+    groups: GroupMap<KnownLog>,
     cache_bytes_max: u64,
     cached_bytes: u64,
     /// What was added to the caches, oldest first: the last index of each piece.
@@ -139,7 +139,7 @@ impl LogIndex {
         if nothing_else {
             return;
         }
-        let log = self.groups.entry(write.group).or_insert_with(KnownLog::new);
+        let log = self.groups.get_or_insert_with(write.group, KnownLog::new);
         let mut freed = 0;
         if let Some(meta) = &write.install {
             freed += log.purge(meta.position);
@@ -348,7 +348,7 @@ impl KnownLog {
         }
         let cached_from = self.cache.front().map_or(self.index.last().index.next(), |entry| entry.index);
         let skip = usize::try_from(first.0.saturating_sub(cached_from.0)).unwrap_or(usize::MAX);
-        let cached = self.cache.iter().skip(skip).take_while(|entry| entry.index <= last);
+        let cached = self.cache.range(skip.min(self.cache.len())..).take_while(|entry| entry.index <= last);
         let tail: Vec<_> = cached.cloned().collect();
         if first >= cached_from {
             return Ok(tail);

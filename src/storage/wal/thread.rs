@@ -164,6 +164,7 @@ impl<T: Send + 'static> WalHandle<T> {
             spares,
             ordered: order.is_some(),
             carried: VecDeque::new(),
+            is_busy: false,
         };
         if let Some(order) = order {
             shift.send_order(order);
@@ -215,6 +216,9 @@ fn start_spare_thread<D: Disk + Send + 'static>(mut disk: D) -> std::io::Result<
     Ok((orders, spares))
 }
 
+/// Writes of one batch from which on more are likely to be on their way.
+const BUSY_WRITES: usize = 4;
+
 /// The writer's thread.
 struct Shift<D, T> {
     writer: WalWriter<D>,
@@ -226,6 +230,8 @@ struct Shift<D, T> {
     ordered: bool,
     /// Requests that came first and have to wait: they did not fit the batch before, or came while the disk was full.
     carried: VecDeque<WalRequest<T>>,
+    /// Whether the last batch had [`BUSY_WRITES`].
+    is_busy: bool,
 }
 
 impl<D: Disk, T> Shift<D, T> {
@@ -255,6 +261,10 @@ impl<D: Disk, T> Shift<D, T> {
             Some(request) => request,
             None => queue.recv().await?,
         };
+        if self.is_busy {
+            // With a processor to spare this takes no time. Without one, more writes share the flush.
+            thread::yield_now();
+        }
         let mut writes = Vec::new();
         let mut tags = Vec::new();
         let mut staging = Staging::default();
@@ -281,6 +291,7 @@ impl<D: Disk, T> Shift<D, T> {
             }
             next = self.carried.pop_front().or_else(|| queue.try_recv());
         }
+        self.is_busy = writes.len() >= BUSY_WRITES;
         Some((writes, tags))
     }
 
@@ -293,7 +304,7 @@ impl<D: Disk, T> Shift<D, T> {
         let mut full = false;
         loop {
             let began = now();
-            let result = self.writer.write(writes);
+            let result = self.writer.write_admitted(writes);
             (self.hooks.on_sync)(began.elapsed());
             let is_full = result == Err(WriteError::Full);
             if is_full != full {

@@ -27,7 +27,7 @@ use super::{
     recovery::{Witnesses, recover, segment_name},
     state::GroupState,
 };
-use crate::raft::{HardState, Position, SnapshotMeta, WriteFault};
+use crate::raft::{GroupMap, HardState, Position, SnapshotMeta, WriteFault};
 
 use encoder::{Encoder, apply, size_of};
 use segment::Begin;
@@ -42,7 +42,7 @@ pub struct WalWriter<D> {
     options: WalOptions,
     pub(super) log: LogId,
     boot: BootEpoch,
-    pub(super) groups: BTreeMap<GroupId, GroupState>,
+    pub(super) groups: GroupMap<GroupState>,
     segment: Segment,
     files: BTreeSet<SegmentNumber>,
     witnesses: Option<Witnesses>,
@@ -202,7 +202,7 @@ impl<D: Disk> WalWriter<D> {
             options,
             log: recovery.log_id,
             boot: recovery.boot,
-            groups: BTreeMap::new(),
+            groups: GroupMap::default(),
             segment: Segment {
                 number: SegmentNumber(0),
                 name: String::new(),
@@ -230,11 +230,17 @@ impl<D: Disk> WalWriter<D> {
     /// # Errors
     /// See [`WriteError`]: only [`Full`](WriteError::Full) may be tried again.
     pub fn write(&mut self, writes: &[GroupWrite]) -> Result<WriteReceipt, WriteError> {
+        if self.fault.is_none() {
+            self.admit(&mut Staging::default(), writes)?;
+        }
+        self.write_admitted(writes)
+    }
+
+    /// The same for writes that were [admitted](Self::admit) together.
+    pub(super) fn write_admitted(&mut self, writes: &[GroupWrite]) -> Result<WriteReceipt, WriteError> {
         if let Some(fault) = self.fault {
             return Err(WriteError::Fault(fault));
         }
-        let mut staged = Staging::default();
-        self.admit(&mut staged, writes)?;
         let writes = &*self.with_successors(writes)?;
         let size = size_of(writes);
         if self.segment.tail + size.bytes > self.segment.mirror_low.saturating_sub(size.mirror_bytes) {
@@ -247,7 +253,8 @@ impl<D: Disk> WalWriter<D> {
             offset: self.segment.tail,
             mirror_low: self.segment.mirror_low,
         };
-        let mut encoder = Encoder::new(to, &mut self.buffers, &self.groups, self.segment.number);
+        let mut encoder =
+            Encoder::new(to, &mut self.buffers, &self.groups, self.segment.number, writes.len());
         writes.iter().for_each(|write| encoder.write(write));
         let (records, places, chains) = encoder.finish();
         if records == 0 {

@@ -5,7 +5,11 @@
 
 use std::task::{Context, Poll};
 
-use futures_util::{StreamExt as _, future::BoxFuture, stream};
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, Either},
+    stream,
+};
 use tonic::{Status, codegen::http, service::Routes};
 use tower::{Service, ServiceExt as _, layer::layer_fn};
 
@@ -15,6 +19,7 @@ use crate::{
     net::{
         certified_user,
         credentials::{AUTHORIZATION, Caller},
+        is_certified_client,
     },
     node::service::{Answers, Services},
     placement::Incarnation,
@@ -64,6 +69,11 @@ impl Services {
                 None => Poll::Ready(None),
             }
         }))
+    }
+
+    /// Whether a call without a name gets [`Pass::Nobody`], whatever it is for.
+    fn is_open_to_all(&self) -> bool {
+        !self.0.access.without_passwords && self.0.serving.get().is_some_and(|serving| !serving.users.exist())
     }
 
     async fn let_in(&self, call: &http::request::Parts) -> Result<Pass, ClusterError> {
@@ -116,20 +126,25 @@ where
 {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = BoxFuture<'static, Result<S::Response, S::Error>>;
+    type Future = Either<S::Future, BoxFuture<'static, Result<S::Response, S::Error>>>;
 
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        Poll::Ready(Ok(()))
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
     }
 
     fn call(&mut self, request: http::Request<Asked>) -> Self::Future {
+        let is_named =
+            request.headers().contains_key(AUTHORIZATION) || is_certified_client(request.extensions());
+        if !is_named && self.services.is_open_to_all() {
+            return Either::Left(self.inner.call(request));
+        }
         let (Self { services, inner }, (mut call, body)) = (self.clone(), request.into_parts());
-        Box::pin(async move {
+        Either::Right(Box::pin(async move {
             match services.let_in(&call).await {
                 Ok(pass) => call.extensions.insert(pass),
                 Err(error) => return Ok(errors::status(&error).into_http()),
             };
             inner.oneshot(http::Request::from_parts(call, body)).await
-        })
+        }))
     }
 }

@@ -1,9 +1,9 @@
 //! From writes to records, and from records to the state they leave behind.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 
 use crate::{
-    raft::Position,
+    raft::{GroupMap, Position},
     storage::wal::{
         BatchSequence, Entry, GroupId, GroupWrite, Place, SegmentNumber,
         batch::{BatchBuilder, Buffers, Destination, Link, record_bytes},
@@ -15,11 +15,11 @@ use crate::{
 /// Turns writes into records.
 pub(super) struct Encoder<'a> {
     builder: BatchBuilder<'a>,
-    groups: &'a BTreeMap<GroupId, GroupState>,
+    groups: &'a GroupMap<GroupState>,
     sequence: BatchSequence,
     segment: SegmentNumber,
     /// The last record of each group in this batch, and whether the group is there after it.
-    chains: BTreeMap<GroupId, (Chain, bool)>,
+    chains: GroupMap<(Chain, bool)>,
     places: Vec<(GroupId, Position, Place)>,
 }
 
@@ -27,12 +27,20 @@ impl<'a> Encoder<'a> {
     pub(super) fn new(
         to: Destination<'a>,
         buffers: &'a mut Buffers,
-        groups: &'a BTreeMap<GroupId, GroupState>,
+        groups: &'a GroupMap<GroupState>,
         segment: SegmentNumber,
+        writes: usize,
     ) -> Self {
         let sequence = to.sequence;
         let builder = BatchBuilder::new(to, buffers);
-        Self { builder, groups, sequence, segment, chains: BTreeMap::new(), places: Vec::new() }
+        Self {
+            builder,
+            groups,
+            sequence,
+            segment,
+            chains: GroupMap::with_capacity(writes),
+            places: Vec::with_capacity(writes),
+        }
     }
 
     pub(super) fn write(&mut self, write: &GroupWrite) {
@@ -87,7 +95,7 @@ impl<'a> Encoder<'a> {
     }
 
     #[expect(clippy::type_complexity, reason = "taken apart at once by its only caller")]
-    pub(super) fn finish(self) -> (u32, Vec<(GroupId, Position, Place)>, BTreeMap<GroupId, (Chain, bool)>) {
+    pub(super) fn finish(self) -> (u32, Vec<(GroupId, Position, Place)>, GroupMap<(Chain, bool)>) {
         (self.builder.finish(), self.places, self.chains)
     }
 }
@@ -122,16 +130,16 @@ pub(super) fn place_of(segment: SegmentNumber, offset: u64, entry: &Entry) -> Pl
 
 /// Changes a group's state as its records say.
 pub(super) fn apply(
-    groups: &mut BTreeMap<GroupId, GroupState>,
+    groups: &mut GroupMap<GroupState>,
     write: &GroupWrite,
-    chains: &BTreeMap<GroupId, (Chain, bool)>,
+    chains: &GroupMap<(Chain, bool)>,
     places: &mut impl Iterator<Item = Place>,
 ) {
     if write.remove {
         groups.remove(&write.group);
     }
     let Some(&(chain, _)) = chains.get(&write.group) else { return };
-    let state = groups.entry(write.group).or_insert_with(|| GroupState::new(chain));
+    let state = groups.get_or_insert_with(write.group, || GroupState::new(chain));
     state.chain = chain;
     if let Some(hard_state) = write.hard_state {
         state.hard_state = hard_state;

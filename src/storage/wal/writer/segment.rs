@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{Segment, WalWriter, encoder::place_of};
 use crate::{
-    raft::{HardState, Position, WriteFault},
+    raft::{GroupMap, HardState, Position, WriteFault},
     storage::wal::{
         Damage, Disk, DiskError, Entry, GroupId, Place, PlannedRead, SegmentNumber, WriteError,
         batch::{BatchBuilder, Buffers, Destination, Link, record_bytes},
@@ -75,7 +75,7 @@ impl<D: Disk> WalWriter<D> {
             let _ = self.disk.remove(&spare.name);
         })?;
 
-        for (id, state) in &mut self.groups {
+        for (id, state) in self.groups.iter_mut() {
             let entries = rewrites.get(id).map_or(0, |entries| entries.len() as u64);
             state.chain = Chain(state.chain.0.wrapping_add(1 + entries));
         }
@@ -216,7 +216,7 @@ fn checkpoint_of(state: &GroupState, entries_follow: bool) -> Checkpoint {
 fn write_checkpoint(
     to: Destination<'_>,
     buffers: &mut Buffers,
-    groups: &BTreeMap<GroupId, GroupState>,
+    groups: &GroupMap<GroupState>,
     rewrites: &BTreeMap<GroupId, Vec<Entry>>,
     number: SegmentNumber,
 ) -> (u32, Vec<(GroupId, Position, Place)>) {

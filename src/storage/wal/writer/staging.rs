@@ -1,16 +1,14 @@
 //! Whether writes continue the logs they are for: decided before anything is written.
 
-use alloc::collections::BTreeMap;
-
 use crate::{
-    raft::Index,
-    storage::wal::{Entry, GroupId, GroupWrite, WriteError, mending::mends, state::GroupState},
+    raft::{GroupMap, Index},
+    storage::wal::{Entry, GroupWrite, WriteError, mending::mends, state::GroupState},
 };
 
 /// What the groups' logs will be after the writes admitted so far.
 #[derive(Default)]
 pub(in crate::storage::wal) struct Staging {
-    groups: BTreeMap<GroupId, Staged>,
+    groups: GroupMap<Staged>,
 }
 
 #[derive(Clone, Copy)]
@@ -24,11 +22,11 @@ impl Staging {
     /// Checks that a write continues its group's log.
     pub(super) fn admit(
         &mut self,
-        groups: &BTreeMap<GroupId, GroupState>,
+        groups: &GroupMap<GroupState>,
         write: &GroupWrite,
     ) -> Result<(), WriteError> {
         let fresh = Staged { start: Index::ZERO, last: Index::ZERO, damaged: false };
-        let staged = self.groups.entry(write.group).or_insert_with(|| {
+        let staged = self.groups.get_or_insert_with(write.group, || {
             groups.get(&write.group).map_or(fresh, |state| Staged {
                 start: state.start.position.index,
                 last: state.index.last().index,
