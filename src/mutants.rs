@@ -554,6 +554,12 @@ mutants! {
         "a reader at a locked row";
     M203 Transactions Safety "in the simulator's model, the target of a new edge is looked at before the edge only",
         "a node that is deleted while an edge to it is written";
+    M204 Transactions Safety "the oracle does not tell that a new leader of a partition has drawn a number",
+        "an election, a write, and a reader that asks the leader before";
+    M205 Transactions Safety "a new leader of the oracle vouches for numbers that others gave out",
+        "elections in a partition and then in the oracle's group, and a reader that asks the leader before";
+    M206 Transactions Safety "a leader counts as confirmed before a majority has answered",
+        "an election, a write, and two readers that ask the leader before";
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! What the leader of a partition remembers of its readers.
 
-use super::Timestamp;
+use super::{Calm, Timestamp};
 use crate::raft::Index;
 
 /// Lets readers in, and keeps what is written later above what they see. Begins anew with each leader: what the one before
@@ -20,6 +20,8 @@ pub struct Gate {
     floor: Timestamp,
     /// The largest one that this leader has written down.
     logged: Timestamp,
+    /// The numbers of all later leaders are above this one.
+    confirmed: Option<Timestamp>,
 }
 
 impl Gate {
@@ -28,7 +30,7 @@ impl Gate {
     pub const fn new(inherited: Index) -> Self {
         let (floor, logged) = (Timestamp::ZERO, Timestamp::ZERO);
         let (had_readers, is_wanted, is_drawn, numbered) = (None, false, false, None);
-        Self { inherited, had_readers, is_wanted, is_drawn, numbered, floor, logged }
+        Self { inherited, had_readers, is_wanted, is_drawn, numbered, floor, logged, confirmed: None }
     }
 
     /// The leader has applied its log up to there, and has this clock.
@@ -66,9 +68,23 @@ impl Gate {
     }
 
     /// A reader comes in. It may be answered by replicas that hold the leader's whole log of now, once it is sure that it
-    /// led all the time.
+    /// led all the time, or it [is vouched for](Self::is_vouched_for).
     pub fn admit(&mut self, number: Timestamp) {
         self.floor = self.floor.max(number);
+        if mutant!(M206) {
+            self.on_confirmed(number);
+        }
+    }
+
+    /// A majority has answered in a round of heartbeats that began after this number was given out.
+    pub fn on_confirmed(&mut self, number: Timestamp) {
+        self.confirmed = self.confirmed.max(Some(number));
+    }
+
+    /// Whether a reader needs no such round. This leader may have been deposed, but its successors write above the reader.
+    #[must_use]
+    pub fn is_vouched_for(&self, number: Timestamp, calm: Calm) -> bool {
+        self.confirmed >= Some(calm.after) && number <= calm.through
     }
 
     /// The number of the [`Advance`](super::Entry::Advance) that must enter the log before the next write does.

@@ -31,7 +31,7 @@ pub use self::{
     coordinator::{Coordinator, Output, Plan, Request},
     encounter::{Encounter, Reader, Verdict},
     gate::Gate,
-    oracle::Oracle,
+    oracle::{Calm, Oracle},
     participant::{Entry, Outcome, Rows, apply},
 };
 use crate::raft::GroupId;

@@ -6,6 +6,15 @@ use core::mem::take;
 use super::Timestamp;
 use crate::raft::Index;
 
+/// Numbers of which none was given to a new leader of a partition. That stays true for ever, wherever it is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Calm {
+    /// They are above this one …
+    pub after: Timestamp,
+    /// … and this is the last of them.
+    pub through: Timestamp,
+}
+
 /// Gives out rising numbers. The group's state holds up to which they are *reserved*; a leader takes from what it has reserved
 /// itself, so no number is given out twice, and none costs an entry. `T` names whoever wants one.
 #[derive(Clone, Debug)]
@@ -17,6 +26,8 @@ pub struct Oracle<T> {
     /// The last number that was given out, or may have been. Nothing: earlier leaders' reservations are not all known.
     last: Option<Timestamp>,
     reserved: Timestamp,
+    /// The last number that a new leader of a partition got, or may have.
+    succession: Timestamp,
     /// The reservation that is on its way.
     asked_for: Timestamp,
     waiting: Vec<T>,
@@ -35,6 +46,7 @@ impl<T> Oracle<T> {
             share,
             last: None,
             reserved: Timestamp::ZERO,
+            succession: Timestamp::ZERO,
             asked_for: Timestamp::ZERO,
             waiting: Vec::new(),
             in_round: Vec::new(),
@@ -52,6 +64,7 @@ impl<T> Oracle<T> {
             let unsure = if mutant!(M198) { self.share } else { 0 };
             self.last = Some(Timestamp(reserved.0.saturating_sub(unsure)));
             self.asked_for = reserved;
+            self.succession = if mutant!(M205) { Timestamp::ZERO } else { reserved };
         }
         self.reserved = reserved;
     }
@@ -90,6 +103,12 @@ impl<T> Oracle<T> {
     /// A number, and all who get it. They asked before anybody else gave out numbers.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
+        self.answer_telling(|_| true).map(|(calm, askers)| (calm.through, askers))
+    }
+
+    /// The same, where it is known who may be a new leader of a partition. The number is the last one of the calm.
+    #[must_use]
+    pub fn answer_telling(&mut self, may_lead: impl Fn(&T) -> bool) -> Option<(Calm, Vec<T>)> {
         if mutant!(M197) {
             self.confirmed.append(&mut self.waiting);
         }
@@ -98,7 +117,10 @@ impl<T> Oracle<T> {
             return None;
         }
         self.last = Some(next);
-        Some((next, take(&mut self.confirmed)))
+        if self.confirmed.iter().any(may_lead) && !mutant!(M204) {
+            self.succession = next;
+        }
+        Some((Calm { after: self.succession, through: next }, take(&mut self.confirmed)))
     }
 
     /// Those who get no number here any more, and are to ask another one.

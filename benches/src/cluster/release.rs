@@ -16,8 +16,8 @@ use super::{
     servers::{Kotoba, Servers as _},
 };
 
-/// Between the import and the searches, so that both sides have written everything.
-const REST: Duration = Duration::from_secs(10);
+/// Longer than a store waits before it merges what an import has left.
+const REST: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -93,11 +93,21 @@ fn measure(program: &Path, graph: &Path) -> anyhow::Result<Run> {
     let (cpu, state_cpu, written) = (cluster.cpu()?, cluster.state_cpu()?, cluster.written()?);
     let import = cluster.time(&["import", &graph.to_string_lossy()], Stdio::null())?;
     let import_cpu = cluster.cpu()? - cpu;
-    sleep(REST);
-    // Tables are merged when the import is over.
+    await_merges(&cluster)?;
     let (state_cpu, written) = (cluster.state_cpu()? - state_cpu, cluster.written()? - written);
     let find = cluster.time(&["find", "number:=999"], Stdio::null())?;
     let export = cluster.time(&["export"], Stdio::null())?;
     let memory = cluster.memory()?;
     Ok(Run { import, import_cpu, state_cpu, written, memory, find, export })
+}
+
+/// Tables are merged when the import is over, and that is a part of its cost.
+fn await_merges(cluster: &Kotoba) -> anyhow::Result<()> {
+    loop {
+        let before = cluster.state_cpu()?;
+        sleep(REST);
+        if cluster.state_cpu()? - before < REST / 50 {
+            return Ok(());
+        }
+    }
 }

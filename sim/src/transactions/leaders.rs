@@ -12,7 +12,7 @@ pub(super) async fn lead(model: Rc<Model>, place: usize) {
         let (needs_number, term) =
             model.with(|world| (world.partitions[place].gate.needs_number(), world.partitions[place].term));
         if needs_number {
-            let number = model.draw().await;
+            let number = model.draw_as(true).await;
             model.with(|world| {
                 let partition = &mut world.partitions[place];
                 if partition.term == term {

@@ -7,13 +7,13 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    raft::GroupId,
+    raft::{GroupId, Index},
     txn::{Decision, Encounter, Holder, Outcome, Reader, Record, Timestamp, Verdict},
 };
 
 use super::{
     event::{Event, Kind},
-    oracle::Numbers,
+    oracle::{Numbers, Waiting},
     partition::{Fate, Partition},
     rows::{Entry, Name, RequestId, Row, Value},
     tasks::{Task, step},
@@ -117,10 +117,14 @@ impl Model {
     }
 
     pub(super) async fn draw(&self) -> Timestamp {
+        self.draw_as(false).await
+    }
+
+    pub(super) async fn draw_as(&self, is_leader: bool) -> Timestamp {
         let answer = Rc::new(Cell::new(None));
         self.with(|world| {
             let is_mistaken = world.choices.chance(Topic::Stale, 0, 300);
-            world.numbers.ask(Rc::clone(&answer), is_mistaken);
+            world.numbers.ask(Waiting { answer: Rc::clone(&answer), is_leader }, is_mistaken);
         });
         loop {
             if let Some(number) = answer.get() {
@@ -193,18 +197,35 @@ impl Model {
         }
     }
 
-    /// Lets a reader in: what is written later comes above its number.
+    /// Lets a reader in, without a round of heartbeats where the oracle vouches for the leader that is asked.
+    async fn enter(&self, place: usize, number: Timestamp) -> usize {
+        let vouched = self.with(|world| {
+            let (calm, partition) = (world.numbers.calms[&number], &mut world.partitions[place]);
+            let own = (partition.term, partition.applied(), partition.length());
+            let (gate, (term, applied, length)) =
+                match partition.deposed.as_mut().filter(|_| world.choices.chance(Topic::Stale, 1, 300)) {
+                    Some(deposed) => (&mut deposed.gate, (deposed.term, deposed.applied, deposed.length)),
+                    None => (&mut partition.gate, own),
+                };
+            if !gate.takes_readers(Index(applied as u64)) {
+                return None;
+            }
+            let is_vouched_for = gate.is_vouched_for(number, calm) || mutant!(M200);
+            gate.admit(number);
+            is_vouched_for.then_some((length, term))
+        });
+        let Some((index, term)) = vouched else { return self.admit(place, number).await };
+        let index = self.reached(place, index, term).await;
+        self.with(|world| world.partitions[place].admitted.push((number, index)));
+        index
+    }
+
+    /// Has a confirmed leader let a reader in: what is written later comes above its number.
     pub(super) async fn admit(&self, place: usize, number: Timestamp) -> usize {
-        if mutant!(M200)
-            && let Some(index) = self.with(|world| world.partitions[place].deposed_at)
-            && self.with(|world| world.choices.chance(Topic::Stale, 1, 100))
-        {
-            return index;
-        }
         loop {
             let admitted = self.with(|world| {
                 let partition = &mut world.partitions[place];
-                let applied = kotoba_db_cluster::raft::Index(partition.applied() as u64);
+                let applied = Index(partition.applied() as u64);
                 partition.gate.takes_readers(applied).then(|| {
                     partition.gate.admit(number);
                     (partition.length(), partition.term)
@@ -214,6 +235,7 @@ impl Model {
             if let Some((index, term)) = admitted
                 && self.with(|world| world.partitions[place].term) == term
             {
+                self.with(|world| world.partitions[place].gate.on_confirmed(number));
                 let index = self.reached(place, index, term).await;
                 self.with(|world| world.partitions[place].admitted.push((number, index)));
                 return index;
@@ -241,7 +263,7 @@ impl Model {
     ) -> Result<Value, GaveUp> {
         let place = self.with(|world| world.place(row));
         if let btree_map::Entry::Vacant(unseen) = view.entry(place) {
-            unseen.insert(self.admit(place, number).await);
+            unseen.insert(self.enter(place, number).await);
         }
         let mut encounter = Encounter::default();
         loop {
@@ -304,7 +326,7 @@ impl Model {
     ) -> Result<BTreeMap<Row, Value>, GaveUp> {
         let (mut view, mut seen) = (View::new(), BTreeMap::new());
         for &place in ranges {
-            let admitted = self.admit(place, number).await;
+            let admitted = self.enter(place, number).await;
             view.insert(place, admitted);
             let all = self
                 .with(|world| (0..world.rows).filter(|row| world.place(*row) == place).collect::<Vec<_>>());

@@ -1,14 +1,18 @@
 //! The group that gives out numbers: a log of reservations, its leader, and the one before, who does not know it yet.
 
-use std::{cell::Cell, rc::Rc};
+use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
 use kotoba_db_cluster::{
     raft::Index,
-    txn::{Oracle, Timestamp},
+    txn::{Calm, Oracle, Timestamp},
 };
 
 /// Somebody who waits for a number.
-type Waiting = Rc<Cell<Option<Timestamp>>>;
+#[derive(Debug)]
+pub(super) struct Waiting {
+    pub(super) answer: Rc<Cell<Option<Timestamp>>>,
+    pub(super) is_leader: bool,
+}
 
 /// Few, so that they are used up.
 const SHARE: u64 = 8;
@@ -25,13 +29,23 @@ pub(super) struct Numbers {
     is_in_round: bool,
     /// The largest that was given out.
     pub(super) last: Timestamp,
+    /// What was told with each.
+    pub(super) calms: BTreeMap<Timestamp, Calm>,
 }
 
 impl Numbers {
     pub(super) fn new() -> Self {
         let mut leader = Oracle::new(Index::ZERO, SHARE);
         leader.on_applied(Index::ZERO, Timestamp::ZERO);
-        Self { log: Vec::new(), applied: 0, leader, deposed: None, is_in_round: false, last: Timestamp::ZERO }
+        Self {
+            log: Vec::new(),
+            applied: 0,
+            leader,
+            deposed: None,
+            is_in_round: false,
+            last: Timestamp::ZERO,
+            calms: BTreeMap::new(),
+        }
     }
 
     /// Asks the leader, or the one before.
@@ -56,11 +70,14 @@ impl Numbers {
         } else {
             self.is_in_round = self.leader.begin_round();
         }
-        let mistaken = self.deposed.as_mut().and_then(|(deposed, _)| deposed.answer());
-        let answers = [mistaken, self.leader.answer()];
-        for (number, waiting) in answers.into_iter().flatten() {
+        let is_leader = |waiting: &Waiting| waiting.is_leader;
+        let mistaken = self.deposed.as_mut().and_then(|(deposed, _)| deposed.answer_telling(is_leader));
+        let answers = [mistaken, self.leader.answer_telling(is_leader)];
+        for (calm, waiting) in answers.into_iter().flatten() {
+            let number = calm.through;
+            self.calms.insert(number, calm);
             self.last = self.last.max(number);
-            waiting.iter().for_each(|answer| answer.set(Some(number)));
+            waiting.iter().for_each(|waiting| waiting.answer.set(Some(number)));
         }
         if let Some((mut deposed, left)) = self.deposed.take() {
             // Nobody answers in its round.

@@ -33,6 +33,15 @@ pub(super) enum Fate {
     Applied(Outcome),
 }
 
+/// The leader before, which may not know that it is none any more.
+#[derive(Debug)]
+pub(super) struct Deposed {
+    pub(super) gate: Gate,
+    pub(super) term: u64,
+    pub(super) applied: usize,
+    pub(super) length: usize,
+}
+
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) here: GroupId,
@@ -44,8 +53,7 @@ pub(super) struct Partition {
     pub(super) gate: Gate,
     /// The numbers of readers, each with the index from which on replicas answer it.
     pub(super) admitted: Vec<(Timestamp, usize)>,
-    /// What the leader before this one has applied.
-    pub(super) deposed_at: Option<usize>,
+    pub(super) deposed: Option<Deposed>,
     stamps: u64,
 }
 
@@ -62,7 +70,7 @@ impl Partition {
             term: 1,
             gate,
             admitted: Vec::new(),
-            deposed_at: None,
+            deposed: None,
             stamps: 0,
         }
     }
@@ -156,9 +164,14 @@ impl Partition {
 
     /// The leader dies. Its successor has so many of the entries that were not applied.
     pub(super) fn elect(&mut self, kept: usize) {
+        self.deposed = Some(Deposed {
+            gate: self.gate.clone(),
+            term: self.term,
+            applied: self.applied(),
+            length: self.length(),
+        });
         self.log.truncate(self.applied() + kept);
         self.term += 1;
-        self.deposed_at = Some(self.applied());
         self.gate = Gate::new(Index(self.log.len() as u64));
         self.gate.on_applied(Index(self.applied() as u64), self.newest().clock);
         // Raft's own empty entry.

@@ -31,6 +31,7 @@ use crate::{
     graph::{
         cut::Cut,
         snapshot::{self, ImportError, SnapshotHeader},
+        watch::Watched,
     },
     level::FeatureLevel,
     placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, RegisterChange, Registers},
@@ -283,7 +284,8 @@ impl<'a> Backup<'a> {
             replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
         })?;
         Identity::mark(unfinished.path(), self.level)?;
-        let store = graph_dir::open(unfinished.path(), &tuning.store)?;
+        // As a node has it: for another type of store the whole graph would be compiled again.
+        let store = Watched::new(graph_dir::open(unfinished.path(), &tuning.store)?);
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&unfinished.path().join("wal"))?, options)?;

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::{MANIFEST, Manifest, SavedPartition, Unfinished, file_name, inspect};
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{self, GraphMachine, snapshot},
+    graph::{self, GraphMachine, snapshot, watch::Watched},
     node::{
         data_dir::identity::Identity,
         state::{
@@ -43,6 +43,9 @@ use crate::{
     },
     types::config::StoreTuning,
 };
+
+/// As a node has it: for another type of store the whole graph would be compiled again.
+type Store = Watched<TablesStore>;
 
 const FORMAT: u32 = 1;
 /// Payload bytes of the log that are read at a time.
@@ -108,7 +111,7 @@ struct Survivor {
     peer: PeerId,
     meta: MetaState,
     registers: Registers,
-    store: TablesStore,
+    store: Store,
     recovery: Recovery,
 }
 
@@ -121,7 +124,7 @@ impl Survivor {
             let what = format!("{} was never in a cluster", dir.display());
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         };
-        let store = graph_dir::open(dir, &StoreTuning::default())?;
+        let store = Watched::new(graph_dir::open(dir, &StoreTuning::default())?);
         let options = WalOptions::new(LogId(identity.incarnation().0));
         let (writer, recovery) = WalWriter::open(OsDisk::open(&dir.join("wal"))?, options)?;
         writer.close()?;
@@ -334,7 +337,7 @@ impl Plan {
         let survivors = self.survivors()?;
         let unfinished = Unfinished::begin(backup)?;
         let workshop = unfinished.path().join(WORKSHOP);
-        let workbench = TablesStore::open(&workshop, &TablesOptions::default())?;
+        let workbench = Watched::new(TablesStore::open(&workshop, &TablesOptions::default())?);
         let mut saved = Vec::new();
         for planned in &self.partitions {
             let survivor = survivors.0.iter().find(|survivor| planned.from.as_ref() == Some(&survivor.dir));
@@ -356,13 +359,13 @@ impl Plan {
 fn save(
     partition: PartitionId,
     survivor: Option<&Survivor>,
-    workbench: &TablesStore,
+    workbench: &Store,
     dir: &Path,
 ) -> Result<SavedPartition, ClusterError> {
     let (group, path) = (partition.group(), dir.join(file_name(partition)));
     let failed =
         |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
-    let write = |store: &TablesStore| write_snapshot(store.group_view(group), group, &path).map_err(failed);
+    let write = |store: &Store| write_snapshot(store.group_view(group), group, &path).map_err(failed);
     match survivor {
         Some(survivor) => {
             let (applied, _) = write(&survivor.store)?;

@@ -8,7 +8,7 @@ use crate::{
     level::FeatureLevel,
     node::handle::{Admission, ReadUntil, RequestError},
     raft::{GroupId, Index, ReadMode, Refusal, Term},
-    txn::{Gate, Timestamp},
+    txn::{Calm, Gate, Timestamp},
 };
 
 /// Where the answer to a reader goes that wants to be let in.
@@ -78,10 +78,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A number was drawn for the leader of a partition, or could not be.
     pub(super) fn on_number(&mut self, group: GroupId, term: Term, number: Option<Timestamp>) {
-        let Some(led) = self.groups.get_mut(&group).and_then(|state| state.led.as_mut()) else { return };
-        if led.term != term {
-            return;
-        }
+        let Some(led) = self.led(group).filter(|led| led.term == term) else { return };
         match number {
             Some(number) => {
                 led.gate.on_number(number);
@@ -95,9 +92,14 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// A reader wants to be let into partitions. Their leaderships are confirmed in one turn, so by one frame for each node.
-    pub(super) fn admit_all(&mut self, groups: &[GroupId], number: Timestamp) -> Vec<Admission> {
+    pub(super) fn admit_all(
+        &mut self,
+        groups: &[GroupId],
+        number: Timestamp,
+        calm: Option<Calm>,
+    ) -> Vec<Admission> {
         let admit = |&group| {
-            self.admit_alone(group, number).map(Admission::Now).unwrap_or_else(|| {
+            self.admit_unconfirmed(group, number, calm).unwrap_or_else(|| {
                 let (reader, admitted) = oneshot::channel();
                 self.admit(group, number, reader);
                 Admission::Later(admitted)
@@ -106,23 +108,32 @@ impl<V: Send + 'static> Driver<V> {
         groups.iter().map(admit).collect()
     }
 
-    /// The only voter has nobody to ask whether it still leads, and with its whole log applied nothing to wait for.
-    fn admit_alone(&mut self, group: GroupId, number: Timestamp) -> Option<Index> {
+    /// The only voter has nobody to ask whether it still leads, and a leader that the oracle vouches for need not.
+    fn admit_unconfirmed(
+        &mut self,
+        group: GroupId,
+        number: Timestamp,
+        calm: Option<Calm>,
+    ) -> Option<Admission> {
         let replica = self.node.replica(group)?;
-        let members = replica.configuration();
-        if members.voters != [replica.id()] || !members.outgoing.is_empty() {
+        let state = self.groups.get_mut(&group);
+        let state =
+            state.filter(|state| state.fault().is_none() && state.level >= FeatureLevel::TRANSACTIONS)?;
+        let (gate, last, members) =
+            (&mut state.led.as_mut()?.gate, replica.last().index, replica.configuration());
+        let is_applied = state.applied >= last;
+        let is_sure = calm.is_some_and(|calm| gate.is_vouched_for(number, calm))
+            || (is_applied && members.voters == [replica.id()] && members.outgoing.is_empty());
+        if !is_sure || !gate.takes_readers(state.applied) {
             return None;
         }
-        let state = self.groups.get_mut(&group).filter(|state| {
-            state.fault().is_none()
-                && state.level >= FeatureLevel::TRANSACTIONS
-                && state.applied >= replica.last().index
-        })?;
-        let gate = &mut state.led.as_mut()?.gate;
-        gate.takes_readers(state.applied).then(|| {
-            gate.admit(number);
-            state.applied
-        })
+        gate.admit(number);
+        if is_applied {
+            return Some(Admission::Now(state.applied));
+        }
+        let (reader, admitted) = oneshot::channel();
+        self.await_applied(group, last, reader);
+        Some(Admission::Later(admitted))
     }
 
     /// A reader wants to be let in. Answered with an index once the state here includes it: what is locked behind it is
@@ -150,10 +161,22 @@ impl<V: Send + 'static> Driver<V> {
 
     fn let_in(&mut self, group: GroupId, number: Timestamp, reader: Entry) {
         let Some(last) = self.node.replica(group).map(|replica| replica.last().index) else { return };
-        if let Some(led) = self.groups.get_mut(&group).and_then(|state| state.led.as_mut()) {
+        let admits = self.led(group).map(|led| {
             led.gate.admit(number);
+            (led.term, number)
+        });
+        self.begin_read(group, ReadMode::Index, ReadUntil::Includes(last), admits, reader);
+    }
+
+    /// A majority has answered in the round that a reader came in with.
+    pub(super) fn on_confirmed(&mut self, group: GroupId, term: Term, number: Timestamp) {
+        if let Some(led) = self.led(group).filter(|led| led.term == term) {
+            led.gate.on_confirmed(number);
         }
-        self.begin_read(group, ReadMode::Index, ReadUntil::Includes(last), reader);
+    }
+
+    fn led(&mut self, group: GroupId) -> Option<&mut Led> {
+        self.groups.get_mut(&group)?.led.as_mut()
     }
 
     /// Enters what the gate wants in the log, though nobody writes.

@@ -411,9 +411,11 @@ impl<V: Send + 'static> Driver<V> {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Propose { group, entry, responder } => self.gather_proposal(group, entry, responder),
-            Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, reply),
+            Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
-            Command::Admit { groups, number, reply } => drop(reply.send(self.admit_all(&groups, number))),
+            Command::Admit { groups, number, calm, reply } => {
+                drop(reply.send(self.admit_all(&groups, number, calm)))
+            }
             Command::Number { group, term, number } => self.on_number(group, term, number),
             Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),
             Command::Frame { peer, frame } => self.on_frame(peer, frame),

@@ -13,7 +13,7 @@ use crate::{
     node::handle::{ReadUntil, RequestError, Responder, status::GroupFault},
     raft::{
         Body, BusyReason, GroupId, Index, Input, PayloadId, PeerId, Position, Proposal, ReadId, ReadMode,
-        Refusal,
+        Refusal, Term,
     },
     runtime::clock,
     txn::{Gate, Timestamp},
@@ -56,6 +56,8 @@ pub(super) struct PendingRead {
     group: GroupId,
     until: ReadUntil,
     asked: Instant,
+    /// The number of a reader that this node lets in as the leader of this term.
+    admits: Option<(Term, Timestamp)>,
     reply: oneshot::Sender<Result<Index, RequestError>>,
 }
 
@@ -170,6 +172,7 @@ impl<V: Send + 'static> Driver<V> {
         group: GroupId,
         mode: ReadMode,
         until: ReadUntil,
+        admits: Option<(Term, Timestamp)>,
         reply: oneshot::Sender<Result<Index, RequestError>>,
     ) {
         let error = match self.groups.get(&group) {
@@ -182,14 +185,19 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.next_read += 1;
         let read = ReadId(self.next_read);
-        self.reads.insert(read, PendingRead { group, until, asked: clock::now(), reply });
+        self.reads.insert(read, PendingRead { group, until, asked: clock::now(), admits, reply });
         self.step_group(group, Input::Read { read, mode });
     }
 
     pub(super) fn on_read_ready(&mut self, read: ReadId, index: Index) {
-        let Some(PendingRead { group, until, asked, reply }) = self.reads.remove(&read) else { return };
+        let Some(PendingRead { group, until, asked, admits, reply }) = self.reads.remove(&read) else {
+            return;
+        };
         if let Some(state) = self.groups.get(&group) {
             state.hint.confirmed(asked, index);
+        }
+        if let Some((term, number)) = admits {
+            self.on_confirmed(group, term, number);
         }
         match until {
             ReadUntil::Applied => self.await_applied(group, index, reply),

@@ -39,7 +39,7 @@ use crate::{
     },
     runtime::clock,
     storage::wal::WalMetrics,
-    txn::Timestamp,
+    txn::{Calm, Timestamp},
     types::{ClusterEvent, Staleness},
     wire::{GroupMembers, InboundFrame},
 };
@@ -62,7 +62,13 @@ pub(crate) enum Command {
     /// Answered once the local state of a group includes `index`.
     WaitApplied { group: GroupId, index: Index, reply: oneshot::Sender<Result<Index, RequestError>> },
     /// Let a reader of a transaction into partitions, who sees what is below a number; answered at once, for each of them.
-    Admit { groups: Vec<GroupId>, number: Timestamp, reply: oneshot::Sender<Vec<Admission>> },
+    /// Without a calm the reader finds all that was acknowledged until now.
+    Admit {
+        groups: Vec<GroupId>,
+        number: Timestamp,
+        calm: Option<Calm>,
+        reply: oneshot::Sender<Vec<Admission>>,
+    },
     /// The number that the leader of a partition wanted in this term; `None`: there was none to be had.
     Number { group: GroupId, term: Term, number: Option<Timestamp> },
     /// Hand leadership of a group over, to this replica or to the best one; answered when that has
@@ -89,7 +95,7 @@ pub(crate) enum Command {
 /// From which index on a partition's state answers a reader. The local state includes it.
 #[derive(Debug)]
 pub(crate) enum Admission {
-    /// This node is the only voter, and has applied its whole log.
+    /// This node has applied its whole log, and is the only voter or vouched for by the calm.
     Now(Index),
     /// It will be told.
     Later(oneshot::Receiver<Result<Index, RequestError>>),
@@ -382,9 +388,10 @@ impl NodeHandle {
         &self,
         groups: Vec<GroupId>,
         number: Timestamp,
+        calm: Option<Calm>,
     ) -> Result<Vec<Admission>, RequestError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Command::Admit { groups, number, reply }).await?;
+        self.send(Command::Admit { groups, number, calm, reply }).await?;
         answer.await.map_err(|_| RequestError::Stopping)
     }
 

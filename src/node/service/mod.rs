@@ -476,7 +476,8 @@ impl TransactionService for Services {
     }
 
     async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {
-        answer(async { self.serving()?.transactions.answer_draw(request.into_inner()).await }.await)
+        let drawn = async { self.serving()?.transactions.answer_draw(request).await };
+        drawn.await.map_err(|error| refused(&error))
     }
 
     async fn begin_backup(
@@ -494,6 +495,6 @@ impl TransactionService for Services {
     }
 
     async fn look(&self, request: Request<v1::LookRequest>) -> Result<Response<v1::LookResponse>, Status> {
-        answer(self.do_look(request.into_inner()).await)
+        answer(async { self.serving()?.transactions.answer(request).await }.await)
     }
 }

@@ -63,10 +63,6 @@ impl Services {
         });
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
-
-    pub(super) async fn do_look(&self, request: v1::LookRequest) -> Result<v1::LookResponse, ClusterError> {
-        self.serving()?.transactions.answer(request).await
-    }
 }
 
 /// One client's statements, one after the other.

@@ -12,7 +12,7 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    graph::{self, GraphMachine, LivingNodes},
+    graph::{self, GraphMachine, LivingNodes, watch::Watched},
     level::FeatureLevel,
     node::data_dir::identity::Identity,
     storage::graph_store::{FjallStore, GraphStore, StoreError, TablesOptions, TablesStore},
@@ -98,7 +98,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
                 old.len()
             );
         }
-        match GraphMachine::open(store, group) {
+        match GraphMachine::open(&Watched::new(store.clone()), group) {
             Ok(_) | Err(StoreError::Damaged(_)) => {}
             Err(error) => return Err(error),
         }

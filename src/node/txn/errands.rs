@@ -136,7 +136,7 @@ impl Transactions {
         let told = |(since, admitted): (&Since, Result<Index, _>)| {
             Some((admitted.ok()?, self.coordinator.reads.news(PartitionId(since.partition), since.heard)))
         };
-        asked.iter().zip(self.admit(&partitions, number).await).map(told).collect()
+        asked.iter().zip(self.admit(&partitions, number, self.calm.get()).await).map(told).collect()
     }
 
     /// Has another node apply a fragment to one page of each part.
@@ -189,7 +189,7 @@ impl Transactions {
             return None;
         }
         let request = v1::LookRequest { errand: encoded(errand).into(), ..v1::LookRequest::default() };
-        let answers = self.request(peer, request, within).await;
+        let answers = self.request(peer, request, self.calm.get(), within).await;
         let answers =
             answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "an errand failed")).ok()?;
         postcard::from_bytes(&answers.first()?.looked).ok()

@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use kotoba_db_cluster_proto::v1;
 use tokio::time::{Instant, timeout};
+use tonic::Request;
 
-use super::{Transactions, reads::Ask};
+use super::{Transactions, calm, reads::Ask};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::look::{Look, Looked, Question},
@@ -20,7 +21,7 @@ use crate::{
     placement::PartitionId,
     raft::{Index, PeerId},
     runtime::{left, tasks},
-    txn::{Attempt, Timestamp},
+    txn::{Attempt, Calm, Timestamp},
     wire::errors,
 };
 
@@ -39,6 +40,8 @@ pub(super) struct Reading {
     pub(super) number: Timestamp,
     /// Who compares versions does not.
     pub(super) wants_blocks: bool,
+    /// `None` for who has to find all that was acknowledged until now, not only what is below the number.
+    pub(super) calm: Option<Calm>,
 }
 
 /// A question, and what the reader knows of its partition.
@@ -159,13 +162,14 @@ impl Transactions {
         &self,
         partitions: &[(PartitionId, Index)],
         number: Timestamp,
+        calm: Option<Calm>,
     ) -> Vec<Result<Index, ClusterError>> {
         let (handle, until) = (&self.coordinator.handle, Instant::now() + ADMISSION);
         let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
         let new: Vec<_> = new.map(|(partition, _)| partition.group()).collect();
         let admissions = match new.is_empty() {
             true => None,
-            false => timeout(ADMISSION, handle.admit(new, number)).await.ok().and_then(Result::ok),
+            false => timeout(ADMISSION, handle.admit(new, number, calm)).await.ok().and_then(Result::ok),
         };
         let (mut admissions, mut indexes) =
             (admissions.unwrap_or_default().into_iter(), Vec::with_capacity(partitions.len()));
@@ -209,7 +213,9 @@ impl Transactions {
         let reads = &self.coordinator.reads;
         let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
         let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
-        for (visit, admitted) in visits.into_iter().zip(self.admit(&partitions, reading.number).await) {
+        for (visit, admitted) in
+            visits.into_iter().zip(self.admit(&partitions, reading.number, reading.calm).await)
+        {
             answers.push(admitted.and_then(|admitted| {
                 if reads.finds_nothing(visit.ask.partition, &visit.ask.question) {
                     return Ok((admitted, Looked::default()));
@@ -254,7 +260,7 @@ impl Transactions {
                 request.looks.push(v1::PartitionLook { partition, look: look.into() });
             }
             let count = request.looks.len();
-            match self.request(peer, request, self.coordinator.deadline).await {
+            match self.request(peer, request, reading.calm, self.coordinator.deadline).await {
                 Ok(answers) if answers.len() == count => looked.extend(answers.iter().map(read_answer)),
                 Ok(_) => {
                     looked.extend(vec![
@@ -272,17 +278,28 @@ impl Transactions {
         &self,
         peer: PeerId,
         request: v1::LookRequest,
+        calm: Option<Calm>,
         within: Duration,
     ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
         let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
         let mut client = self.coordinator.channels.transactions(&address)?;
-        let call = |request| async move { client.look(request).await };
+        let call = |mut request: Request<_>| async move {
+            if let Some(calm) = calm {
+                calm::write(calm, request.metadata_mut());
+            }
+            client.look(request).await
+        };
         let answer = Box::pin(net::within(within, request, call)).await;
         Ok(answer.map_err(|status| errors::of_status(&status))?.into_inner().answers)
     }
 
     /// Answers another node.
-    pub(crate) async fn answer(&self, request: v1::LookRequest) -> Result<v1::LookResponse, ClusterError> {
+    pub(crate) async fn answer(
+        &self,
+        request: Request<v1::LookRequest>,
+    ) -> Result<v1::LookResponse, ClusterError> {
+        let (calm, request) = (calm::read(request.metadata()), request.into_inner());
+        self.calm.hear(calm);
         if !request.errand.is_empty() {
             let looked = self.run_errand(&request.errand).await?.into();
             return Ok(v1::LookResponse {
@@ -297,8 +314,11 @@ impl Transactions {
             visits
                 .push(read.ok_or_else(|| errors::malformed("a question of a transaction cannot be read"))?.1);
         }
-        let reading =
-            Reading { number: number.unwrap_or(Timestamp::ZERO), wants_blocks: !request.without_blocks };
+        let reading = Reading {
+            number: number.unwrap_or(Timestamp::ZERO),
+            wants_blocks: !request.without_blocks,
+            calm,
+        };
         let mut bytes = 0;
         let answers = self.look_here(visits, reading).await.into_iter().map(|looked| {
             // What does not fit is asked for again.

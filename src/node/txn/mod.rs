@@ -6,6 +6,7 @@
 
 mod backup;
 mod blocks;
+mod calm;
 mod catalogue;
 mod changes;
 mod clocks;
@@ -75,6 +76,7 @@ pub(crate) struct Transactions {
     /// Tells this node's attempts from those of others, and of its earlier lives.
     own: u64,
     next: AtomicU64,
+    calm: calm::Latest,
     contended: Contended,
     planning: Planning,
     remembered: Remembered,
@@ -100,6 +102,7 @@ impl Transactions {
             numbers,
             own: u64::from_le_bytes(random_bytes()?),
             next: AtomicU64::new(0),
+            calm: calm::Latest::default(),
             contended: Contended::default(),
             planning: Planning::default(),
             remembered: Remembered::default(),

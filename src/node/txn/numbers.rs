@@ -7,8 +7,12 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
 };
+use tonic::{Request, Response};
 
-use super::{PAUSE, Transactions};
+use super::{
+    PAUSE, Transactions,
+    calm::{self, Drawer},
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     net,
@@ -19,15 +23,20 @@ use crate::{
     placement::{LevelCommand, Registers},
     raft::{GroupId, Index, ReadMode, Term},
     runtime::left,
-    txn::{Oracle, Timestamp},
+    txn::{Calm, Oracle, Timestamp},
     wire::errors,
 };
 
 /// Numbers that are reserved at a time.
 const SHARE: u64 = 1 << 20;
 
-/// Somebody who wants a number. Nothing: another node has to be asked.
-pub(super) type Asker = oneshot::Sender<Option<Timestamp>>;
+/// Somebody who wants a number.
+#[derive(Debug)]
+pub(super) struct Asker {
+    drawer: Drawer,
+    /// The number is the calm's last. Nothing: another node has to be asked.
+    answer: oneshot::Sender<Option<Calm>>,
+}
 
 /// Gives out numbers while this node leads the meta group. Who asks while leadership is being confirmed waits for the next
 /// time: the answer must be larger than all that were given out before.
@@ -38,9 +47,9 @@ pub(super) async fn give_out(handle: NodeHandle, mut asked: mpsc::UnboundedRecei
             && let Some((_, oracle)) = oracle.take()
         {
             // One who no longer waits does not want the answer.
-            oracle.into_waiting().for_each(|asker| _ = asker.send(None));
+            oracle.into_waiting().for_each(|asker| _ = asker.answer.send(None));
         }
-        askers.drain(..).for_each(|asker| _ = asker.send(None));
+        askers.drain(..).for_each(|asker| _ = asker.answer.send(None));
     }
 }
 
@@ -76,8 +85,8 @@ async fn answer(
         }
         oracle.on_applied(applied.index, reserved());
     }
-    let (number, askers) = oracle.answer()?;
-    askers.into_iter().for_each(|asker| _ = asker.send(Some(number)));
+    let (calm, askers) = oracle.answer_telling(|asker| asker.drawer == Drawer::Leader)?;
+    askers.into_iter().for_each(|asker| _ = asker.answer.send(Some(calm)));
     Some(())
 }
 
@@ -90,7 +99,7 @@ pub(super) async fn provide(
         let Some(transactions) = transactions.upgrade() else { return };
         tokio::spawn(async move {
             let until = Instant::now() + transactions.coordinator.deadline;
-            let number = transactions.draw(until).await.ok();
+            let number = transactions.draw_as(Drawer::Leader, until).await.ok();
             // A node that stops needs none.
             let _ = transactions.coordinator.handle.send(Command::Number { group, term, number }).await;
         });
@@ -101,13 +110,18 @@ impl Transactions {
     /// A number larger than all that were given out before. Afterwards this node knows the registers as they were at the
     /// call, or later ones.
     pub(super) async fn draw(&self, until: Instant) -> Result<Timestamp, ClusterError> {
+        self.draw_as(Drawer::Reader, until).await
+    }
+
+    async fn draw_as(&self, drawer: Drawer, until: Instant) -> Result<Timestamp, ClusterError> {
         for attempt in 0.. {
             let number = match self.coordinator.route(GroupId::META, attempt) {
-                Route::Here => self.draw_here().await,
+                Route::Here => self.draw_here(drawer).await.map(|calm| calm.through),
                 Route::Peer(peer) => match self.coordinator.routing.address(peer) {
-                    Some(address) => {
-                        timeout(left(until), Box::pin(self.draw_at(&address))).await.ok().and_then(Result::ok)
-                    }
+                    Some(address) => timeout(left(until), Box::pin(self.draw_at(&address, drawer)))
+                        .await
+                        .ok()
+                        .and_then(Result::ok),
                     None => None,
                 },
                 Route::Nobody => None,
@@ -132,30 +146,41 @@ impl Transactions {
     }
 
     /// A new one, where this node leads the meta group.
-    async fn draw_here(&self) -> Option<Timestamp> {
-        let (asker, answer) = oneshot::channel();
-        self.numbers.send(asker).ok()?;
-        answer.await.ok().flatten()
+    async fn draw_here(&self, drawer: Drawer) -> Option<Calm> {
+        let (answer, answered) = oneshot::channel();
+        self.numbers.send(Asker { drawer, answer }).ok()?;
+        let calm = answered.await.ok()?;
+        self.calm.hear(calm);
+        calm
     }
 
     /// Answers another node.
     pub(crate) async fn answer_draw(
         &self,
-        request: v1::DrawRequest,
-    ) -> Result<v1::DrawResponse, ClusterError> {
-        let number = self.draw_here().await.ok_or(ClusterError::NoLeader)?;
+        request: Request<v1::DrawRequest>,
+    ) -> Result<Response<v1::DrawResponse>, ClusterError> {
+        let calm = self.draw_here(Drawer::read(request.metadata())).await.ok_or(ClusterError::NoLeader)?;
         let known = self.coordinator.handle.shared.registers();
-        let registers = if known.version() > request.registers { known.encode() } else { Vec::new() };
-        Ok(v1::DrawResponse { number: number.0, registers: registers.into() })
+        let registers =
+            if known.version() > request.get_ref().registers { known.encode() } else { Vec::new() };
+        let mut response =
+            Response::new(v1::DrawResponse { number: calm.through.0, registers: registers.into() });
+        calm::write(calm, response.metadata_mut());
+        Ok(response)
     }
 
-    async fn draw_at(&self, address: &str) -> Result<Timestamp, ClusterError> {
+    async fn draw_at(&self, address: &str, drawer: Drawer) -> Result<Timestamp, ClusterError> {
         let mut client = self.coordinator.channels.transactions(address)?;
-        let call = |request| async move { client.draw(request).await };
+        let call = |mut request: Request<_>| async move {
+            drawer.write(request.metadata_mut());
+            client.draw(request).await
+        };
         let shared = &self.coordinator.handle.shared;
         let request = v1::DrawRequest { registers: shared.registers().version() };
         let answer = net::within(self.coordinator.deadline, request, call).await;
-        let answer = answer.map_err(|status| errors::of_status(&status))?.into_inner();
+        let answer = answer.map_err(|status| errors::of_status(&status))?;
+        self.calm.hear(calm::read(answer.metadata()));
+        let answer = answer.into_inner();
         if !answer.registers.is_empty() {
             let registers = Registers::decode(&answer.registers);
             shared.learn_registers(

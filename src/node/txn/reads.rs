@@ -255,9 +255,9 @@ impl Transactions {
     pub(super) async fn ask(&self, asks: &[Ask], view: View<'_>) -> Result<Vec<Looked>, ClusterError> {
         let until = Instant::now() + self.coordinator.deadline;
         let mut answers: Vec<Option<Looked>> = asks.iter().map(|_| None).collect();
-        let (encounters, reading) = (
+        let (encounters, mut reading) = (
             Encounters::new(view.committing),
-            Reading { number: view.number, wants_blocks: view.committing.is_none() },
+            Reading { number: view.number, wants_blocks: view.committing.is_none(), calm: self.calm.get() },
         );
         let mut pending: Vec<_> =
             (0..asks.len()).map(|place| Pending { place, encounters: encounters.clone() }).collect();
@@ -273,6 +273,8 @@ impl Transactions {
                 }
             });
             let looked = self.look_all(visits.collect(), reading, attempt).await;
+            // A second look at a locked row must not be at a deposed leader.
+            reading.calm = None;
             let mut failure = None;
             for (mut one, looked) in std::mem::take(&mut pending).into_iter().zip(looked) {
                 let partition = asks[one.place].partition;
@@ -315,7 +317,7 @@ impl Transactions {
         until: Instant,
     ) -> Result<Looked, ClusterError> {
         let visit = Visit { ask: Ask::new(partition, question), admitted: Index::ZERO, ignored: Vec::new() };
-        let reading = Reading { number: Timestamp::ZERO, wants_blocks: true };
+        let reading = Reading { number: Timestamp::ZERO, wants_blocks: true, calm: None };
         for attempt in 0.. {
             match self.look_all(vec![visit.clone()], reading, attempt).await.pop() {
                 Some(Ok((_, looked))) => return Ok(looked),

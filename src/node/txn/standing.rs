@@ -71,7 +71,7 @@ impl Transaction {
     /// Returns whether this node is the only voter of each partition, has let the reader in, and has told it the news.
     async fn enter_alone(&mut self) -> bool {
         let groups: Vec<_> = self.shell.partitions().map(PartitionId::group).collect();
-        let admissions = self.shell.coordinator.handle.admit(groups.clone(), self.number).await;
+        let admissions = self.shell.coordinator.handle.admit(groups.clone(), self.number, None).await;
         for (group, admission) in groups.iter().zip(admissions.into_iter().flatten()) {
             if let Admission::Now(index) = admission {
                 self.admitted.insert(*group, index);
