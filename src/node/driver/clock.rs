@@ -28,6 +28,11 @@ impl Clock {
 
     /// When the runtime reaches a time of the core.
     pub(crate) fn at(&self, instant: Instant) -> RuntimeInstant {
-        clock::wake_at(self.origin + std::time::Duration::from_nanos(instant.0))
+        clock::wake_at(self.shown_at(instant))
+    }
+
+    /// What the node's clock shows at a time of the core.
+    pub(crate) fn shown_at(&self, instant: Instant) -> RuntimeInstant {
+        self.origin + std::time::Duration::from_nanos(instant.0)
     }
 }

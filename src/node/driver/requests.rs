@@ -15,7 +15,6 @@ use crate::{
         Body, BusyReason, GroupId, Index, Input, PayloadId, PeerId, Position, Proposal, ReadId, ReadMode,
         Refusal, Term,
     },
-    runtime::clock,
     txn::{Gate, Timestamp},
     wire::{InboundFrame, InboundPayload},
 };
@@ -185,7 +184,9 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.next_read += 1;
         let read = ReadId(self.next_read);
-        self.reads.insert(read, PendingRead { group, until, asked: clock::now(), admits, reply });
+        // No later than a lease is checked: the process may have stood still since.
+        let asked = self.clock.shown_at(self.now.monotonic);
+        self.reads.insert(read, PendingRead { group, until, asked, admits, reply });
         self.step_group(group, Input::Read { read, mode });
     }
 

@@ -278,13 +278,16 @@ impl Transactions {
             let mut failure = None;
             for (mut one, looked) in std::mem::take(&mut pending).into_iter().zip(looked) {
                 let partition = asks[one.place].partition;
+                if let Ok((index, _)) = looked {
+                    // Another question to the partition must not undo a second look.
+                    let admitted = view.admitted.get_or_insert_with(partition.group(), || index);
+                    *admitted = index.max(*admitted);
+                }
                 match looked {
-                    Ok((index, looked)) if looked.met.is_empty() => {
-                        view.admitted.insert(partition.group(), index);
+                    Ok((_, looked)) if looked.met.is_empty() => {
                         answers[one.place] = Some(looked);
                     }
-                    Ok((index, looked)) => {
-                        view.admitted.insert(partition.group(), index);
+                    Ok((_, looked)) => {
                         one.encounters.looks_again = false;
                         for holder in looked.met {
                             let (committing, number) = (view.committing, view.number);
