@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use kotoba_db_cluster::raft::{GroupId, Message, Replica, RoleKind};
+use kotoba_db_cluster::{
+    multiraft::{Node, NodeInput},
+    raft::{GroupId, Message, Now, Replica, RoleKind},
+};
 
 use super::{Check, Verdict, Violation};
 use crate::history::{TrueTime, nanos};
@@ -42,5 +45,27 @@ pub fn orphaned(group: GroupId, replica: &Replica, length: TrueTime) -> Verdict 
     }
     let (id, leader, length) = (replica.id(), replica.role().leader, Duration::from_nanos(length));
     let message = format!("{group}: {id} hibernates under {leader:?}, which has led nobody for {length:?}");
+    Err(Violation::new(Check::Hibernation, message))
+}
+
+/// Whether a node's replica relies on a silent leader whose node is listed.
+pub(crate) fn is_watched(group: GroupId, node: &Node) -> bool {
+    let leader =
+        node.replica(group).filter(|replica| relies(replica)).and_then(|replica| replica.role().leader);
+    leader.is_some_and(|leader| node.peer_of(group, leader).is_some())
+}
+
+/// That was so, and is not any more. Something else mostly wakes the group in time, so a copy of the node is left alone.
+///
+/// # Errors
+/// Where it would wait out the silence.
+pub(crate) fn unwatched(group: GroupId, mut copy: Node, now: Now) -> Verdict {
+    copy.handle(now, NodeInput::Tick);
+    let Some(replica) = copy.replica(group).filter(|replica| relies(replica)) else { return Ok(()) };
+    let timing = replica.timing();
+    if replica.deadline().is_some_and(|at| at <= now.monotonic + timing.election + timing.hesitation) {
+        return Ok(());
+    }
+    let message = format!("{group}: {} hibernates under a leader that nobody would miss", replica.id());
     Err(Violation::new(Check::Hibernation, message))
 }

@@ -1,10 +1,12 @@
 //! No message leaves before the write it rests on: a vote, an acknowledgement, a term that others
 //! may count on. What the sender's disk holds is compared with what its message says.
 
+use std::{iter::from_fn, time::Duration};
+
 use kotoba_db_cluster::{
     raft::{
-        AppendOutcome, AppendReply, Ballot, BeatReply, Body, GroupId, HardState, Index, Message, Round,
-        SnapshotMeta,
+        AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, GroupId, HardState, Index, Input, Message,
+        Now, Output, Replica, ReplicaId, Round, SnapshotMeta,
     },
     storage::wal::EntryIndex,
 };
@@ -49,6 +51,27 @@ pub fn damaged(group: GroupId, message: &Message) -> Verdict {
     };
     let message = format!("{group}: {} {what}, and its log is damaged", message.from);
     Err(Violation::new(Check::Promise, message))
+}
+
+/// A replica begins with a damaged log. Few such live to hear a heartbeat, so a copy of it is sent one.
+///
+/// # Errors
+/// Like [`damaged`].
+pub(crate) fn begins_damaged(group: GroupId, mut copy: Replica, now: Now) -> Verdict {
+    let beat = Beat {
+        commit: Index::ZERO,
+        round: Round(1),
+        sent: Index::ZERO,
+        silence: Duration::ZERO,
+        promise: None,
+    };
+    let (to, term) = (copy.id(), copy.role().term);
+    let message = Message { from: ReplicaId(to.0 + 1), to, term, body: Body::Beat(beat) };
+    copy.handle(now, Input::Message { message, payload: None });
+    from_fn(|| copy.poll_output()).try_for_each(|output| match output {
+        Output::Send(answer) => damaged(group, &answer),
+        _ => Ok(()),
+    })
 }
 
 /// Entries looked at for each acknowledgement, at most.

@@ -24,6 +24,7 @@ use crate::{
         Check,
         answers::Answers,
         monotonicity::Marks,
+        promise,
         recovery::{self, Kept},
         state_machine_safety::Ledger,
     },
@@ -289,6 +290,7 @@ impl<M: StateMachine> World<M> {
             Ok(replica) => {
                 if is_closed {
                     self.situations.count(Situation::BeganDamaged);
+                    self.judge(promise::begins_damaged(group, replica.clone(), now));
                 }
                 hosted.start = replica.status().start.index;
                 Some((replica, hosted))

@@ -7,7 +7,10 @@ use kotoba_db_cluster::{
 };
 
 use super::{World, event::Event};
-use crate::{choice::Topic, history::TrueTime, machine::StateMachine, situations::Situation, trace::Kind};
+use crate::{
+    check::hibernation, choice::Topic, history::TrueTime, machine::StateMachine, situations::Situation,
+    trace::Kind,
+};
 
 /// How late a node hears of a change at most.
 const LATE_NANOS: TrueTime = 2_000_000_000;
@@ -39,8 +42,13 @@ impl<M: StateMachine> World<M> {
         let groups: Vec<_> = self.places.keys().copied().collect();
         for group in groups {
             let routes = self.routes(group);
-            if let Some(process) = &mut self.hosts[at].process {
-                process.node.set_routes(group, routes);
+            let host = &mut self.hosts[at];
+            let Some(process) = &mut host.process else { return };
+            let was_watched = hibernation::is_watched(group, &process.node);
+            process.node.set_routes(group, routes);
+            if was_watched && !hibernation::is_watched(group, &process.node) {
+                let verdict = hibernation::unwatched(group, process.node.clone(), host.clock.now(self.now));
+                self.judge(verdict);
             }
         }
     }
