@@ -18,10 +18,16 @@ use crate::{
 /// until they have it.
 const BUDGETS_MAX: u64 = 4;
 
+/// With so many bytes of the log it is asked how far the state is durable. Segments that are free soon are used again, and new
+/// ones would have to be filled with zeros.
+const ASKED_EVERY_BYTES: u64 = 4 << 20;
+
 /// When what was last done.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     persisted: Option<Instant>,
+    /// The bytes that the log had written by then.
+    persisted_bytes: u64,
     /// A request to the applier is under way.
     persisting: bool,
     /// The log's segment when the whole state was made durable last because the log was long.
@@ -67,7 +73,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Asks the applier how far its state is durable, so that the log may forget what it holds: at intervals; and to
+    /// Asks the applier how far its state is durable, so that the log may forget what it holds: now and then; and to
     /// make all of it so while the log is long.
     fn persist_when_due(&mut self) {
         let now = Instant::now();
@@ -75,10 +81,13 @@ impl<V: Send + 'static> Driver<V> {
             .housekeeping
             .persisted
             .is_none_or(|at| now.duration_since(at) >= self.settings.persist_interval);
+        let bytes = self.wal.metrics().bytes.load(Relaxed);
+        let due = due || bytes - self.housekeeping.persisted_bytes >= ASKED_EVERY_BYTES;
         let is_long = self.log_is_long();
         if !self.housekeeping.persisting && (due || is_long) {
             self.housekeeping.persisting = true;
             self.housekeeping.persisted = Some(now);
+            self.housekeeping.persisted_bytes = bytes;
             // Where the log is long for a follower's sake, writing many small tables would not make it shorter.
             let newest = self.wal.metrics().newest_segment.load(Relaxed);
             let written = newest - self.housekeeping.persisted_all;

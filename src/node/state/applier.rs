@@ -78,6 +78,9 @@ pub(crate) enum Committed {
 /// After so many answers of a job they are given, though it is not done.
 const ANSWERS_TOGETHER: usize = 64;
 
+/// Marks that wait for the store to become durable, beside the newest.
+const MARKS_KEPT: usize = 8;
+
 /// How far the state of a group has come.
 #[derive(Debug)]
 pub(crate) struct Reached {
@@ -316,8 +319,8 @@ impl<S: GraphStore> Applier<S> {
             Ok(progress) => progress,
             Err(error) => return self.fail_all(error),
         };
-        // The oldest mark is the first to be reached, and the newest one tells most: those between need no room.
-        self.marks.truncate(1);
+        // The oldest marks are the first to be reached, and the newest one tells most.
+        self.marks.truncate(MARKS_KEPT);
         let reached = self.applied.iter().map(|(&group, &index)| (group, index)).collect();
         self.marks.push_back((progress.committed, reached));
         let mut durable = Vec::new();
