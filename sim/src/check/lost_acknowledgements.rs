@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_db_cluster::raft::{GroupId, Index, Replica, ReplicaId, Term};
+use kotoba_db_cluster::raft::{
+    AppendOutcome, AppendReply, Body, GroupId, Index, Input, Message, Now, Replica, ReplicaId, Round, Term,
+};
 
 use super::{Check, Verdict, Violation};
 use crate::history::TrueTime;
@@ -12,6 +14,28 @@ use crate::history::TrueTime;
 #[must_use]
 pub fn counted(leader: &Replica, follower: ReplicaId) -> Option<Index> {
     leader.followers().find(|(id, _)| *id == follower).map(|(_, index)| index)
+}
+
+/// A leader has just taken back what a follower acknowledged. A copy of it hears that acknowledgement once more.
+///
+/// # Errors
+/// Where it counts.
+pub(crate) fn repeated(
+    group: GroupId,
+    mut copy: Replica,
+    (from, lost): (ReplicaId, Index),
+    now: Now,
+) -> Verdict {
+    let (to, term, before) = (copy.id(), copy.role().term, counted(&copy, from));
+    let body = Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(lost), round: Round(0) });
+    copy.handle(now, Input::Message { message: Message { from, to, term, body }, payload: None });
+    if counted(&copy, from) == before {
+        return Ok(());
+    }
+    Err(Violation::new(
+        Check::LostAcknowledgements,
+        format!("{group}: {to} would count {lost} again, which {from} has lost"),
+    ))
 }
 
 /// When leaders noticed that a follower had lost something.

@@ -18,7 +18,11 @@ use super::{
 };
 use crate::{
     check::{
-        Check, hearing::Hearing, log_matching, lost_acknowledgements::counted, pre_vote, promise, transfer,
+        Check,
+        hearing::Hearing,
+        log_matching,
+        lost_acknowledgements::{self, counted},
+        pre_vote, promise, transfer,
     },
     choice::Topic,
     history::TrueTime,
@@ -306,11 +310,14 @@ impl<M: StateMachine> World<M> {
         let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
         let Some(leader) = replica else { return };
         let forgot = self.forgetful.contains(&(group, from));
+        let mut repeated = Ok(());
         if self.counted(at, group, from) < Some(counted) {
             self.situations.count(Situation::LossNoticed);
+            let now = self.hosts[at].clock.now(self.now);
+            repeated = lost_acknowledgements::repeated(group, leader.clone(), (from, counted), now);
         }
         let verdict = self.checks.losses.heard(group, (leader, from), counted, (sent, self.now), forgot);
-        self.judge(verdict);
+        self.judge(verdict.and(repeated));
     }
 
     /// A crash right where it hurts.
