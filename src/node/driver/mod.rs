@@ -414,7 +414,7 @@ impl<V: Send + 'static> Driver<V> {
             Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
             Command::Admit { groups, number, calm, reply } => {
-                drop(reply.send(self.admit_all(&groups, number, calm)))
+                drop(reply.send(self.admit_all(&groups, number, calm)));
             }
             Command::Number { group, term, number } => self.on_number(group, term, number),
             Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),

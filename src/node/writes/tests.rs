@@ -131,7 +131,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
     let members: Vec<_> = (1..).zip(nodes).map(member).collect();
     let factor = u32::try_from(nodes.len()).expect("a few nodes");
     let meta = MetaState::genesis(&members, PARTITIONS, factor).expect("a cluster can begin so");
-    let hints: BTreeMap<GroupId, Arc<GroupHint>> = (0..=PARTITIONS)
+    let hints = (0..=PARTITIONS)
         .map(|group| {
             let hint = GroupHint::default();
             hint.set_role(RoleKind::Leader, Term(1), Some(PeerId(1)));
