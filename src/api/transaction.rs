@@ -197,3 +197,23 @@ impl KotobaCluster {
         Ok(Arc::clone(&self.shared().opened(&services).await?.transactions))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{placement::NodeId, query::Value, types::ClusterConfig};
+
+    #[tokio::test]
+    async fn a_commit_with_more_steps_than_its_session_has_turns_does_not_wait_for_itself() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ClusterConfig { partition_count: 24, ..ClusterConfig::default() };
+        let builder = KotobaCluster::builder(NodeId("a".into())).config(config).data_dir(directory.path());
+        let mut node = builder.build().await.unwrap();
+        node.start("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let create = node.query("UNWIND range(1, 100) AS i CREATE ()", Parameters::new());
+        tokio::time::timeout(std::time::Duration::from_secs(60), create).await.expect("it ends").unwrap();
+        let counted = node.query("MATCH (n) RETURN count(n)", Parameters::new()).await.unwrap();
+        assert_eq!(counted.rows, [[Value::Integer(100)]]);
+        node.stop().await.unwrap();
+    }
+}

@@ -1,9 +1,6 @@
 //! Committing: does what the coordinator of a transaction wants, until nothing of it is left.
 
-use std::{
-    collections::{BTreeMap, btree_map},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
@@ -16,7 +13,6 @@ use crate::{
         transaction::{Seen, Write},
     },
     limits::TRANSACTION_BYTES_MAX,
-    node::writes::Session,
     placement::PartitionId,
     txn::{Coordinator, Decision, Entry, Output, Plan, Request},
 };
@@ -95,33 +91,28 @@ async fn carry_out(
     let (attempt, mut answer) = (plan.attempt, Some(answer));
     let until = Instant::now() + shell.coordinator.deadline;
     let mut commit = Coordinator::new(plan);
-    let (mut turns, mut under_way) = (BTreeMap::new(), FuturesUnordered::new());
+    // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
+    let (mut met, mut under_way) = (BTreeMap::new(), FuturesUnordered::new());
     // From the moment on at which the home may decide for it, nobody here knows that it has not.
     let mut may_be_done = false;
-    let failed = 'steps: loop {
+    let failed = loop {
         while let Some(output) = commit.poll_output() {
             match output {
                 Output::Propose(Request { number, to, entry }) => {
                     may_be_done |= matches!(entry, Entry::Commit { .. } | Entry::Transact { .. });
                     // A request that is made again is the same one.
-                    let session: Session = match turns.entry(number) {
-                        btree_map::Entry::Occupied(turn) => {
-                            let turn: &crate::node::writes::Turn<'_> = turn.get();
-                            turn.session()
-                        }
-                        btree_map::Entry::Vacant(vacant) => match shell.session.turn().await {
-                            Ok(turn) => vacant.insert(turn).session(),
-                            Err(error) => break 'steps Some(error),
-                        },
-                    };
-                    let (shell, bytes) = (&shell, in_session(&session, &entry));
-                    let bytes = match entry {
-                        Entry::Commit { .. } | Entry::Transact { .. } => terms.before(bytes),
-                        _ => Terms { version: terms.version, operations: Vec::new() }.before(bytes),
-                    };
+                    let (shell, terms, earlier) = (&shell, &terms, met.remove(&number));
                     under_way.push(async move {
-                        let partition = partition_of(to)?;
-                        Ok((number, shell.enter(partition, bytes, until).await?))
+                        let turn = match earlier {
+                            Some(turn) => turn,
+                            None => shell.turn(until).await?,
+                        };
+                        let bytes = in_session(&turn.session(), &entry);
+                        let bytes = match entry {
+                            Entry::Commit { .. } | Entry::Transact { .. } => terms.before(bytes),
+                            _ => Terms { version: terms.version, operations: Vec::new() }.before(bytes),
+                        };
+                        Ok((number, shell.enter(partition_of(to)?, bytes, until).await?, turn))
                     });
                 }
                 Output::Draw => match shell.draw(until).await {
@@ -148,7 +139,10 @@ async fn carry_out(
             return;
         }
         match under_way.next().await {
-            Some(Ok((number, outcome))) => {
+            Some(Ok((number, outcome, turn))) => {
+                if !outcome.is_final() {
+                    met.insert(number, turn);
+                }
                 tracing::debug!(?attempt, number, ?outcome, "a step of a transaction");
                 commit.on_outcome(number, outcome);
             }

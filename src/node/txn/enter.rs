@@ -18,7 +18,7 @@ use crate::{
         handle::{Applied, AppliedOutcome},
         peers::ForwardResponder,
         routing::Route,
-        writes::Session,
+        writes::{Session, Turn},
     },
     placement::PartitionId,
     raft::PeerId,
@@ -30,6 +30,13 @@ use crate::{
 pub(super) const ANSWER: Duration = Duration::from_secs(2);
 
 impl Transactions {
+    /// The place of an entry in the session.
+    pub(super) async fn turn(&self, until: Instant) -> Result<Turn<'_>, ClusterError> {
+        let what = "too many steps of transactions are under way behind one that has no answer";
+        let turn = timeout(left(until), self.session.turn()).await;
+        turn.map_err(|_| ClusterError::new(ErrorCode::Busy, what))?
+    }
+
     /// Enters an entry under a session of its own.
     pub(super) async fn enter_once(
         &self,
@@ -37,7 +44,7 @@ impl Transactions {
         entry: &Entry,
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
-        let turn = self.session.turn().await?;
+        let turn = self.turn(until).await?;
         self.enter(partition, in_session(&turn.session(), entry), until).await
     }
 

@@ -22,8 +22,8 @@ use crate::{
     runtime::random,
 };
 
-/// Ids from the oldest request under way to the newest, at most.
-const SPAN_MAX: u64 = SESSION_OUTCOMES_MAX as u64 / 2;
+/// Ids from the oldest request under way to the newest, at most. Tests reach it soon.
+const SPAN_MAX: u64 = if cfg!(test) { 16 } else { SESSION_OUTCOMES_MAX as u64 / 2 };
 
 /// A session of this process, under a client id that nobody else has.
 #[derive(Debug, Default)]
