@@ -584,25 +584,21 @@ fn living_by_identity(
 
 /// The lives of sources, for whoever reads edges in their order.
 struct Sources<'v, V> {
-    view: &'v V,
     group: GroupId,
-    last: Option<(Cid, Generation, bool)>,
+    /// Nodes whose first life is over, in the same order.
+    ended: Cursor<'v, V>,
 }
 
 impl<'v, V: ReadView> Sources<'v, V> {
     fn new(view: &'v V, group: GroupId) -> Self {
-        Self { view, group, last: None }
+        Self { group, ended: Cursor::new(view, KeyRange::prefix(&rows::key(group, rows::ENDED, &[]))) }
     }
 
     fn lives(&mut self, source: Cid, generation: Generation) -> Result<bool, StoreError> {
-        match self.last {
-            Some((last, of, lives)) if (last, of) == (source, generation) => Ok(lives),
-            _ => {
-                let lives = lives(self.view, self.group, source, generation)?;
-                self.last = Some((source, generation, lives));
-                Ok(lives)
-            }
-        }
+        let key = rows::ended_key(self.group, source);
+        self.ended.skip_to(&key);
+        let ended = self.ended.peek()?.filter(|(found, _)| *found == key);
+        Ok(ended.map_or(Ok(Generation::FIRST), |(_, row)| rows::parse_ended_row(row))? == generation)
     }
 }
 

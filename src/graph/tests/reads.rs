@@ -226,9 +226,9 @@ fn a_search_looks_nothing_up_for_what_it_does_not_find() {
     let found = reads(&|view| by_property(view, GROUP, "name", &name, &all()).unwrap().items.len());
     // The level is looked up, once.
     assert_eq!(found, (1, 1, 2));
-    // And for each source whether its life goes on.
+    // Which lives have ended is read beside the edges.
     let found = reads(&|view| read::living_of_kind(view, GROUP, None, &all()).unwrap().items.len());
-    assert_eq!(found, (999, 500, 2));
+    assert_eq!(found, (999, 1, 3));
     // As many for a node with many edges as for one with one.
     let of_node = |view: &Counted| out_edges(view, GROUP, nodes[7], None, &all()).unwrap().items.len();
     assert_eq!(reads(&of_node), (1, 1, 1));
