@@ -64,6 +64,12 @@ impl Statement {
         self.mode == Mode::Explain || !self.lowered.plan.iter().any(Operator::writes)
     }
 
+    /// Whether it has `IN TRANSACTIONS`.
+    #[cfg(feature = "node")]
+    pub(crate) fn commits_in_batches(&self) -> bool {
+        self.lowered.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
+    }
+
     /// Plans the statement for what there is in a graph. It runs while rows are taken from the cursor.
     ///
     /// The graph can be borrowed or given away: the cursor gives it back.

@@ -56,8 +56,10 @@ async fn all(client: &Client, text: &str, parameters: &Map, form: QueryOutput) -
             for (number, statement) in (1..).zip(&statements) {
                 let done = one(&mut node, statement, parameters, form).await;
                 done.map_err(|error| {
-                    let what =
-                        format!("{}, in statement {number}; nothing of the text was done", error.what());
+                    let what = format!(
+                        "{}, in statement {number}; the text has changed no node and no relationship",
+                        error.what()
+                    );
                     ClusterError::new(error.code(), what)
                 })?;
             }

@@ -139,9 +139,8 @@ impl Transaction {
                 }
                 if bytes > STATEMENT_MEMORY_BYTES_MAX {
                     let max = STATEMENT_MEMORY_BYTES_MAX >> 20;
-                    let what = format!(
-                        "a look-up by values finds more than the {max} MiB that a statement may take"
-                    );
+                    let what =
+                        format!("NodeValueSeek finds more than the {max} MiB that a statement may take");
                     return Err(ClusterError::new(ErrorCode::TooLarge, what));
                 }
                 asks = rest_of(asks, answers);

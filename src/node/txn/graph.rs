@@ -80,7 +80,10 @@ impl Graph for Transaction {
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
-        self.nodes_like_each(filters).await.map_err(failure)
+        self.nodes_like_each(filters).await.map_err(|error| match error.code() {
+            ErrorCode::TooLarge => Failure { code: Error::MEMORY, message: error.to_string() },
+            _ => failure(error),
+        })
     }
 
     async fn scan_relationships(

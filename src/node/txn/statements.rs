@@ -112,7 +112,11 @@ impl Transactions {
             let running = async {
                 hold(statement.run(transaction, parameters.clone(), context()?).await?, &mut 0).await
             };
-            let done = match terms.within(running).await {
+            let ran = match statement.commits_in_batches() {
+                true => terms.within_batches(running).await,
+                false => terms.within(running).await,
+            };
+            let done = match ran {
                 Ok((done, _)) if terms.told.is_some_and(|told| told != done.summary().counters) => {
                     return Err(failure(conflict()).into());
                 }

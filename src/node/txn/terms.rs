@@ -11,6 +11,7 @@ use crate::{
 
 /// A bookmark is not one that this cluster has given out.
 pub(crate) const INVALID_BOOKMARK: &str = "Neo.ClientError.Transaction.InvalidBookmark";
+const TIMED_OUT: &str = "Neo.ClientError.Transaction.TransactionTimedOut";
 
 /// The terms of one transaction. By default there are none.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,9 +57,23 @@ impl Terms {
         self.check_time()?;
         timeout(left(until), work).await.map_err(|_| timed_out())?
     }
+
+    /// The same for what commits on its way.
+    pub(super) async fn within_batches<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let message = "The statement took longer than its time-out. Batches that were committed stay, and the last one may follow: \
+                       allow it more time, and leave out what is done.";
+        let late = |error: Error| match error.code {
+            TIMED_OUT => Failure { code: TIMED_OUT, message: message.into() }.into(),
+            _ => error,
+        };
+        self.within(work).await.map_err(late)
+    }
 }
 
 fn timed_out() -> Error {
     let message = "The transaction took longer than its time-out, and is rolled back: allow it more time, or do less in it.";
-    Failure { code: "Neo.ClientError.Transaction.TransactionTimedOut", message: message.into() }.into()
+    Failure { code: TIMED_OUT, message: message.into() }.into()
 }

@@ -101,7 +101,7 @@ fn explain(error: &Error) -> String {
             "The statement writes: tick \"Allow writes\" to run it.".to_owned()
         }
         "Neo.ClientError.Transaction.TransactionTimedOut" => format!(
-            "The statement was stopped after {} s: run it with `kotoba-cluster query`.",
+            "The statement was stopped after {} s; what IN TRANSACTIONS has committed stays. Run the rest with `kotoba-cluster query`.",
             PAGE_STATEMENT_MAX.as_secs()
         ),
         code => format!("{}\n{code}", error.message),
