@@ -20,7 +20,7 @@ impl FeatureLevel {
     /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
     pub const FIRST: Self = Self(1);
     /// The highest one that this program can do.
-    pub const CURRENT: Self = Self::TIE_BREAKERS;
+    pub const CURRENT: Self = Self::NEW_NODES;
     /// Snapshots and digests describe contents, not rows.
     #[cfg(any(feature = "node", all(test, feature = "graph")))]
     pub(crate) const CONTENTS: Self = Self(2);
@@ -30,6 +30,8 @@ impl FeatureLevel {
     pub(crate) const CATALOGUE: Self = Self(4);
     /// Members that vote and hold no data.
     pub(crate) const TIE_BREAKERS: Self = Self(5);
+    /// Single writes wait for a node that a transaction is creating.
+    pub(crate) const NEW_NODES: Self = Self(6);
 
     /// Its number, from 1.
     #[must_use]

@@ -102,6 +102,31 @@ async fn eight_clients_create_one_node_and_count_together() {
     assert_eq!(number(&cluster.node(0), "MATCH (n:M) RETURN n.c").await, 200);
 }
 
+/// A commit is acknowledged while rows outside its home are still locked.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn single_operations_come_after_an_acknowledged_transaction() {
+    let cluster = Cluster::of(3).await;
+    for round in 0..30 {
+        let (writer, other) = (cluster.node(round), cluster.node(round / 3));
+        let create = format!("UNWIND range(1, 16) AS i CREATE (n:N {{round: {round}}}) RETURN elementId(n)");
+        let created = rows(&writer, &create).await;
+        let following = created.iter().enumerate().map(async |(nth, row)| {
+            let Value::String(cid) = &row[0] else { panic!("{row:?}") };
+            let cid = cid.parse().expect("a CID");
+            let properties = [("seen".to_owned(), kotoba_db_cluster::Value::Bool(true))].into();
+            let write = match nth % 3 {
+                0 => return assert!(other.get_node(&cid).await.expect("it answers").is_some(), "{cid}"),
+                1 => Operation::UpdateNode { cid, properties },
+                _ => {
+                    Operation::CreateEdge { source_cid: cid, target_cid: cid, label: "l".into(), properties }
+                }
+            };
+            other.execute_operation(write).await.expect("the node is there");
+        });
+        futures_util::future::join_all(following).await;
+    }
+}
+
 /// The first operator of a statement's plan, and what it got from the graph.
 async fn beginning(node: &KotobaCluster, statement: &str) -> (String, u64) {
     let table = node.query(&format!("PROFILE {statement}"), Parameters::new()).await.expect(statement);

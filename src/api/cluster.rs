@@ -364,7 +364,8 @@ impl KotobaCluster {
         &self.shared
     }
 
-    /// Answers a query, linearizably.
+    /// Answers a query, linearizably for each entity. Partitions are read one after the other: [`KotobaCluster::query`] sees
+    /// one state of all.
     ///
     /// # Errors
     /// Where the query concerns other partitions than it says, or cannot be answered now.

@@ -262,6 +262,10 @@ impl<S: ReadView> Applying<'_, S> {
             Expected::Edge { .. } => (self.edge(cid)?, Kind::Node),
         };
         let Some(entity) = found else {
+            // Its creation may be acknowledged already. An edge is looked for before it is changed, which finishes that.
+            if self.level >= FeatureLevel::NEW_NODES {
+                permit!(self.is_node_free(cid));
+            }
             let is_other = match other {
                 Kind::Node => self.node(cid)?.is_some(),
                 Kind::Edge => self.edge(cid)?.is_some(),

@@ -100,6 +100,10 @@ impl Intent {
     pub(super) fn parse(row: &[u8]) -> Result<Self, StoreError> {
         postcard::from_bytes(row).map_err(|_| StoreError::Damaged("an intent"))
     }
+
+    fn may_change_life(&self) -> bool {
+        !matches!(Block::decode(&self.block), Ok(Block::Version(next)) if !next.deleted && next.generation == Generation::FIRST)
+    }
 }
 
 /// What a transaction saw of an entity: its version. Nothing: there was none.
@@ -280,7 +284,7 @@ pub type Left = (Vec<(Attempt, Record)>, BTreeSet<Holder>);
 /// # Errors
 /// Where the store fails or a row is damaged.
 pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError> {
-    let (mut records, mut holders, mut failure) = (Vec::new(), BTreeSet::new(), None);
+    let (mut records, mut failure) = (Vec::new(), None);
     view.scan(&KeyRange::prefix(&rows::key(group, RECORD, &[])), Order::Ascending, &mut |key, row| {
         match (parse_attempt(key), exactly(row)) {
             (Some(attempt), Some(record)) => records.push((attempt, record)),
@@ -288,14 +292,53 @@ pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError>
         }
         std::ops::ControlFlow::Continue(())
     })?;
-    view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |_, row| {
-        match Intent::parse(row) {
-            Ok(intent) => drop(holders.insert(intent.holder)),
-            Err(error) => failure = Some(error),
+    let holders = holders_of(view, group, Concern::Everything)?.unwrap_or_default();
+    failure.map_or(Ok((records, holders)), Err)
+}
+
+/// What a reader without a number looks at. Other locks hide nothing from it.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(any(test, feature = "node")), expect(dead_code, reason = "only nodes have such readers"))]
+pub(crate) enum Concern<'a> {
+    Everything,
+    Entity(Cid),
+    /// Whether these nodes live, and which life.
+    Lives(&'a [Cid]),
+}
+
+/// The transactions whose locks concern a reader. `None`: no row is locked at all.
+pub(super) fn holders_of(
+    view: &impl ReadView,
+    group: GroupId,
+    concern: Concern<'_>,
+) -> Result<Option<BTreeSet<Holder>>, StoreError> {
+    let (entity, nodes): (_, BTreeSet<Cid>) = match concern {
+        Concern::Everything => (None, BTreeSet::new()),
+        // An edge also ends with its source.
+        Concern::Entity(cid) => {
+            let place = view.get(&rows::edge_key(group, cid))?;
+            (
+                Some(cid),
+                place.and_then(|place| Some(Cid::from_digest(*place.first_chunk()?))).into_iter().collect(),
+            )
+        }
+        Concern::Lives(nodes) => (None, nodes.iter().copied().collect()),
+    };
+    let (mut holders, mut failure) = (None::<BTreeSet<Holder>>, None);
+    view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |key, row| {
+        let (holders, identity) =
+            (holders.get_or_insert_default(), key.last_chunk().copied().map(Cid::from_digest));
+        let is_read = matches!(concern, Concern::Everything) || identity == entity;
+        if is_read || identity.is_some_and(|node| nodes.contains(&node)) {
+            match Intent::parse(row) {
+                Ok(intent) if is_read || intent.may_change_life() => drop(holders.insert(intent.holder)),
+                Ok(_) => {}
+                Err(error) => failure = Some(error),
+            }
         }
         std::ops::ControlFlow::Continue(())
     })?;
-    failure.map_or(Ok((records, holders)), Err)
+    failure.map_or(Ok(holders), Err)
 }
 
 fn parse_attempt(key: &[u8]) -> Option<Attempt> {

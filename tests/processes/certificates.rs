@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use kotoba_db_cluster::{
-    TlsConfig,
+    FeatureLevel, TlsConfig,
     client::{Client, ClientOptions, v1},
 };
 use kotoba_db_cluster_proto::v1::{
@@ -84,7 +84,8 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
         async |command: &str, flags: &[String]| with(&format!("{command} --endpoints={first}"), flags).await;
     let all_up = async || {
         let status = ask("status", &app).await;
-        let is_well = status.stdout.matches(" up ").count() == 2 && status.stdout.contains("feature level 5");
+        let level = format!("feature level {}", FeatureLevel::CURRENT);
+        let is_well = status.stdout.matches(" up ").count() == 2 && status.stdout.contains(&level);
         if status.code == 0 && is_well { Ok(status.stdout) } else { Err(format!("{status:?}")) }
     };
     assert!(!eventually("cluster", PATIENCE, all_up).await.contains("warning"));

@@ -90,13 +90,13 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
 
     cluster.restart(2, &load, Cluster::launch).await;
     eventually("raised feature level", PATIENCE, async || match cluster.levels().await?.as_slice() {
-        [5] => Ok(()),
+        [6] => Ok(()),
         levels => Err(format!("there are {levels:?}")),
     })
     .await;
     load.until_more(None, SOME).await;
     for node in 0..3 {
-        assert_eq!(cluster.format(node), Some(5), "the older version must not open this directory");
+        assert_eq!(cluster.format(node), Some(6), "the older version must not open this directory");
     }
 
     let (backup, restored) = (cluster.path("backup"), cluster.path("restored"));
@@ -105,7 +105,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     assert_eq!(format_of(&backup.join("backup.json")), Some(2));
     let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];
     run(&[&["restore", &text(&backup)], &into[..]].concat()).await.success();
-    assert_eq!(format_of(&restored.join("identity.json")), Some(5));
+    assert_eq!(format_of(&restored.join("identity.json")), Some(6));
 
     // Who comes now must be able to do the level.
     let late = cluster.add_node("late");

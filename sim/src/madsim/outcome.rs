@@ -122,4 +122,5 @@ pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("transactions-in-conflict", 10),
     ("transactions-of-unknown-outcome", 20),
     ("transfers-committed", 10),
+    ("transfers-read", 10),
 ];

@@ -154,6 +154,48 @@ fn operations_of_clients_wait_at_locked_rows() {
 }
 
 #[test]
+fn operations_of_clients_wait_for_a_node_that_is_being_created() {
+    let (node, create) = first("a");
+    for (level, refusal) in [
+        (FeatureLevel::TIE_BREAKERS, GraphError::NotFound { cid: node }),
+        (FeatureLevel::NEW_NODES, GraphError::Locked { cid: node }),
+    ] {
+        let mut partition = Partition { bench: Bench::at_level(level), requests: 0 };
+        partition.enter(&Entry::Lock { holder: holder(3, ELSEWHERE), writes: vec![create.clone()] });
+        let update = request("c", 1, update_node(node, "x", 2));
+        assert_eq!(partition.bench.command(&update), Err(refusal));
+        partition.enter(&Entry::Finish { attempt: attempt(3), decision: Some(Timestamp(7)) });
+        assert_eq!(partition.bench.command(&update).is_ok(), level == FeatureLevel::NEW_NODES);
+    }
+}
+
+#[test]
+fn a_single_read_meets_the_locks_that_concern_it() {
+    use crate::graph::transaction::{Concern, holders_of};
+    let mut partition = Partition::new();
+    let [changed, deleted] = ["a", "b"].map(|name| partition.bench.ok(create_node(name)).cid);
+    let edge = partition.bench.ok(create_edge(deleted, "l", changed, 1)).cid;
+    assert_eq!(holders_of(&partition.bench.store, GROUP, Concern::Everything), Ok(None));
+    let (generation, properties) = (Generation::FIRST, Properties::new());
+    let end = VersionBlock { identity: deleted, previous: deleted, generation, deleted: true, properties };
+    let end = Write { place: Place::node(deleted), block: end.encode().unwrap().to_vec(), then: None };
+    let (new, create) = first("c");
+    for (age, write) in (1..).zip([next(changed, changed, 1), end, create]) {
+        partition.enter(&Entry::Lock { holder: holder(age, ELSEWHERE), writes: vec![write] });
+    }
+    for (concern, ages) in [
+        (Concern::Everything, &[1, 2, 3][..]),
+        (Concern::Entity(changed), &[1]),
+        (Concern::Entity(edge), &[2]),
+        (Concern::Lives(&[changed, deleted, new]), &[2, 3]),
+        (Concern::Lives(&[changed]), &[]),
+    ] {
+        let expected = ages.iter().map(|age| holder(*age, ELSEWHERE)).collect();
+        assert_eq!(holders_of(&partition.bench.store, GROUP, concern), Ok(Some(expected)), "{concern:?}");
+    }
+}
+
+#[test]
 fn a_replica_that_restarts_behind_a_request_at_a_locked_row_stays_like_the_others() {
     // One client's session begins with that request, the other one's forgets an outcome by it.
     for client in ["newcomer", "coordinator"] {

@@ -25,14 +25,14 @@ use super::{
     Applied, applied,
     look::{Hints, Look, Looked, Question, Until, look_with},
     rows::{self, APPLIED, CLOCK, IMPORTING, INTENT},
-    transaction::clock_of,
+    transaction::{Concern, clock_of, holders_of},
 };
 use crate::{
     raft::{GroupId, GroupMap, Index},
     storage::graph_store::{
         Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
     },
-    txn::Timestamp,
+    txn::{Holder, Timestamp},
 };
 
 /// Locked rows that are read one by one. More are found faster by a scan.
@@ -53,6 +53,10 @@ struct Post {
     /// How many watches have begun here.
     begun: u64,
     watch: Option<Watch>,
+    /// How many batches have locked or unlocked rows …
+    lockings: u64,
+    /// … and how many had when a reader last found none locked.
+    unlocked_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -160,6 +164,26 @@ impl<S: GraphStore> Watched<S> {
         Ok(Some(news))
     }
 
+    /// The transactions whose locks may hide something from a reader.
+    pub(crate) fn holders(
+        &self,
+        group: GroupId,
+        concern: Concern<'_>,
+    ) -> Result<BTreeSet<Holder>, StoreError> {
+        let post = self.post(group);
+        let held = lock(&post);
+        if held.unlocked_at == Some(held.lockings) {
+            return Ok(BTreeSet::new());
+        }
+        let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
+        drop(held);
+        let holders = holders_of(&view, group, concern)?;
+        if holders.is_none() {
+            lock(&post).unlocked_at = still_at;
+        }
+        Ok(holders.unwrap_or_default())
+    }
+
     fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
         Arc::clone(lock(&self.posts).get_or_insert_with(group, Arc::default))
     }
@@ -186,6 +210,7 @@ impl Post {
     /// Notes a batch. Returns the intents that it removes.
     fn pass(&mut self, group: GroupId, changes: &[Change]) -> BTreeSet<Vec<u8>> {
         self.under_way += 1;
+        self.lockings += u64::from(changes.iter().any(|change| rows::table_of(&change.key) == Some(INTENT)));
         let unlocked = self.watch.as_mut().and_then(|watch| watch.note(group, changes));
         if unlocked.is_none() {
             self.watch = None;

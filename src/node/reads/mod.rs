@@ -28,7 +28,7 @@ use self::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{Cid, Marks, Properties},
+    graph::{Cid, Marks, Properties, transaction::Concern},
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX},
     node::{
         routing::Coordinator,
@@ -178,7 +178,7 @@ impl Reads {
         terms: Terms<'_>,
     ) -> Result<Vec<u64>, ClusterError> {
         if self.answers_here(partition, terms)? {
-            self.freshen(partition, terms).await?;
+            self.freshen_for(partition, Concern::Lives(cids), terms).await?;
             return self.coordinator.reads.generations(partition, cids);
         }
         self.look_up(partition, cids, terms).await
@@ -275,9 +275,19 @@ impl Reads {
         partition: PartitionId,
         terms: Terms<'_>,
     ) -> Result<Index, ClusterError> {
+        self.freshen_for(partition, Concern::Everything, terms).await
+    }
+
+    /// The same where less is read: then the homes of other locks need not answer.
+    async fn freshen_for(
+        &self,
+        partition: PartitionId,
+        concern: Concern<'_>,
+        terms: Terms<'_>,
+    ) -> Result<Index, ClusterError> {
         let barriers = &self.coordinator.barriers;
         match terms.freshness {
-            Freshness::Strong => barriers.fresh(partition, terms.mode).await,
+            Freshness::Strong => self.coordinator.fresh(partition, terms.mode, concern).await,
             Freshness::Session(_) => {
                 let index = barriers.applied(partition, Index(terms.index(partition))).await?;
                 terms.note(barriers.staleness(partition));
@@ -299,27 +309,31 @@ impl Reads {
         terms: Terms<'_>,
     ) -> Result<(), ClusterError> {
         let here = |partition: &PartitionId| self.coordinator.routing.is_here(partition.group());
-        self.freshen_all(partitions.filter(here).collect(), terms).await
+        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).collect(), terms).await
     }
 
-    pub(super) async fn freshen_all(
+    /// Each with the nodes whose lives are read there, where nothing else is.
+    async fn freshen_all(
         &self,
-        partitions: BTreeSet<PartitionId>,
+        partitions: BTreeMap<PartitionId, Option<Vec<Cid>>>,
         terms: Terms<'_>,
     ) -> Result<(), ClusterError> {
         if terms.freshness != Freshness::Strong {
             // An index without a token is that of the entity's partition: the others are read as they are.
             let terms = terms.elsewhere();
-            for partition in partitions {
+            for partition in partitions.into_keys() {
                 self.freshen(partition, terms).await?;
             }
             return Ok(());
         }
         let mut waiting = JoinSet::new();
-        for partition in partitions {
-            let barriers = Arc::clone(&self.coordinator.barriers);
-            let mode = terms.mode;
-            waiting.spawn(async move { barriers.fresh(partition, mode).await });
+        for (partition, lives) in partitions {
+            let (coordinator, mode) = (Arc::clone(&self.coordinator), terms.mode);
+            waiting.spawn(async move {
+                coordinator
+                    .fresh(partition, mode, lives.as_deref().map_or(Concern::Everything, Concern::Lives))
+                    .await
+            });
         }
         while let Some(answer) = waiting.join_next().await {
             answer.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))??;
@@ -338,7 +352,7 @@ impl Reads {
         if !self.answers_here(partition, terms)? {
             return Box::pin(remote::entity(self, partition, cid, terms)).await;
         }
-        let index = self.freshen(partition, terms).await?;
+        let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
         let Some(entity) = self.coordinator.reads.entity(partition, &cid)? else {
             terms.note_missing(partition, index);
             return Ok(None);
@@ -370,7 +384,7 @@ impl Reads {
         if !self.answers_here(partition, terms)? {
             return remote::history(self, partition, cid, terms).await;
         }
-        let index = self.freshen(partition, terms).await?;
+        let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
         let history = self.coordinator.reads.history(partition, &cid)?;
         Ok(history.map(|value| Found { value, partition, index }))
     }
@@ -472,7 +486,10 @@ impl Reads {
         for ends in ends {
             wanted.entry(self.home(&ends.target)).or_default().insert((ends.target, ends.target_generation));
         }
-        self.freshen_those_here(wanted.keys().copied(), terms).await?;
+        let here = wanted.iter().filter(|(partition, _)| self.coordinator.routing.is_here(partition.group()));
+        let here =
+            here.map(|(partition, lives)| (*partition, Some(lives.iter().map(|(cid, _)| *cid).collect())));
+        self.freshen_all(here.collect(), terms).await?;
         let terms = terms.elsewhere();
         let mut living: BTreeSet<(Cid, u64)> = BTreeSet::new();
         for (partition, lives) in wanted {

@@ -104,7 +104,7 @@ impl Reads {
         });
         let here = concerned.filter(|partition| self.coordinator.routing.is_here(partition.group()));
         let mut fresh: BTreeSet<PartitionId> = here.collect();
-        self.freshen_all(fresh.clone(), terms).await?;
+        self.freshen_those_here(fresh.iter().copied(), terms).await?;
 
         let last = only.map_or_else(|| self.partitions().last(), Some);
         let mut found = Matches { entities: Vec::new(), known: BTreeSet::new(), bytes: 0, limit };

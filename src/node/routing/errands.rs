@@ -1,10 +1,18 @@
-//! What single writes ask of the node's transactions, which are built on top of them.
+//! What single reads and writes ask of the node's transactions, which are built on top of them.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Coordinator;
-use crate::{error::ClusterError, placement::PartitionId};
+use crate::{
+    error::ClusterError,
+    graph::transaction::Concern,
+    placement::PartitionId,
+    raft::{Index, ReadMode},
+    txn::Holder,
+};
 
 /// What is asked.
 #[derive(Debug)]
@@ -13,13 +21,39 @@ pub(crate) enum Errand {
     Draw,
     /// Carry out what a partition has handed back. Its session tells afterwards whether that was done.
     CarryOut(PartitionId, Bytes),
+    /// Turn the locks of those transactions into versions that have committed. The others are not waited for.
+    Finish(PartitionId, BTreeSet<Holder>),
 }
 
 /// Where the answer goes.
 pub(crate) type Reply = oneshot::Sender<Result<(), ClusterError>>;
 
 impl Coordinator {
-    /// Has it done. There are no more of them than writes under way.
+    /// Returns once this node's replica answers linearizably about what concerns a reader.
+    ///
+    /// A transaction is acknowledged when its home has committed it, and its other rows may still be locked then.
+    pub(crate) async fn fresh(
+        &self,
+        partition: PartitionId,
+        mode: ReadMode,
+        concern: Concern<'_>,
+    ) -> Result<Index, ClusterError> {
+        let index = self.barriers.fresh(partition, mode).await?;
+        let mut holders = self.reads.holders(partition, concern)?;
+        // The entry that commits at the home unlocks there.
+        holders.retain(|holder| holder.home != partition.group());
+        if holders.is_empty() {
+            return Ok(index);
+        }
+        // In a box: a read's future is copied several times, and few reads need this part.
+        Box::pin(async {
+            self.errand(Errand::Finish(partition, holders)).await?;
+            self.barriers.fresh(partition, mode).await
+        })
+        .await
+    }
+
+    /// Has it done. There are no more of them than requests under way.
     pub(crate) async fn errand(&self, errand: Errand) -> Result<(), ClusterError> {
         let (reply, answer) = oneshot::channel();
         let stopping = || ClusterError::Unavailable("this node is starting or stopping".into());

@@ -24,7 +24,7 @@ use locations::{Locations, Targets};
 
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{Block, Cid},
+    graph::{Block, Cid, transaction::Concern},
     net::{self, channels::Channels},
     node::{handle::NodeHandle, peers::Peers, state::local::LocalReads},
     placement::PartitionId,
@@ -122,7 +122,7 @@ impl Coordinator {
         cids: Vec<Cid>,
     ) -> Result<Vec<u64>, ClusterError> {
         if self.routing.keeps_up(partition.group()) {
-            self.barriers.fresh(partition, ReadMode::Index).await?;
+            self.fresh(partition, ReadMode::Index, Concern::Lives(&cids)).await?;
             return self.reads.generations(partition, &cids);
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
@@ -135,11 +135,11 @@ impl Coordinator {
         partition: PartitionId,
         targets: Vec<(Cid, u64)>,
     ) -> Result<Vec<u64>, ClusterError> {
+        let (cids, numbers): (Vec<_>, _) = targets.iter().copied().unzip();
         if self.routing.keeps_up(partition.group()) {
-            self.barriers.fresh(partition, ReadMode::Index).await?;
+            self.fresh(partition, ReadMode::Index, Concern::Lives(&cids)).await?;
             return self.reads.target_lives(partition, &targets);
         }
-        let (cids, numbers): (Vec<_>, _) = targets.into_iter().unzip();
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
         Ok(self.lookup(partition, &cids, numbers, options).await?.generations)
     }
@@ -307,7 +307,11 @@ impl Coordinator {
         cid: Cid,
     ) -> Result<Option<Bytes>, ClusterError> {
         if self.routing.keeps_up(partition.group()) {
-            self.barriers.fresh(partition, ReadMode::Index).await?;
+            // Blocks never change, and a lock does not show the CIDs of the versions that it holds.
+            if let Ok(Some(block)) = self.reads.block(partition, &cid) {
+                return Ok(Some(block));
+            }
+            self.fresh(partition, ReadMode::Index, Concern::Everything).await?;
             return self.reads.block(partition, &cid);
         }
         let request = GetBlockRequest {

@@ -13,12 +13,12 @@ use crate::{
         Cid, Kind, Marks, Properties, Value,
         look::{Look, Looked, Question},
         read::{Page, PageOf},
-        transaction::Left,
+        transaction::{Concern, Left},
         watch::News,
     },
     placement::PartitionId,
     raft::Index,
-    txn::Timestamp,
+    txn::{Holder, Timestamp},
 };
 
 /// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
@@ -81,6 +81,9 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {
         None
     }
+    /// The transactions whose locks may hide something from a reader.
+    fn holders(&self, partition: PartitionId, concern: Concern<'_>)
+    -> Result<BTreeSet<Holder>, ClusterError>;
     /// What transactions have left.
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
     /// The partition's clock.

@@ -1,6 +1,6 @@
 //! This node's replicas as the graph store holds them.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use bytes::Bytes;
 
@@ -12,14 +12,14 @@ use crate::{
         look::{Look, Looked, Question},
         read::{self, Detail, EdgeEnds, EdgeRef, Page, PageOf, VersionRecord},
         sample, snapshot,
-        transaction::{Left, left_of},
+        transaction::{Concern, Left, left_of},
         watch::{News, Watched},
     },
     limits::ANSWER_BYTES_MAX,
     placement::PartitionId,
     raft::Index,
     storage::graph_store::{GraphStore, ReadView, StoreError},
-    txn::Timestamp,
+    txn::{Holder, Timestamp},
     types::Version,
 };
 
@@ -181,6 +181,14 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
 
     fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {
         self.at_once(partition, |view| sample::estimate(view, partition.group(), kind, label)).ok()
+    }
+
+    fn holders(
+        &self,
+        partition: PartitionId,
+        concern: Concern<'_>,
+    ) -> Result<BTreeSet<Holder>, ClusterError> {
+        self.0.holders(partition.group(), concern).map_err(failed(partition))
     }
 
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {

@@ -1,12 +1,13 @@
 //! Readers that meet rows which other transactions have locked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{LOCK_TIMEOUT, PAUSE, Transactions, conflict};
 use crate::{
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::{look::Question, transaction::Entry},
     placement::PartitionId,
     raft::GroupId,
@@ -62,6 +63,24 @@ impl Transactions {
         Ok(())
     }
 
+    /// For a reader without a number: what has committed becomes visible, and what is undecided is not there yet.
+    pub(super) async fn finish_committed(
+        &self,
+        partition: PartitionId,
+        holders: BTreeSet<Holder>,
+    ) -> Result<(), ClusterError> {
+        let until = self.deadline();
+        let finishing = holders.into_iter().map(|holder| async move {
+            match self.record(holder, until).await? {
+                Some(Record::Committed { at, .. }) => {
+                    self.finish(partition, holder.attempt, Some(at), until).await
+                }
+                Some(Record::Undecided) | None => Ok(()),
+            }
+        });
+        try_join_all(finishing).await.map(drop)
+    }
+
     /// What the home of a transaction knows of it.
     async fn record(&self, holder: Holder, until: Instant) -> Result<Option<Record>, ClusterError> {
         let home = partition_of(holder.home)?;
@@ -77,7 +96,8 @@ impl Transactions {
         until: Instant,
     ) -> Result<(), ClusterError> {
         let home = partition_of(holder.home)?;
-        let outcome = self.enter_once(home, &Entry::Abort(holder.attempt), until).await?;
+        let outcome =
+            self.enter_once(home, &Entry::Abort(holder.attempt), until).await.map_err(of_another)?;
         if let Outcome::Decided(decision) = outcome
             && home != partition
         {
@@ -94,13 +114,24 @@ impl Transactions {
         decision: Option<Timestamp>,
         until: Instant,
     ) -> Result<(), ClusterError> {
-        self.enter_once(partition, &Entry::Finish { attempt, decision }, until).await.map(drop)
+        self.enter_once(partition, &Entry::Finish { attempt, decision }, until)
+            .await
+            .map(drop)
+            .map_err(of_another)
+    }
+}
+
+/// What became of another's transaction leaves nobody in doubt about their own.
+fn of_another(error: ClusterError) -> ClusterError {
+    match error.code() {
+        ErrorCode::UnknownOutcome => ClusterError::new(ErrorCode::Unavailable, error.what()),
+        _ => error,
     }
 }
 
 /// The partition that a group is of.
 pub(super) fn partition_of(group: GroupId) -> Result<PartitionId, ClusterError> {
     PartitionId::of_group(group).ok_or_else(|| {
-        ClusterError::new(crate::error::ErrorCode::Internal, format!("{group} is the home of a transaction"))
+        ClusterError::new(ErrorCode::Internal, format!("{group} is the home of a transaction"))
     })
 }

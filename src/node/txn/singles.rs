@@ -1,4 +1,4 @@
-//! What transactions do for single writes: those that a constraint is about are carried out here.
+//! What transactions do for single operations. Writes that a constraint is about are carried out here.
 //!
 //! All that wait for one partition make one transaction with its home there, whose commit gives them their outcomes.
 
@@ -45,9 +45,19 @@ pub(super) async fn run(
         let Some(transactions) = transactions.upgrade() else { return };
         let mut drawing = Vec::new();
         for (errand, reply) in arrived.drain(..) {
-            let Errand::CarryOut(partition, bytes) = errand else {
-                drawing.push(reply);
-                continue;
+            let (partition, bytes) = match errand {
+                Errand::CarryOut(partition, bytes) => (partition, bytes),
+                Errand::Draw => {
+                    drawing.push(reply);
+                    continue;
+                }
+                Errand::Finish(partition, holders) => {
+                    let transactions = Arc::clone(&transactions);
+                    tokio::spawn(async move {
+                        tell([reply], &transactions.finish_committed(partition, holders).await);
+                    });
+                    continue;
+                }
             };
             let Ok(deferred) = postcard::from_bytes(&bytes) else {
                 tell([reply], &Err(errors::malformed("what a partition handed back cannot be read")));

@@ -56,6 +56,13 @@ impl LocalReads for Living {
         self.questions.fetch_add(1, Ordering::Relaxed);
         Ok(cids.iter().map(|cid| u64::from(!self.dead.contains(cid)) * 3).collect())
     }
+    fn holders(
+        &self,
+        _: PartitionId,
+        _: crate::graph::transaction::Concern<'_>,
+    ) -> Result<std::collections::BTreeSet<crate::txn::Holder>, ClusterError> {
+        Ok(Default::default())
+    }
     /// Nodes live until the number 9.
     fn target_lives(&self, _: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
         self.questions.fetch_add(1, Ordering::Relaxed);

@@ -1,9 +1,13 @@
 //! Money moves between accounts on all partitions: every snapshot has the same total. Single operations stamp the same nodes
-//! meanwhile, and neither may undo the other.
+//! meanwhile, and neither may undo the other. Single reads find every transfer that was acknowledged.
 
 use std::collections::BTreeSet;
 
-use kotoba_db_cluster::{client::v1, error::ClusterError, query::Value};
+use kotoba_db_cluster::{
+    client::{ReadFrom, v1},
+    error::ClusterError,
+    query::Value,
+};
 
 use super::{
     super::clients::now,
@@ -50,8 +54,11 @@ async fn transfer(teller: &Teller) {
     let (from, payees, amount) = (teller.below(ACCOUNTS), 1 + teller.below(3), 1 + teller.below(20));
     let to: Vec<_> = (1..=payees).map(|step| (from + step) % ACCOUNTS).collect();
     let take = format!("MATCH (a:Account {{id: {from}}}) SET a.money = a.money - {}", amount * payees);
-    let give = format!("UNWIND {to:?} AS id MATCH (b:Account {{id: id}}) SET b.money = b.money + {amount}");
     let begun = now();
+    let receipt = format!("r{begun}");
+    let give = format!(
+        "UNWIND {to:?} AS id MATCH (b:Account {{id: id}}) SET b.money = b.money + {amount}, b.{receipt} = true"
+    );
     let outcome = if teller.below(2) == 0 {
         teller.run(&format!("{take} WITH a {give}")).await.map(drop)
     } else {
@@ -63,7 +70,21 @@ async fn transfer(teller: &Teller) {
         })
         .await
     };
-    teller.fate("transfers-committed", begun, &outcome);
+    if teller.fate("transfers-committed", begun, &outcome) == Some(true) {
+        look_for(teller, to[0], &receipt).await;
+    }
+}
+
+/// Reads a payee at once: outside the transfer's home its row may still be locked.
+async fn look_for(teller: &Teller, account: u64, receipt: &str) {
+    let cid = teller.book().bank.cids[account as usize].clone();
+    let Ok(found) = teller.client.entity(&cid, ReadFrom::default()).await else { return };
+    let mut book = teller.book();
+    book.count("transfers-read");
+    if !found.is_some_and(|found| found.properties.contains_key(receipt)) {
+        let what = format!("a read of account {account} lacks {receipt}, which was acknowledged before it");
+        book.judge(Err(Violation::new(Check::RealTime, what)));
+    }
 }
 
 async fn stamp(teller: &Teller) {
