@@ -37,7 +37,7 @@ pub use options::ClientOptions;
 pub use pipeline::{Completion, Job, Pipeline, PipelineOptions, Refusals};
 pub use reader::Reader;
 pub use reads::{Asked, ReadFrom};
-pub use statements::{Part, Statements};
+pub use statements::{Part, Records, Statements};
 
 /// The messages of the wire, in which operations are sent and entities come back.
 pub use kotoba_db_cluster_proto::v1;

@@ -1,10 +1,15 @@
 //! Statements of Cypher, alone or several as one transaction.
+
+use futures_util::future::BoxFuture;
 use kotoba_db_cluster_proto::v1::{self, transact_request::What as Asked, transact_response::What as Answer};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep, timeout},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{connection::Client, failure::Purpose};
+use super::{backoff::Backoff, connection::Client, failure::Purpose};
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::GRPC_MESSAGE_BYTES_MAX,
@@ -23,15 +28,113 @@ pub enum Part {
     Done(v1::Summary),
 }
 
+/// The whole result of a statement.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Records {
+    /// The names of the columns. A statement that only writes has none.
+    pub columns: Vec<String>,
+    /// The rows, each with a value for every column.
+    pub rows: Vec<Vec<Value>>,
+    /// What the statement did.
+    pub summary: v1::Summary,
+}
+
 /// Statements that are run one after the other, by one node.
 #[derive(Debug)]
 pub struct Statements {
     requests: mpsc::Sender<v1::TransactRequest>,
     answers: Streaming<v1::TransactResponse>,
     client: Client,
+    /// The last answer has parts that were not read.
+    is_answering: bool,
+    /// The node is gone.
+    is_lost: bool,
+    /// The client begins and ends the transaction.
+    is_managed: bool,
+    /// What has ended that transaction. The node would run later statements each by itself.
+    failure: Option<ClusterError>,
 }
 
 impl Client {
+    /// Runs a statement as a transaction of its own, which the node repeats where another one was in its way.
+    ///
+    /// # Errors
+    /// Where it cannot be carried out. [`ErrorCode::UnknownOutcome`]: it may have been.
+    pub async fn cypher(&self, statement: &str, parameters: &Map) -> Result<Records, ClusterError> {
+        self.statements().await?.query(statement, parameters).await
+    }
+
+    /// Runs something as a transaction and commits it. Until the client's deadline it runs again from its beginning where that is
+    /// safe: another transaction was in its way, a partition had no leader, or the node was lost before the commit. Any other error
+    /// gives it up, also one that `body` passes over. `body` does not begin, commit or roll back.
+    ///
+    /// ```
+    /// # use kotoba_db_cluster::{ClusterError, Parameters, client::Client};
+    /// # async fn example(client: &Client) -> Result<(), ClusterError> {
+    /// let moved = client
+    ///     .transaction(|transaction| {
+    ///         Box::pin(async move {
+    ///             let taken = "MATCH (a:Account {name: 'ann'}) WHERE a.money >= 5 SET a.money = a.money - 5 RETURN a";
+    ///             if transaction.query(taken, &Parameters::new()).await?.rows.is_empty() {
+    ///                 return Ok(false);
+    ///             }
+    ///             let given = "MATCH (b:Account {name: 'bob'}) SET b.money = b.money + 5";
+    ///             transaction.query(given, &Parameters::new()).await?;
+    ///             Ok(true)
+    ///         })
+    ///     })
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `body`, and where the cluster cannot begin or commit. [`ErrorCode::UnknownOutcome`]: it may have committed.
+    pub async fn transaction<T>(
+        &self,
+        mut body: impl for<'t> FnMut(&'t mut Statements) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
+    ) -> Result<T, ClusterError> {
+        let (began, mut backoff) = (Instant::now(), Backoff::default());
+        loop {
+            let error = match self.attempt_transaction(&mut body).await {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let pause = backoff.next();
+            let passes = matches!(error, ClusterError::NoLeader)
+                || matches!(error.code(), ErrorCode::Conflict | ErrorCode::Unavailable | ErrorCode::Network);
+            if !passes || began.elapsed() + pause >= self.shared.options.deadline {
+                return Err(error);
+            }
+            sleep(pause).await;
+        }
+    }
+
+    async fn attempt_transaction<T>(
+        &self,
+        body: &mut (impl for<'t> FnMut(&'t mut Statements) -> BoxFuture<'t, Result<T, ClusterError>> + Send),
+    ) -> Result<T, ClusterError> {
+        let mut statements = self.statements().await?;
+        let running = async {
+            statements.begin().await?;
+            statements.is_managed = true;
+            let value = body(&mut statements).await?;
+            statements.skip_answer().await.map(|()| value)
+        };
+        match running.await {
+            Ok(value) => {
+                statements.is_managed = false;
+                statements.commit().await.map(|()| value)
+            }
+            Err(_) if statements.is_lost => Err(ClusterError::new(
+                ErrorCode::Unavailable,
+                "the node of a transaction was lost before its commit",
+            )),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Begins to run statements at a node that answers.
     ///
     /// # Errors
@@ -57,9 +160,15 @@ impl Client {
         match timeout(self.shared.options.attempt_timeout, call).await {
             Err(_) => Err(Purpose::Read.no_answer(address)),
             Ok(Err(status)) => Err(Purpose::Read.failure(&status, address)),
-            Ok(Ok(answers)) => {
-                Ok(Statements { requests, answers: answers.into_inner(), client: self.clone() })
-            }
+            Ok(Ok(answers)) => Ok(Statements {
+                requests,
+                answers: answers.into_inner(),
+                client: self.clone(),
+                is_answering: false,
+                is_lost: false,
+                is_managed: false,
+                failure: None,
+            }),
         }
     }
 }
@@ -86,18 +195,40 @@ impl Statements {
     /// # Errors
     /// Where the node is gone; then it has given it up as well.
     pub async fn roll_back(&mut self) -> Result<(), ClusterError> {
+        // What has failed is given up just the same.
+        let _ = self.skip_answer().await;
         self.change(Asked::RollBack(v1::RollBackTransaction {})).await
     }
 
     async fn change(&mut self, what: Asked) -> Result<(), ClusterError> {
+        if self.is_managed {
+            let what = "Client::transaction begins and commits by itself: return an error to roll back";
+            return Err(ClusterError::new(ErrorCode::Usage, what));
+        }
         self.ask(what).await?;
         self.next().await.map(drop)
     }
 
-    /// Runs a statement. [`Statements::next`] tells its result.
+    /// Runs a statement and reads all of its result.
     ///
     /// # Errors
-    /// Where the node is gone.
+    /// As of [`Statements::next`].
+    pub async fn query(&mut self, statement: &str, parameters: &Map) -> Result<Records, ClusterError> {
+        self.run(statement, parameters).await?;
+        let mut records = Records::default();
+        loop {
+            match self.next().await? {
+                Part::Columns(columns) => records.columns = columns,
+                Part::Rows(rows) => records.rows.extend(rows),
+                Part::Done(summary) => return Ok(Records { summary, ..records }),
+            }
+        }
+    }
+
+    /// Runs a statement. [`Statements::next`] tells its result; what is not read of it is skipped by the next call.
+    ///
+    /// # Errors
+    /// Where the node is gone, or the statement before has failed unread.
     pub async fn run(&mut self, statement: &str, parameters: &Map) -> Result<(), ClusterError> {
         let parameters = parameters.iter().map(|(name, value)| (name.to_string(), datum(value))).collect();
         self.ask(Asked::Run(v1::Statement { text: statement.to_owned(), parameters })).await
@@ -109,9 +240,11 @@ impl Statements {
     /// Where the statement cannot be carried out, or the node is gone. A transaction that it was a part of has changed
     /// nothing.
     pub async fn next(&mut self) -> Result<Part, ClusterError> {
-        let answer = self.answers.message().await.map_err(|status| gone(status.message()))?;
-        match answer.and_then(|answer| answer.what) {
-            None => Err(gone("it ended the connection")),
+        let answer = self.answers.message().await.map_err(|status| self.gone(status.message()))?;
+        let answer = answer.and_then(|answer| answer.what);
+        self.is_answering = matches!(answer, Some(Answer::Columns(_) | Answer::Rows(_)));
+        match answer {
+            None => Err(self.gone("it ended the connection")),
             Some(Answer::Columns(columns)) => Ok(Part::Columns(columns.names)),
             Some(Answer::Rows(rows)) => {
                 let row = |row: v1::DatumList| row.items.into_iter().map(value).collect::<Result<_, _>>();
@@ -121,11 +254,24 @@ impl Statements {
                 self.client.hear_of_number(summary.number);
                 Ok(Part::Done(summary))
             }
-            Some(Answer::Error(error)) => Err(crate::error::of_statement(&error.code, &error.message)),
+            Some(Answer::Error(error)) => {
+                let error = crate::error::of_statement(&error.code, &error.message);
+                self.failure = self.is_managed.then(|| error.clone());
+                Err(error)
+            }
         }
     }
 
+    /// Else the rest of it would be taken for the next answer.
+    async fn skip_answer(&mut self) -> Result<(), ClusterError> {
+        while self.is_answering {
+            self.next().await?;
+        }
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
     async fn ask(&mut self, what: Asked) -> Result<(), ClusterError> {
+        self.skip_answer().await?;
         let request = v1::TransactRequest { what: Some(what) };
         let bytes = prost::Message::encoded_len(&request);
         if bytes > GRPC_MESSAGE_BYTES_MAX {
@@ -134,11 +280,14 @@ impl Statements {
             );
             return Err(ClusterError::new(ErrorCode::TooLarge, what));
         }
-        self.requests.send(request).await.map_err(|_| gone("it ended the connection"))
+        self.requests.send(request).await.map_err(|_| self.gone("it ended the connection"))?;
+        self.is_answering = true;
+        Ok(())
     }
-}
 
-fn gone(why: &str) -> ClusterError {
-    let what = format!("the node that ran the statement is gone: {why}; a change may have been made");
-    ClusterError::new(ErrorCode::UnknownOutcome, what)
+    fn gone(&mut self, why: &str) -> ClusterError {
+        (self.is_answering, self.is_lost) = (false, true);
+        let what = format!("the node that ran the statement is gone: {why}; a change may have been made");
+        ClusterError::new(ErrorCode::UnknownOutcome, what)
+    }
 }

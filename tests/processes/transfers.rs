@@ -1,6 +1,7 @@
 //! Money moves between accounts on all partitions while nodes are killed: nobody ever sees another total, and no backup has one.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -8,12 +9,8 @@ use std::{
     time::Duration,
 };
 
-use kotoba_db_cluster::{
-    ErrorCode, Parameters,
-    client::{Client, Part},
-    error::ClusterError,
-    query::Value,
-};
+use kotoba_db_cluster::{ErrorCode, Parameters, client::Client, error::ClusterError, query::Value};
+use tokio::sync::Barrier;
 
 use crate::{
     backup::restore,
@@ -31,16 +28,7 @@ pub(crate) async fn rows(
     statement: &str,
     parameters: &Parameters,
 ) -> Result<Vec<Vec<Value>>, ClusterError> {
-    let mut statements = client.statements().await?;
-    statements.run(statement, parameters).await?;
-    let mut rows = Vec::new();
-    loop {
-        match statements.next().await? {
-            Part::Rows(more) => rows.extend(more),
-            Part::Done(_) => return Ok(rows),
-            Part::Columns(_) => {}
-        }
-    }
+    Ok(client.cypher(statement, parameters).await?.rows)
 }
 
 /// While a node is dead, statements may find nobody, or lose the one that runs them.
@@ -148,5 +136,78 @@ async fn the_total_is_right_in_every_snapshot_while_nodes_are_killed() {
     cluster.command(&["query", "CREATE (:Account {id: 0})"]).await.refused(1, "KDB-0046");
     cluster.command(&["query", "CREATE (:Account {id: -1})"]).await.success();
     cluster.check_digests().await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clients_transactions_are_repeated_and_take_effect_once() {
+    let mut cluster = Cluster::start(PARTITIONS).await;
+    let client = cluster.client(PATIENCE).await;
+    rows(&client, "CREATE (:Count {c: 0})", &Parameters::new()).await.expect("a serving cluster");
+    let (runs, killing) = (AtomicU64::new(0), Arc::new(Barrier::new(2)));
+    let count = "MATCH (n:Count) SET n.c = n.c + 1";
+    let done = client.transaction(|transaction| {
+        let (run, other) = (runs.fetch_add(1, Ordering::Relaxed), client.clone());
+        let killing = Arc::clone(&killing);
+        Box::pin(async move {
+            if run == 1 {
+                killing.wait().await;
+                killing.wait().await;
+            }
+            let before = transaction.query("MATCH (n:Count) RETURN n.c", &Parameters::new()).await?.rows;
+            if run == 0 {
+                other.cypher(count, &Parameters::new()).await?;
+            }
+            // Its result is not read.
+            transaction.run(count, &Parameters::new()).await?;
+            Ok(before)
+        })
+    });
+    let (done, ()) = tokio::join!(done, async {
+        killing.wait().await;
+        // Calls begin at the first node.
+        cluster.kill(0);
+        killing.wait().await;
+    });
+    assert_eq!(done, Ok(vec![vec![Value::Integer(1)]]));
+    assert!(runs.into_inner() >= 3, "a conflict and a lost node");
+    let careless = client.transaction(|transaction| {
+        Box::pin(async move {
+            for statement in [count, "RETURN 1 / 0", count] {
+                let _ = transaction.query(statement, &Parameters::new()).await;
+            }
+            Ok(())
+        })
+    });
+    assert_eq!(careless.await.map_err(|error| error.code()), Err(ErrorCode::Statement));
+    let after = rows(&client, "MATCH (n:Count) RETURN n.c", &Parameters::new()).await;
+    assert_eq!(after, Ok(vec![vec![Value::Integer(2)]]));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_of_all_partitions_ends_under_full_load_and_sees_one_state() {
+    let cluster = Cluster::start(PARTITIONS).await;
+    let client = cluster.client(PATIENCE).await;
+    let mut counts = BTreeSet::new();
+    let reading = async {
+        while counts.len() < 5 {
+            let twice = client.transaction(|transaction| {
+                Box::pin(async move {
+                    let none = Parameters::new();
+                    let pushed = transaction.query("MATCH (n) RETURN count(n)", &none).await?.rows;
+                    let fetched = "UNWIND [1] AS one MATCH (n) RETURN count(n)";
+                    Ok((pushed, transaction.query(fetched, &none).await?.rows))
+                })
+            });
+            let (first, second) = twice.await.expect("a serving cluster");
+            assert_eq!(first, second);
+            counts.insert(format!("{first:?}"));
+        }
+    };
+    tokio::select! {
+        () = reading => {}
+        _ = cluster.command(&["bench", "--clients=64", "--mode=stream", "--seconds=50"]) => panic!("the load ended first"),
+    }
     cluster.finish();
 }
