@@ -176,6 +176,75 @@ fn shortest_paths_are_short() {
 }
 
 #[test]
+fn conditions_on_a_path_decide_which_is_the_shortest() {
+    let lengths = |function: &str, steps: &str, condition: &str, expected: &[&str]| {
+        let text = format!(
+            "MATCH (a {{name: 'Ann'}}), (b {{name: 'Bob'}}) MATCH p = {function}((a)-[r{steps}]-(b))
+             WHERE {condition} RETURN length(p)"
+        );
+        check(&[(&text, expected)]);
+    };
+    for function in ["shortestPath", "allShortestPaths"] {
+        lengths(function, "*", "length(p) > 1", &["2"]);
+        lengths(function, "*", "size(r) <> 1 AND length(p) < 3", &["2"]);
+        lengths(function, "*", "any(n IN nodes(p) WHERE n:Old)", &["2"]);
+        lengths(function, "*", "any(x IN r WHERE x.since = 2001)", &["1"]);
+        lengths(function, "*..1", "length(p) > 1", &[]);
+        lengths(function, "*", "length(p) > 2", &[]);
+        lengths(function, "*", "length(p) > 1 AND none(n IN nodes(p) WHERE n:Old)", &[]);
+    }
+    // Of two that are as short, either can be the one.
+    for middle in [1, 2] {
+        let text = format!(
+            "CREATE (a)-[:T]->({{v: 1}})-[:T]->(b), (a)-[:T]->({{v: 2}})-[:T]->(b) WITH a, b
+             MATCH p = shortestPath((a)-[*]->(b)) WHERE nodes(p)[1].v = {middle} RETURN length(p)"
+        );
+        check(&[(&text, &["2"])]);
+    }
+}
+
+#[test]
+fn the_actions_of_merge_ask_about_what_was_merged() {
+    check(&[
+        (
+            "UNWIND ['Ann', 'Dan', 'Dan'] AS x MERGE (p:Person {name: x})
+             ON CREATE SET p.new = COUNT { (:Person) } ON MATCH SET p.out = COUNT { (p)-->() }
+             RETURN p.name, p.new, p.out",
+            &["'Ann' | null | 2", "'Dan' | 4 | 0", "'Dan' | 4 | 0"],
+        ),
+        (
+            "MATCH (a:Old), (b:City) MERGE (a)-[r:LIKES]->(b) ON CREATE SET r.to = endNode(r).name RETURN r.to",
+            &["'Rome'"],
+        ),
+        ("MERGE (:City) ON MATCH SET (CASE WHEN EXISTS { () } THEN null END).x = 1 RETURN 1", &["1"]),
+    ]);
+    assert!(run(&mut people(), "MERGE ({v: 0.0 / 0.0})").unwrap_err().to_string().contains("NaN"));
+}
+
+#[test]
+fn expressions_are_right_at_their_edges() {
+    check(&[
+        ("RETURN round(1.005, 2), round(0.07, 2, 'UP'), round(0.29, 2, 'DOWN')", &["1.01 | 0.07 | 0.29"]),
+        (
+            "RETURN round(1250, -2), round(-2.5, 0, 'HALF_EVEN'), round(0.004, 1, 'UP')",
+            &["1300.0 | -2.0 | 0.1"],
+        ),
+        (
+            "RETURN round(-2.5), round(-2.5, 0), round(9.99, 1), round(0.0, -1, 'UP')",
+            &["-2.0 | -3.0 | 10.0 | 0.0"],
+        ),
+        ("RETURN round(4503599627370497.0), round(0.49999999999999994)", &["4503599627370497.0 | 0.0"]),
+        ("UNWIND [9223372036854775807, 9223372036854775807] AS x RETURN avg(x) > 9e18", &["true"]),
+        ("MATCH (p:Person) RETURN avg(p.age * 100000000000000000) = 4e18", &["true"]),
+        ("UNWIND [0] AS zero RETURN coalesce(null, 1, 1 / zero)", &["1"]),
+        ("MATCH (c:City) RETURN c {name: 'Roma', .*}", &["{name: 'Roma'}"]),
+        ("MATCH (p:Person) RETURN p.age ORDER BY p.age SKIP 2 LIMIT 9223372036854775807", &["50"]),
+        ("MATCH (n:Old) RETURN n.age, [n IN collect({age: 1}) | n.age]", &["50 | [1]"]),
+        ("MATCH (c:City)<-[r]-() DELETE c DELETE r WITH 1 AS one MATCH (n) RETURN count(n)", &["3"]),
+    ]);
+}
+
+#[test]
 fn subqueries_run_for_each_row() {
     check(&[
         ("MATCH (a:Person) WHERE exists { (a)-[:LIKES]->() } RETURN a.name", &["'Ann'"]),

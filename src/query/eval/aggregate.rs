@@ -108,12 +108,15 @@ impl Accumulator {
         match aggregate.kind {
             AggregateKind::CountRows | AggregateKind::Count => {}
             AggregateKind::Sum | AggregateKind::Average => {
-                let sum = std::mem::replace(&mut self.value, Value::Null);
-                self.value = if sum == Value::Null {
-                    number(value)?
-                } else {
-                    apply(Arithmetic::Add, sum, number(value)?)?
+                let value = match number(value)? {
+                    // Their sum may be too large for an integer.
+                    Value::Integer(whole) if aggregate.kind == AggregateKind::Average => {
+                        Value::Float(to_float(whole))
+                    }
+                    other => other,
                 };
+                let sum = std::mem::replace(&mut self.value, Value::Null);
+                self.value = if sum == Value::Null { value } else { apply(Arithmetic::Add, sum, value)? };
             }
             AggregateKind::Min if is_better(std::cmp::Ordering::Less) => self.value = value,
             AggregateKind::Max if is_better(std::cmp::Ordering::Greater) => self.value = value,

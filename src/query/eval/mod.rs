@@ -83,6 +83,10 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
         Expr::Case { subject, branches, other } => {
             case(subject.as_deref(), branches, other.as_deref(), row, env)
         }
+        Expr::Call(function, arguments) if function.name == "coalesce" => {
+            let mut values = arguments.iter().map(|argument| evaluate(argument, row, env));
+            values.find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
+        }
         Expr::Call(function, arguments) => function.call(&all(arguments, row, env)?, env),
         Expr::Temporal(name, arguments) => {
             let arguments = all(arguments, row, env)?;

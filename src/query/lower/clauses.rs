@@ -213,7 +213,13 @@ impl Lowering<'_> {
             }
             lowered.push(expr);
         }
-        self.plan.push(Operator::Delete { entities: lowered, detaches });
+        // In `DELETE n DELETE r` the node has no relationship left.
+        match self.plan.last_mut() {
+            Some(Operator::Delete { entities, detaches: before }) if *before == detaches => {
+                entities.extend(lowered);
+            }
+            _ => self.plan.push(Operator::Delete { entities: lowered, detaches }),
+        }
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Patterns that are made, and those that are found or made.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, mem::take, sync::Arc};
 
 use super::{
     super::{
@@ -8,7 +8,7 @@ use super::{
         eval::Kind,
         graph::Direction,
         plan::{
-            CreateNode, CreatePattern, CreateRelationship, Expr, Merge, Operator, PatternPath, Segment,
+            CreateNode, CreatePattern, CreateRelationship, Expr, Merge, Operator, PatternPath, Plan, Segment,
             SetItem, Slot,
         },
         syntax::ast::{
@@ -171,14 +171,47 @@ impl Lowering<'_> {
         let moved = places.iter().map(|(found, made)| (*made, Expr::Slot(*found))).collect();
         finding.plan.push(Operator::Extend(moved));
         let identity = identity(pattern, &create, self.scope.width, on_create, on_match);
+        let known = self.scope.width;
         self.plan.extend(making.plan);
         self.scope = making.scope;
         self.scope.width = finding.scope.width;
-        let on_create: Vec<SetItem> = self.set_items(on_create)?;
-        let on_match: Vec<SetItem> = self.set_items(on_match)?;
+        let (before_create, on_create) = self.action(on_create)?;
+        let (before_match, on_match) = self.action(on_match)?;
         let merge = Merge { plan: finding.plan, create, on_create, on_match, identity };
-        self.plan.push(Operator::Merge(Box::new(merge)));
+        if before_create.is_empty() && before_match.is_empty() {
+            self.plan.push(Operator::Merge(Box::new(merge)));
+        } else {
+            self.merge_and_ask(merge, before_create, before_match, known);
+        }
         Ok(())
+    }
+
+    /// ON CREATE or ON MATCH: the operators that ask the graph for it, and what it sets.
+    fn action(&mut self, items: &[ast::SetItem]) -> Result<(Plan, Vec<SetItem>), Error> {
+        let mut inner = self.inner(self.scope.clone());
+        let items = inner.set_items(items)?;
+        self.scope.width = inner.scope.width;
+        Ok((inner.plan, items))
+    }
+
+    /// A MERGE whose actions ask the graph, which they can only do once the pattern is there. It goes row by row, so that each
+    /// sees what was set for those before.
+    fn merge_and_ask(&mut self, mut merge: Merge, before_create: Plan, before_match: Plan, known: Slot) {
+        let was_found = self.scope.slot();
+        let mark = |truth| Operator::Extend(vec![(was_found, Expr::Constant(Value::Boolean(truth)))]);
+        let act = |condition, before: Plan, items| {
+            let plan = [vec![Operator::Filter(vec![condition])], before, vec![Operator::Set(items)]].concat();
+            Operator::Perform { plan, list: None }
+        };
+        let found = Expr::Slot(was_found);
+        let on_create = act(Expr::Not(found.clone().into()), before_create, take(&mut merge.on_create));
+        let on_match = act(found, before_match, take(&mut merge.on_match));
+        merge.plan.push(mark(true));
+        let slots = self.scope.names.values().map(|variable| variable.slot);
+        let columns: Vec<Slot> = slots.filter(|slot| *slot >= known).collect();
+        let result = Operator::Project { keep: 0, items: columns.iter().copied().map(Expr::Slot).collect() };
+        let plan = vec![mark(false), Operator::Merge(Box::new(merge)), on_create, on_match, result];
+        self.plan.push(Operator::Call { plan, columns, writes: true });
     }
 }
 

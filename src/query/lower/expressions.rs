@@ -139,7 +139,10 @@ impl Lowering<'_> {
                 })
             })
             .collect();
-        Ok((Expr::MapProjection(base.into(), entries?), Type::of(Kind::MAP)))
+        // What is named wins over `.*`, wherever that stands.
+        let mut entries: Vec<_> = entries?;
+        entries.sort_by_key(|entry| !matches!(entry, ProjectedEntry::All));
+        Ok((Expr::MapProjection(base.into(), entries), Type::of(Kind::MAP)))
     }
 
     fn case(

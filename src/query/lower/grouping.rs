@@ -102,7 +102,11 @@ impl Lowering<'_> {
         };
         if can_be_key {
             let place = grouping.plan.len();
+            // What uses a comprehension's variable is no key, even if a variable before had the same name.
+            let locals = self.scope.names.keys();
+            let hidden: Vec<_> = locals.filter_map(|name| grouping.before.names.remove_entry(name)).collect();
             let lowered = self.before(grouping, false, |lowering| lowering.expression(expression));
+            grouping.before.names.extend(hidden);
             grouping.plan.truncate(place);
             if let Ok((lowered, _)) = lowered
                 && let Some((_, variable)) = grouping.keys.iter().find(|(key, _)| *key == lowered)

@@ -10,7 +10,7 @@ use super::{
         error::Error,
         eval::Kind,
         plan::{Expr, Operator, SortKey},
-        syntax::ast::{Arithmetic, Expression, ExpressionKind, Projection, SortItem},
+        syntax::ast::{Arithmetic, Comparison, Expression, ExpressionKind, Projection, SortItem},
         value::Value,
     },
     Lowering, Type,
@@ -200,9 +200,7 @@ impl Lowering<'_> {
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
             let enough = match (&skip, &limit) {
                 (None, Some(limit)) => Some(limit.clone()),
-                (Some(skip), Some(limit)) => {
-                    Some(Expr::Arithmetic(skip.clone().into(), vec![(Arithmetic::Add, limit.clone())]))
-                }
+                (Some(skip), Some(limit)) => Some(saturating_sum(skip, limit)),
                 _ => None,
             };
             self.plan.push(Operator::Sort { keys, limit: enough });
@@ -267,4 +265,15 @@ fn count_aggregates(expression: &Expression) -> usize {
     let mut count = usize::from(is_aggregate(expression));
     expression.kind.each_child(&mut |child| count += count_aggregates(child));
     count
+}
+
+/// SKIP and LIMIT together. Programs give the largest integer for no limit.
+fn saturating_sum(skip: &Expr, limit: &Expr) -> Expr {
+    let half = Expr::Constant(Value::Integer(i64::MAX / 2));
+    let is_huge =
+        |count: &Expr| Expr::Comparison(count.clone().into(), vec![(Comparison::Greater, half.clone())]);
+    let branches =
+        vec![(Expr::Or(vec![is_huge(skip), is_huge(limit)]), Expr::Constant(Value::Integer(i64::MAX)))];
+    let sum = Expr::Arithmetic(skip.clone().into(), vec![(Arithmetic::Add, limit.clone())]);
+    Expr::Case { subject: None, branches, other: Some(sum.into()) }
 }

@@ -83,6 +83,7 @@ pub(crate) enum Operator {
         expand: Expand,
         length: Length,
         kind: Shortest,
+        demands: Demands,
     },
     /// The nodes that a known relationship connects.
     Endpoints(Expand),
@@ -249,6 +250,14 @@ pub(crate) struct StepCondition {
     pub(crate) truth: bool,
     /// Of the nodes, not of the relationships.
     pub(crate) is_of_nodes: bool,
+}
+
+/// Conditions that a longer path may meet where the shortest does not, like `length(p) > 1`.
+#[derive(Clone, Debug)]
+pub(crate) struct Demands {
+    /// The named paths that they look at.
+    pub(crate) paths: Vec<PatternPath>,
+    pub(crate) conditions: Vec<Expr>,
 }
 
 #[derive(Clone, Debug)]

@@ -109,9 +109,10 @@ fn aggregated(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
         };
         for aggregate in aggregates {
             let of = aggregate.arguments.first().map_or(Some("*".to_owned()), |of| writer.write(of))?;
-            // The sum of nothing is 0, which cannot be added to durations.
+            // The sum of nothing is 0, which cannot be added to durations. That for an average may be too large for an integer.
+            let real = if aggregate.kind == AggregateKind::Average { " * 1.0" } else { "" };
             let (sum, count) =
-                (format!("CASE WHEN count({of}) > 0 THEN sum({of}) END"), format!("count({of})"));
+                (format!("CASE WHEN count({of}) > 0 THEN sum(({of}){real}) END"), format!("count({of})"));
             items.push(match aggregate.kind {
                 AggregateKind::Count | AggregateKind::CountRows => part(AggregateKind::Sum, count),
                 AggregateKind::Sum => part(AggregateKind::Sum, sum),

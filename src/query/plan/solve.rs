@@ -11,8 +11,8 @@ use super::{
         graph::{Counted, Direction, Schema},
         syntax::ast::{Comparison, LabelExpression, Quantifier},
     },
-    Access, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan, Properties,
-    Segment, Slot, StepCondition,
+    Access, Demands, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan,
+    Properties, Segment, Slot, StepCondition,
 };
 
 /// About how many there are of something.
@@ -328,12 +328,46 @@ impl<'a> Solver<'a> {
         let from = if self.is_known(left) { left } else { right };
         let (length, shortest) = (edge.length, edge.shortest);
         let expand = self.expand(place, from, false);
-        self.plan.push(match (length, shortest) {
+        let operator = match (length, shortest) {
             (None, _) => Operator::Expand(expand),
             (Some(length), None) => Operator::ExpandMany { expand, length },
-            (Some(length), Some(kind)) => Operator::ShortestPath { expand, length, kind },
-        });
+            (Some(length), Some(kind)) => {
+                Operator::ShortestPath { demands: self.take_demands(&expand), expand, length, kind }
+            }
+        };
+        self.plan.push(operator);
         self.arrive(place);
+    }
+
+    /// The conditions that decide which path is the shortest, and that no single step tells.
+    fn take_demands(&mut self, expand: &Expand) -> Demands {
+        let is_way = |path: &&PatternPath| matches!(path.segments[..], [Segment::Route(slot)] if Some(slot) == expand.route);
+        let paths: Vec<_> = self.pattern.paths.iter().filter(is_way).cloned().collect();
+        let ways: BTreeSet<Slot> = paths.iter().map(|path| path.slot).chain([expand.relationship]).collect();
+        let is_length = |expr: &Expr| {
+            matches!(expr, Expr::Call(function, arguments)
+                if matches!(function.name, "length" | "size") && matches!(arguments[..], [Expr::Slot(_)]))
+        };
+        let is_demand = |condition: &Expr| {
+            let is_enough_to_filter = match condition {
+                Expr::Comparison(left, rest) => match &rest[..] {
+                    [(Comparison::Less | Comparison::LessOrEqual, most)] => {
+                        is_length(left) && self.is_ready(most)
+                    }
+                    [(Comparison::Greater | Comparison::GreaterOrEqual, right)] => {
+                        is_length(right) && self.is_ready(left)
+                    }
+                    _ => false,
+                },
+                Expr::Quantifier { slot, .. } => expand.each.iter().any(|step| step.slot == *slot),
+                _ => false,
+            };
+            let missing = &condition.slots() & &self.missing;
+            !is_enough_to_filter && !missing.is_empty() && missing.is_subset(&ways)
+        };
+        let (conditions, others) = self.pattern.conditions.iter().cloned().partition(is_demand);
+        self.pattern.conditions = others;
+        Demands { paths, conditions }
     }
 
     /// A relationship as seen from one of its ends.

@@ -30,7 +30,7 @@ impl Writer {
             _ if expr.is_volatile() => return None,
             Expr::Slot(slot) => self.slots.get(slot)?.clone(),
             Expr::Constant(_) | Expr::Parameter(_) => self.parameter(expr),
-            Expr::Temporal(..) if expr.slots().is_empty() => self.parameter(expr),
+            Expr::Temporal(..) | Expr::Case { .. } if expr.slots().is_empty() => self.parameter(expr),
             Expr::Call(_, arguments) if arguments.is_empty() => self.parameter(expr),
             Expr::Call(function, arguments) => {
                 format!("{}({})", function.name, self.all(arguments)?.join(", "))

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     super::{
         error::Error,
-        eval::{Key, all, evaluate, order, put},
+        eval::{Key, all, equal, evaluate, order, put, show},
         graph::Graph,
         plan::{CreatePattern, Merge},
         value::Value,
@@ -99,15 +99,16 @@ impl CreatePattern {
 }
 
 impl<G: Graph> Session<G> {
-    /// A pattern with null in it would never be found, and created each time.
+    /// A pattern with null or NaN in it would never be found, and created each time.
     fn check_merge(&self, create: &CreatePattern, row: &mut Row) -> Result<(), Error> {
         let nodes = create.nodes.iter().filter_map(|node| node.properties.as_ref());
         let relationships =
             create.relationships.iter().filter_map(|relationship| relationship.properties.as_ref());
         for properties in nodes.chain(relationships) {
             let Value::Map(map) = evaluate(properties, &mut row.values, &self.run.env())? else { continue };
-            if let Some((name, _)) = map.iter().find(|(_, value)| **value == Value::Null) {
-                let message = format!("MERGE cannot look for null, which {name} is: use SET behind it");
+            if let Some((name, value)) = map.iter().find(|(_, value)| equal(value, value) != Some(true)) {
+                let value = show(value);
+                let message = format!("MERGE cannot look for {value}, which {name} is: use SET behind it");
                 return Err(Error::run(Error::SEMANTIC, "MergeReadOwnWrites", message));
             }
         }

@@ -11,6 +11,7 @@ mod apply;
 mod batches;
 mod create;
 mod delete;
+mod detours;
 mod expand;
 mod expand_many;
 mod gather;
@@ -35,11 +36,11 @@ use std::{
 
 #[cfg(feature = "node")]
 pub(crate) use self::memory::map_bytes;
-use self::seek::Seek;
 pub(crate) use self::{
     gather::run_over,
     session::{Run, Session},
 };
+use self::{seek::Seek, shortest::Sought};
 use super::{
     error::Error,
     eval::Values,
@@ -253,8 +254,8 @@ impl Stage {
             Operator::ScanRelationships(expand) => self.scan_relationships(expand, session).await,
             Operator::Expand(expand) => self.expand(expand, session).await,
             Operator::ExpandMany { expand, length } => self.expand_many(expand, *length, session).await,
-            Operator::ShortestPath { expand, length, kind } => {
-                self.shortest_path(expand, *length, *kind, session).await
+            Operator::ShortestPath { expand, length, kind, demands } => {
+                self.shortest_path(&Sought { expand, length: *length, kind: *kind, demands }, session).await
             }
             Operator::Endpoints(expand) => self.endpoints(expand, session).await,
             Operator::FindEndpoint { relationship, slot, is_start } => {

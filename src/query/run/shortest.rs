@@ -8,9 +8,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     super::{
         error::Error,
-        eval::Environment,
+        eval::{Environment, truth},
         graph::{Direction, Expansion, Graph, Hop, NodeFilter},
-        plan::Expand,
+        plan::{Demands, Expand},
         syntax::ast::{Length, Shortest},
         value::{Node, NodeId, Relationship, Value},
     },
@@ -18,6 +18,7 @@ use super::{
     expand::Matcher,
     expand_many::put_way,
     give_way, memory,
+    rows::bind_path,
 };
 use crate::hashed::HashMap;
 
@@ -30,7 +31,15 @@ const FIRST_NODES: usize = 2;
 const STEP_BYTES: usize = 128;
 
 /// A relationship, and the node behind it.
-type Step = (Arc<Relationship>, Arc<Node>);
+pub(super) type Step = (Arc<Relationship>, Arc<Node>);
+
+#[derive(Clone, Copy)]
+pub(super) struct Sought<'a> {
+    pub(super) expand: &'a Expand,
+    pub(super) length: Length,
+    pub(super) kind: Shortest,
+    pub(super) demands: &'a Demands,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
@@ -64,11 +73,12 @@ struct Reached {
 impl Stage {
     pub(super) async fn shortest_path<G: Graph>(
         &mut self,
-        expand: &Expand,
-        length: Length,
-        kind: Shortest,
+        sought: &Sought<'_>,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
+        let Sought { expand, length, kind, demands } = *sought;
+        // Any of the shortest may be the one that meets the demands.
+        let kind = if demands.conditions.is_empty() { kind } else { Shortest::All };
         let Some(rows) = self.inbox.take_many(SEARCHES) else { return Ok(self.inbox.wait()) };
         let mut searches = Vec::new();
         for row in rows {
@@ -86,9 +96,18 @@ impl Stage {
             self.search_on(&mut searches, expand, session).await?;
         }
         let mut found = Vec::new();
-        for search in &searches {
-            for middle in search.met.iter().take(if kind == Shortest::One { 1 } else { usize::MAX }) {
-                self.paths_through(search, *middle, expand, &mut found, &mut session.run)?;
+        for search in searches.iter().filter(|search| !search.met.is_empty()) {
+            let before = found.len();
+            for (tried, (start, steps)) in search.paths().enumerate() {
+                if self.offer(sought, &search.row, start, steps, &mut found, &mut session.run)? {
+                    break;
+                }
+                if tried % BATCH == BATCH - 1 {
+                    give_way().await;
+                }
+            }
+            if found.len() == before {
+                found.append(&mut self.detours(sought, search.row.clone(), session).await?);
             }
         }
         self.release(&mut session.run);
@@ -153,34 +172,46 @@ impl Stage {
         Ok(())
     }
 
-    /// Adds a row for each path through a node where the two sides met.
-    fn paths_through(
+    /// Adds a row for a path, if it meets the demands. Returns whether no other is wanted.
+    pub(super) fn offer(
         &mut self,
-        search: &Search,
-        middle: NodeId,
-        expand: &Expand,
+        sought: &Sought<'_>,
+        row: &Row,
+        start: Arc<Node>,
+        steps: Vec<Step>,
         found: &mut Vec<Row>,
         run: &mut Run,
-    ) -> Result<(), Error> {
-        let [from, to] = &search.sides;
-        for back in from.ways_back(middle) {
-            let (mut start, mut there) = (Arc::clone(&from.reached[&middle].node), Vec::new());
-            for (relationship, node) in back {
-                there.push((relationship, std::mem::replace(&mut start, node)));
-            }
-            there.reverse();
-            for on in to.ways_back(middle) {
-                let mut row = search.row.clone();
-                put_way(expand, Arc::clone(&start), [&there[..], &on].concat(), &mut row.values);
-                self.hold(memory::row_weight(&row), NAME, run)?;
-                found.push(row);
+    ) -> Result<bool, Error> {
+        let mut row = row.clone();
+        put_way(sought.expand, start, steps, &mut row.values);
+        for condition in &sought.demands.conditions {
+            sought.demands.paths.iter().for_each(|path| bind_path(path, &mut row.values));
+            if truth(condition, &mut row.values, &run.env())? != Some(true) {
+                return Ok(false);
             }
         }
-        Ok(())
+        self.hold(memory::row_weight(&row), NAME, run)?;
+        found.push(row);
+        Ok(sought.kind == Shortest::One)
     }
 }
 
 impl Search {
+    /// The paths through the nodes where the two sides met.
+    fn paths(&self) -> impl Iterator<Item = (Arc<Node>, Vec<Step>)> {
+        let [from, to] = &self.sides;
+        let halves =
+            self.met.iter().flat_map(|middle| from.ways_back(*middle).map(move |back| (middle, back)));
+        halves.flat_map(move |(middle, back)| {
+            let (mut start, mut there) = (Arc::clone(&from.reached[middle].node), Vec::new());
+            for (relationship, node) in back {
+                there.push((relationship, std::mem::replace(&mut start, node)));
+            }
+            there.reverse();
+            to.ways_back(*middle).map(move |on| (Arc::clone(&start), [&there[..], &on].concat()))
+        })
+    }
+
     fn is_open(&self) -> bool {
         self.met.is_empty() && self.sides.iter().all(|side| !side.frontier.is_empty())
     }

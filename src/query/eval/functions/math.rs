@@ -1,5 +1,7 @@
 //! About numbers.
 
+use std::cmp::Ordering;
+
 use super::{
     super::{
         super::{error::Error, value::Value},
@@ -84,32 +86,30 @@ fn fraction(env: &Environment<'_>) -> f64 {
 }
 
 /// `round(3.14159, 2, 'HALF_UP')`. Without digits a half goes up, with them away from zero.
+///
+/// What is rounded is the number as it is written: 1.005 is a half, although the nearest float is less.
 fn round(arguments: &[Value]) -> Result<Value, Error> {
     let number = float("round", &arguments[0])?;
-    let digits = match arguments.get(1) {
-        None => return Ok(Value::Float((number + 0.5).floor())),
-        Some(Value::Integer(digits)) => i32::try_from(*digits).unwrap_or(i32::MAX).clamp(0, 300),
+    let places = match arguments.get(1) {
+        None if number - number.floor() < 0.5 => return Ok(Value::Float(number.floor() + 0.0)),
+        None => return Ok(Value::Float(number.ceil() + 0.0)),
+        Some(Value::Integer(places)) => (*places).clamp(-400, 400),
         Some(other) => return Err(mismatch("round", "a whole number of digits", other)),
     };
-    let scale = 10_f64.powi(digits);
-    let scaled = number * scale;
-    if !scaled.is_finite() {
-        return Ok(Value::Float(number));
-    }
     let mode = match arguments.get(2) {
         None => "HALF_UP",
         Some(Value::String(mode)) => mode,
         Some(other) => return Err(mismatch("round", "the name of a mode", other)),
     };
-    let is_half = (scaled.abs().fract() - 0.5).abs() < 1e-9;
-    let rounded = match mode.to_ascii_uppercase().as_str() {
-        "UP" => scaled.abs().ceil().copysign(scaled),
-        "DOWN" => scaled.trunc(),
-        "CEILING" => scaled.ceil(),
-        "FLOOR" => scaled.floor(),
-        "HALF_DOWN" if is_half => scaled.trunc(),
-        "HALF_EVEN" if is_half => scaled.round_ties_even(),
-        "HALF_UP" | "HALF_DOWN" | "HALF_EVEN" => scaled.round(),
+    let Some((kept, rest)) = cut(number.abs(), places) else { return Ok(Value::Float(number)) };
+    let goes_away = match mode.to_ascii_uppercase().as_str() {
+        "UP" => true,
+        "DOWN" => false,
+        "CEILING" => number > 0.0,
+        "FLOOR" => number < 0.0,
+        "HALF_UP" => rest.is_ge(),
+        "HALF_DOWN" => rest.is_gt(),
+        "HALF_EVEN" => rest.is_gt() || (rest.is_eq() && kept % 2 == 1),
         other => {
             let message = format!(
                 "round() has no mode {other}: take UP, DOWN, CEILING, FLOOR, HALF_UP, HALF_DOWN or HALF_EVEN"
@@ -117,5 +117,17 @@ fn round(arguments: &[Value]) -> Result<Value, Error> {
             return Err(Error::run(Error::ARGUMENT, "InvalidArgumentValue", message));
         }
     };
-    Ok(Value::Float(rounded / scale))
+    let rounded: f64 = format!("{}e{}", kept + u64::from(goes_away), -places).parse().unwrap_or(number);
+    Ok(Value::Float(rounded.copysign(number) + 0.0))
+}
+
+/// A number's digits up to a decimal place, and how the others compare with a half. `None`: there are no others.
+fn cut(number: f64, places: i64) -> Option<(u64, Ordering)> {
+    let text = format!("{number:e}").replace('.', "");
+    let (digits, exponent) = text.split_once('e').filter(|_| number != 0.0)?;
+    let Ok(count) = usize::try_from(exponent.parse::<i64>().ok()? + 1 + places) else {
+        return Some((0, Ordering::Less));
+    };
+    let (kept, rest) = digits.split_at_checked(count).filter(|(_, rest)| !rest.is_empty())?;
+    Some((kept.parse().unwrap_or(0), rest.cmp("5")))
 }
