@@ -50,7 +50,7 @@ pub(super) struct NodeArgs {
     /// The node's failure domain: a rack, a building, a region. Replicas are spread over zones.
     #[arg(long, value_name = "NAME")]
     pub(super) zone: Option<String>,
-    /// Joins the cluster of --peers as a node that votes and holds no data: the third vote beside two copies.
+    /// Joins the cluster of --peers as a node that votes and holds no data: the third vote beside two replicas.
     #[arg(long)]
     pub(super) tie_breaker: bool,
     /// Holds the cluster's feature level at N, so that nodes can go back to an earlier version of the program [default:

@@ -35,6 +35,7 @@ mod restore;
 mod serve;
 mod settings;
 mod status;
+mod stopped;
 mod user;
 mod verify;
 
@@ -56,7 +57,10 @@ fn run_all(arguments: Vec<OsString>) -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return refuse_arguments(&error),
     };
-    let outcome = runtime()
+    let advice = arguments.command.as_ref().and_then(stopped::advice);
+    let outcome = advice
+        .map_or(Ok(()), stopped::say_when)
+        .and_then(|()| runtime())
         .map_err(|error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}")))
         .and_then(|runtime| runtime.block_on(dispatch(arguments)));
     match outcome {

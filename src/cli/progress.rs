@@ -7,11 +7,16 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use tokio::time::Instant;
 
 use super::output;
 
 /// Plain lines a run prints at most, beside the last.
 const PLAIN_LINES: u64 = 10;
+/// So many steps take a while, whatever they are.
+const MANY: u64 = 1000;
+/// What takes less says nothing.
+const A_WHILE: Duration = Duration::from_secs(2);
 
 /// Counts towards a known total.
 #[derive(Debug)]
@@ -20,22 +25,27 @@ pub(super) struct Progress {
     total: u64,
     done: AtomicU64,
     bar: Option<ProgressBar>,
+    began: Instant,
 }
 
 impl Progress {
     pub(super) fn new(what: impl Into<String>, total: u64) -> Self {
         let what = what.into();
         let bar = io::stderr().is_terminal().then(|| bar(what.clone(), total));
-        Self { what, total, done: AtomicU64::new(0), bar }
+        Self { what, total, done: AtomicU64::new(0), bar, began: Instant::now() }
     }
 
     pub(super) fn one_more(&self) {
         let done = self.done.fetch_add(1, Ordering::Relaxed) + 1;
         match &self.bar {
             // The bar draws at its own pace; telling it each time would cost more than the operation.
-            Some(bar) if done.is_multiple_of(64) || done == self.total => bar.set_position(done),
+            Some(bar) if done.is_multiple_of(64) || self.total < MANY || done == self.total => {
+                bar.set_position(done);
+            }
             Some(_) => {}
-            None if done.is_multiple_of((self.total / PLAIN_LINES).max(1)) && self.total >= 1000 => {
+            None if done.is_multiple_of((self.total / PLAIN_LINES).max(1))
+                && (self.total >= MANY || self.began.elapsed() >= A_WHILE) =>
+            {
                 output::message(&format!("{}: {done} of {}", self.what, self.total));
             }
             None => {}
@@ -81,12 +91,12 @@ impl Drop for Progress {
 pub(super) struct Count {
     what: &'static str,
     done: u64,
-    told: tokio::time::Instant,
+    told: Instant,
 }
 
 impl Count {
     pub(super) fn new(what: &'static str) -> Self {
-        Self { what, done: 0, told: tokio::time::Instant::now() }
+        Self { what, done: 0, told: Instant::now() }
     }
 
     pub(super) fn one_more(&mut self) {
@@ -95,8 +105,8 @@ impl Count {
 
     pub(super) fn add(&mut self, more: usize) {
         self.done += more as u64;
-        if self.told.elapsed() >= Duration::from_secs(2) {
-            self.told = tokio::time::Instant::now();
+        if self.told.elapsed() >= A_WHILE {
+            self.told = Instant::now();
             output::message(&format!("{}: {} so far", self.what, self.done));
         }
     }

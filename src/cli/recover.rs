@@ -41,6 +41,7 @@ pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
 
 /// The plan is data; what it says is also told in a few lines.
 fn plan(directories: &[PathBuf]) -> Result<ExitCode, ClusterError> {
+    output::message("reading the logs and graphs of the data directories …");
     let plan = recover::plan(directories)?;
     let json = serde_json::to_string(&plan).expect("texts and numbers always become JSON");
     output::line(&json)?;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use super::{args::VerifyArgs, connect::connect, output};
+use super::{args::VerifyArgs, connect::connect, output, progress::Progress};
 use crate::{
     client::{Client, v1},
     error::{ClusterError, ErrorCode, ExitStatus},
@@ -169,7 +169,7 @@ pub(super) async fn verify(client: &Client) -> Result<Verdict, ClusterError> {
         first_difference: None,
         not_compared: NotCompared::default(),
     };
-    let mut absent = Absent::default();
+    let (mut absent, progress) = (Absent::default(), Progress::new("verify", verdict.partitions as u64));
     for partition in &cluster.partitions {
         let comparison = Comparison {
             client,
@@ -181,6 +181,7 @@ pub(super) async fn verify(client: &Client) -> Result<Verdict, ClusterError> {
         if verdict.first_difference.is_some() {
             break;
         }
+        progress.one_more();
     }
     Ok(verdict)
 }

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, io::Write};
 
 use super::{Line, Names};
 use crate::{
-    cli::{files::spool::Spool, output},
+    cli::{
+        files::{formula, spool::Spool},
+        output,
+    },
     error::ClusterError,
     graph::{Kind, Value, json},
 };
@@ -74,9 +77,7 @@ impl Table {
 
 /// A text that no spreadsheet runs, and that comes back as it is.
 fn cell(text: &str) -> String {
-    let is_risky =
-        text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r', '\'']);
-    let text = if is_risky { format!("'{text}") } else { text.to_owned() };
+    let text = formula::guard(text);
     let is_plain =
         !text.is_empty() && text.trim() == text && !text.contains([',', ';', '|', '\t', '"', '\r', '\n']);
     if is_plain { text } else { format!("\"{}\"", text.replace('"', "\"\"")) }

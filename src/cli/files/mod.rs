@@ -1,5 +1,6 @@
 //! Files as people save them, and temporary ones that keep the memory flat.
 
+pub(super) mod formula;
 pub(super) mod rows;
 pub(super) mod spool;
 pub(super) mod text;

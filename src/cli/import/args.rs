@@ -1,6 +1,6 @@
 //! The command line of `import`.
 
-use std::path::PathBuf;
+use std::{cell::Cell, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 
@@ -54,12 +54,15 @@ pub(super) struct Options {
     /// What to do where an edge names a node that is nowhere [default: create for edge lists, else refuse].
     #[arg(long, value_enum, value_name = "WHAT")]
     pub(super) missing_nodes: Option<Missing>,
-    /// What stands before the fraction of a number in CSV [default: told by the numbers].
+    /// What stands before the fraction of a number in CSV and edge lists [default: told by the numbers].
     #[arg(long, value_enum, value_name = "SIGN")]
     pub(super) decimal: Option<Decimal>,
     /// The files' encoding, like windows-1251 or shift_jis [default: told by content].
     #[arg(long, value_name = "NAME")]
     pub(super) encoding: Option<String>,
+    /// Which of the columns that flags name a file has had, once any was looked at for them.
+    #[arg(skip)]
+    pub(super) met: Cell<Option<[bool; 4]>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -43,19 +43,12 @@ use crate::{
 
 /// Reads of single entities at a time.
 const IN_FLIGHT: usize = 64;
-const GO_ON: &str = "what is written stays, and the same command resumes behind it";
+pub(super) const GO_ON: &str = "what is written stays, and the same command resumes behind it";
 
 pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
     let mut load = formats::read_all(&args.files, &args.options)?;
     let client = connect(args.connect).await?;
-    let report = tokio::select! {
-        biased;
-        report = import(&client, &mut load, &args.options) => report?,
-        Ok(()) = tokio::signal::ctrl_c() => {
-            output::message(&format!("stopped: {GO_ON}"));
-            return Ok(ExitCode::from(130));
-        }
-    };
+    let report = import(&client, &mut load, &args.options).await?;
     let Report { nodes, edges, acknowledged, seconds, fsyncs } = report;
     let per_second = if seconds > 0.0 { acknowledged as f64 / seconds } else { 0.0 };
     let (operations, skipped) =

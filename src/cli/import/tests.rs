@@ -101,6 +101,43 @@ fn the_files_of_neo4j_have_types_spaces_and_headers_of_their_own() {
 }
 
 #[test]
+fn options_in_a_header_of_neo4j_count() {
+    let file = "id:ID{label:Person}|n:ID{id-type:long}|at:datetime{timezone:+01:00}|p:point{crs:WGS-84}\n\
+                a|1|2020-01-01T10:00|{x:1,y:2}\nb|2|2020-01-01T10:00Z|{x:1,y:2,crs:cartesian}";
+    let expected = [
+        r#"a:1 {"at":"2020-01-01T10:00+01:00","id":"a","n":1,"p":[4326,1.0,2.0]} Person datetime point"#,
+        r#"b:2 {"at":"2020-01-01T10:00Z","id":"b","n":2,"p":[7203,1.0,2.0]} Person datetime point"#,
+    ];
+    assert_eq!(read("t.csv", file), expected.join(" | "));
+}
+
+#[test]
+fn a_row_is_not_taken_for_the_header_that_an_earlier_file_gave() {
+    for rows in [&b"1,ID\n2,x"[..], b"2,x\n1,ID"] {
+        let graph = shown(&[("head.csv", b":ID,state"), ("rows.csv", rows)], &Options::default());
+        assert!(graph.contains(r#"1 {"state":"ID"}"#) && graph.contains(r#"2 {"state":"x"}"#), "{graph}");
+    }
+    let own = shown(&[("none.csv", b"id,name"), ("rows.csv", b"id,title\n1,x")], &Options::default());
+    assert_eq!(own, r#"1 {"id":1,"title":"x"}"#);
+    let options = Options { missing_nodes: Some(Missing::Create), ..Options::default() };
+    let edges = shown(&[("none.csv", b":ID,name"), ("rows.csv", b"Roads\nsource,target\n1,1")], &options);
+    assert_eq!(edges, r#"1 {"id":1} | 1-RELATED_TO->1 {}"#);
+}
+
+#[test]
+fn flags_are_heeded_or_refused() {
+    let files: [(&str, &[u8]); 2] = [("n.csv", b"id\n1"), ("e.csv", b"id,source,target,kind\n7,1,1,K")];
+    let typed = |name: &str| Options { type_column: Some(name.into()), ..Options::default() };
+    assert_eq!(shown(&files, &typed("kind")), r#"1 {"id":1} | 1-K->1 {"id":7}"#);
+    for options in [typed("typo"), Options { to: Some("typo".into()), ..Options::default() }] {
+        let refusal = loaded(&files, &options).err().expect("it is refused").to_string();
+        assert!(refusal.contains("no file has the column \"typo\""), "{refusal}");
+    }
+    let points = Options { decimal: Some(args::Decimal::Point), ..Options::default() };
+    assert!(shown(&[("e.txt", b"0 1 1,234")], &points).ends_with(r#"{"weight":1234}"#));
+}
+
+#[test]
 fn edge_lists_bring_their_nodes_and_graphml_its_defaults() {
     for text in [
         "# From\tTo\n0\t1\t2.5\n",
@@ -171,6 +208,7 @@ fn what_is_wrong_is_named_with_its_place() {
         (br#"{"node":"a","properties":{"x":"19841011"},"types":{"x":"date"}}"#, "is no date"),
         (b":ID,n:int\n1,x", "line 2: \"n\": \"x\" is no integer"),
         (b":ID,n:itn\n1,x", "\"n:itn\" is unknown"),
+        (b":ID,n:int{unit:m}\n1,2", "the option unit"),
         (b"name,age\nAnn,3", "--key"),
         (b"\x1f\x8b\x08", "gzip"),
         (b"digraph g { a -> b }", "Graphviz"),

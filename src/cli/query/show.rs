@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::{super::output::columns, QueryOutput};
 use crate::{
+    cli::files::formula,
     client::{Part, v1},
     graph::Cid,
     query::{Map, Value, temporal},
@@ -111,10 +112,9 @@ fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::Integer(_) | Value::Float(_) => text,
-        _ if text.trim_start_matches([' ', '\n']).starts_with(['=', '+', '-', '@', '\t', '\r']) => {
-            format!("'{text}")
-        }
-        _ => text,
+        // Nothing reads it back, so it needs no second one.
+        _ if text.starts_with('\'') => formula::guard(&text).split_off(1),
+        _ => formula::guard(&text),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Edge lists: two keys a line, then perhaps a weight or a type, and a time. Their nodes are made as needed.
 
-use super::{Content, Load, Options};
+use super::{Content, Load, Options, cells::digits};
 use crate::{
     cli::files::{text::Text, wrong},
     error::ClusterError,
@@ -90,8 +90,9 @@ pub(super) fn read(text: &Text, options: &Options, load: &mut Load) -> Result<()
             content.properties = canonical_properties(json::properties_from_json(properties)?)?;
         }
         for word in rest {
-            let value =
-                word.parse().map(Value::Int).or_else(|_| word.replace(',', ".").parse().map(Value::Float));
+            let number =
+                options.decimal.and_then(|sign| digits(word, sign)).unwrap_or_else(|| word.replace(',', "."));
+            let value = number.parse().map(Value::Int).or_else(|_| number.parse().map(Value::Float));
             match value {
                 Err(_) if word.is_empty() => _ = names.next(),
                 Err(_) if kind.is_none() => kind = Some((*word).to_owned()),

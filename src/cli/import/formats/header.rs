@@ -1,8 +1,11 @@
 //! Finding the header of a table, and what its columns mean.
 
+use std::borrow::Cow;
+
 use super::{Options, Shape, cells::Type};
 use crate::{
     cli::files::{
+        formula,
         rows::{Row, Rows, SEPARATORS},
         wrong,
     },
@@ -31,6 +34,8 @@ pub(super) struct Column {
     pub(super) holds: Option<Type>,
     /// That of its keys.
     pub(super) space: Option<String>,
+    /// What stands in braces: names in small letters, and values.
+    options: Vec<(String, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +69,14 @@ impl Header {
                 && column.holds.is_none()
                 && column.name.contains(':')
         };
+        if let Some((column, option)) =
+            header.columns.iter().find_map(|column| Some((column, column.unknown_option()?)))
+        {
+            return Some(Err(wrong(format!(
+                "line {}: column {:?} cannot have the option {option}: remove it, or write what it says into the cells",
+                header.line, column.name
+            ))));
+        }
         Some(match header.columns.iter().find(is_unknown) {
             Some(column) => Err(wrong(format!(
                 "line {}: the type of column {:?} is unknown: write :string behind it for a text",
@@ -73,10 +86,20 @@ impl Header {
         })
     }
 
+    /// Whether what was found in the file behind this header, which has no rows, is a header too and no row with a cell like `ID`.
+    pub(super) fn gives_way_to(&self, found: &Self) -> bool {
+        let key = |header: &Self| header.columns.iter().position(|column| column.role == Role::Key);
+        // No row names two ends, has `id` for its key, or has other columns.
+        found.is_typed
+            || key(found).is_none()
+            || key(found) == key(self)
+            || found.columns.len() != self.columns.len()
+    }
+
     fn of(row: &Row, separator: u8, options: &Options) -> Option<Self> {
         let is_guarded = row.cells.iter().any(|cell| cell.text == ":KEY");
         let column = |text: &str| {
-            Column::of(if is_guarded { text.strip_prefix('\'').unwrap_or(text) } else { text.trim() })
+            Column::of(&if is_guarded { formula::unguard(text) } else { text.trim().to_owned() })
         };
         let mut columns: Vec<Column> = row.cells.iter().map(|cell| column(&cell.text)).collect();
         let has = |role| columns.iter().any(|column| column.role == role);
@@ -97,9 +120,22 @@ impl Header {
 }
 
 impl Column {
-    /// `name`, `name:type`, `name:ID(space)`, with options in braces that say nothing here.
+    /// `name`, `name:type`, `name:ID(space)`, with options in braces.
     fn of(text: &str) -> Self {
-        let plain = Self { name: text.to_owned(), role: Role::Property, holds: None, space: None };
+        let plain = Self {
+            name: text.to_owned(),
+            role: Role::Property,
+            holds: None,
+            space: None,
+            options: Vec::new(),
+        };
+        let (text, options) =
+            text.strip_suffix('}').and_then(|text| text.rsplit_once('{')).unwrap_or((text, ""));
+        let option = |option: &str| {
+            let (name, value) = option.split_once(':').unwrap_or((option, ""));
+            (name.trim().to_lowercase(), value.trim().trim_matches(['\'', '"']).to_owned())
+        };
+        let options: Vec<_> = options.split_terminator(',').map(option).collect();
         let text = match text {
             // APOC and Gremlin.
             "_id" => ":ID",
@@ -107,13 +143,16 @@ impl Column {
             "_start" => ":START_ID",
             "_end" => ":END_ID",
             "_type" => ":TYPE",
-            _ => text.strip_suffix('}').and_then(|text| text.rsplit_once('{')).map_or(text, |(text, _)| text),
+            _ => text,
         };
         let spaced = text.strip_suffix(')').and_then(|text| text.rsplit_once('('));
         let (text, space) = spaced.map_or((text, None), |(text, space)| (text, Some(space.to_owned())));
         let Some((name, kind)) = text.rsplit_once(':') else { return plain };
         let (role, holds) = match kind.to_lowercase().as_str() {
-            "id" => (Role::Key, None),
+            "id" => {
+                let named = options.iter().find(|(name, _)| name == "id-type");
+                (Role::Key, named.and_then(|(_, kind)| Type::named(&kind.to_lowercase())))
+            }
             "label" => return Self { role: Role::Labels, ..plain },
             "start_id" => (Role::From, None),
             "end_id" => (Role::To, None),
@@ -124,6 +163,39 @@ impl Column {
             kind if let Some(holds) = Type::named(kind) => (Role::Property, Some(holds)),
             _ => return plain,
         };
-        Self { name: name.to_owned(), role, holds, space }
+        Self { name: name.to_owned(), role, holds, space, options }
+    }
+
+    pub(super) fn option(&self, wanted: &str) -> Option<&str> {
+        self.options.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
+    /// One that would be left out without a word.
+    fn unknown_option(&self) -> Option<&str> {
+        let is_known = |name: &&str| match (*name, &self.holds) {
+            ("label", _) | ("id-type", Some(_)) => matches!(self.role, Role::Key | Role::From | Role::To),
+            ("id-type", None) => matches!(self.role, Role::From | Role::To),
+            ("crs", Some(Type::Point)) | ("timezone", Some(Type::Temporal("datetime" | "time"))) => true,
+            _ => false,
+        };
+        self.options.iter().map(|(name, _)| name.as_str()).find(|name| !is_known(name))
+    }
+
+    /// A cell with the zone or the system of the header, where it names none itself.
+    pub(super) fn completed<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        if let Some(zone) = self.option("timezone") {
+            let time = text.trim().split_once(['T', ' ']).map_or(text, |(_, time)| time);
+            return match zone.starts_with(['+', '-']) || zone == "Z" {
+                _ if time.contains(['Z', '+', '-', '[']) => text.into(),
+                true => format!("{}{zone}", text.trim()).into(),
+                false => format!("{}[{zone}]", text.trim()).into(),
+            };
+        }
+        match (self.option("crs"), text.trim_end().strip_suffix('}')) {
+            (Some(system), Some(members)) if !["crs", "srid"].iter().any(|name| members.contains(name)) => {
+                format!("{members}, crs: {system}}}").into()
+            }
+            _ => text.into(),
+        }
     }
 }

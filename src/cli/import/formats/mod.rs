@@ -62,6 +62,11 @@ pub(super) fn read_all(paths: &[PathBuf], options: &Options) -> Result<Load, Clu
         load.begin(name.clone());
         read(path, options, &mut lone, &mut load).map_err(at(name))?;
     }
+    if let Some((flag, name)) = options.unmet_column() {
+        return Err(wrong(format!(
+            "no file has the column {name:?} that {flag} names: correct it, or leave it out"
+        )));
+    }
     if load.names.count() == 0 {
         output::message("the files have no nodes and no edges");
     }
@@ -78,7 +83,10 @@ fn read(
     let text = Text::open(path, options.encoding.as_deref())?;
     let (head, ending) =
         (text.head()?, path.extension().unwrap_or_default().to_string_lossy().to_lowercase());
-    let header = Header::find(&head, options);
+    let is_own = |found: &Result<Header, _>| {
+        lone.as_ref().zip(found.as_ref().ok()).is_none_or(|(lone, found)| lone.gives_way_to(found))
+    };
+    let header = Header::find(&head, options).filter(is_own);
     let format =
         options.format.map_or_else(|| format_of(&head, &ending, header.is_some() || lone.is_some()), Ok)?;
     match (format, header) {
@@ -138,6 +146,22 @@ fn spaced(space: Option<&str>, key: &str) -> String {
 }
 
 impl Options {
+    fn named_columns(&self) -> [(&'static str, Option<&str>); 4] {
+        [
+            ("--key", &self.key),
+            ("--from", &self.from),
+            ("--to", &self.to),
+            ("--type-column", &self.type_column),
+        ]
+        .map(|(flag, name)| (flag, name.as_deref()))
+    }
+
+    /// A flag, and the column that it names in vain.
+    fn unmet_column(&self) -> Option<(&'static str, &str)> {
+        let mut named = self.named_columns().into_iter().zip(self.met.get()?);
+        named.find_map(|((flag, name), is_met)| Some((flag, name.filter(|_| !is_met)?)))
+    }
+
     /// What a row or an object with these names is.
     fn shape(&self, names: &[&str]) -> Option<Shape> {
         let place = |wanted: &str| {
@@ -147,6 +171,9 @@ impl Options {
         let find = |given: &Option<String>, usual: &[&str]| {
             given.as_deref().map_or_else(|| usual.iter().find_map(|name| place(name)), place)
         };
+        let met = self.named_columns().map(|(_, name)| name.and_then(place).is_some());
+        let before = self.met.get().unwrap_or_default();
+        self.met.set(Some(std::array::from_fn(|nth| met[nth] || before[nth])));
         let key = find(&self.key, &["id", "key", "~id"]);
         let from = find(&self.from, &["source", "from", "src", "source_id", "from_id", "~from"]);
         let to = find(&self.to, &["target", "to", "dst", "target_id", "to_id", "~to"]);

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     cli::{
         files::{
-            at,
+            at, formula,
             rows::{Row, Rows},
             text::Text,
             wrong,
@@ -197,7 +197,8 @@ impl Table<'_> {
             {
                 continue;
             }
-            let text = text.strip_prefix('\'').filter(|_| *is_guarded).unwrap_or(text);
+            let unguarded = (*is_guarded && text.contains('\'')).then(|| formula::unguard(text));
+            let text = &*column.completed(unguarded.as_deref().unwrap_or(text));
             // Several columns make one key.
             let join =
                 |before: Option<String>| Some(spaced(before.as_deref().or(column.space.as_deref()), text));
@@ -208,6 +209,7 @@ impl Table<'_> {
                 Role::Property => holds.put(&column.name, text, self.decimal, &mut content)?,
                 Role::Key => {
                     key = join(key);
+                    content.marks.labels.extend(column.option("label").map(str::to_owned));
                     if !column.name.is_empty() {
                         holds.put(&column.name, text, self.decimal, &mut content)?;
                     }

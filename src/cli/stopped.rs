@@ -1,0 +1,46 @@
+//! A long command that is stopped says how to go on.
+
+use std::{io, thread};
+
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{
+    args::{Command, MemberCommand},
+    import, output,
+};
+
+/// What to say of a command that ends half way. Nothing where it is short, or sees to that itself.
+pub(super) fn advice(command: &Command) -> Option<&'static str> {
+    Some(match command {
+        Command::Import(_) => import::GO_ON,
+        Command::Export(_) | Command::Find(_) => "the output is incomplete, and the same command begins anew",
+        Command::Backup(_) | Command::Restore(_) | Command::Recover { .. } => {
+            "what is written is of no use yet, and the same command begins anew"
+        }
+        Command::Verify(_) => "not all replicas are compared, and the same command begins anew",
+        Command::Member { command: MemberCommand::List(_) } => return None,
+        Command::Member { .. } => "a change that was accepted goes on, and `member list` shows how far it is",
+        _ => return None,
+    })
+}
+
+/// Ends the program at ctrl-c and SIGTERM, with the status that a shell shows for them. A thread of its own waits for them, because
+/// commands that read files do not let the runtime look.
+#[expect(clippy::disallowed_methods, reason = "these commands are safe to kill at any moment")]
+pub(super) fn say_when(advice: &'static str) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let (mut interrupt, mut terminate) = {
+        let _within = runtime.enter();
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
+    };
+    let stop = Box::pin(async move {
+        let kind = tokio::select! {
+            biased;
+            _ = interrupt.recv() => SignalKind::interrupt(),
+            _ = terminate.recv() => SignalKind::terminate(),
+        };
+        output::message(&format!("stopped: {advice}"));
+        std::process::exit(128 + kind.as_raw_value())
+    });
+    thread::Builder::new().name("signals".to_owned()).spawn(move || runtime.block_on(stop)).map(drop)
+}
