@@ -71,20 +71,23 @@ pub(crate) enum Holder {
 #[cfg_attr(madsim, expect(dead_code, reason = "simulated clients have the certificates of nodes"))]
 pub(crate) fn holder(certificate: &[u8]) -> Option<Holder> {
     let parts = items(&field(certificate, SUBJECT)?)?;
-    let attribute = |wanted: [u64; 4]| {
-        parts.iter().find_map(|part| {
-            let pairs = yasna::parse_der(part, |set| set.collect_set_of(|pair| pair.read_der())).ok()?;
-            let pair = items(pairs.first()?)?;
+    let pairs = parts
+        .iter()
+        .filter_map(|part| yasna::parse_der(part, |set| set.collect_set_of(|pair| pair.read_der())).ok());
+    let pairs: Vec<_> = pairs.flatten().filter_map(|pair| items(&pair)).collect();
+    let attributes = |wanted: [u64; 4]| {
+        pairs.iter().filter_map(move |pair| {
             let kind = yasna::parse_der(pair.first()?, |kind| kind.read_oid()).ok()?;
             let value = yasna::parse_der(pair.get(1)?, |value| value.read_tagged_der()).ok()?;
             value.as_str().filter(|_| *kind.components() == wanted).map(str::to_owned)
         })
     };
-    match attribute(UNIT)?.as_str() {
-        USERS_UNIT => Some(attribute(COMMON_NAME).map_or(Holder::Client, Holder::User)),
+    // Other tools name several units.
+    attributes(UNIT).find_map(|unit| match unit.as_str() {
+        USERS_UNIT => Some(attributes(COMMON_NAME).next().map_or(Holder::Client, Holder::User)),
         CLIENTS_UNIT => Some(Holder::Client),
         _ => None,
-    }
+    })
 }
 
 fn field(certificate: &[u8], place: usize) -> Option<Vec<u8>> {
@@ -99,6 +102,16 @@ fn items(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clients_unit_counts_behind_others() {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CustomDnType(UNIT.to_vec()), "Engineering");
+        let key = rcgen::KeyPair::generate().unwrap();
+        assert!(holder(params.self_signed(&key).unwrap().der()).is_none());
+        params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, CLIENTS_UNIT);
+        assert!(matches!(holder(params.self_signed(&key).unwrap().der()), Some(Holder::Client)));
+    }
 
     #[test]
     fn the_last_tenth_of_a_life_is_warned_of() {

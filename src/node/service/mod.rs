@@ -435,7 +435,12 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Response<Self::BackupPartitionStream>, Status> {
-        answer(self.do_backup_partition(request.into_inner()).await)
+        let pass = Pass::of(&request);
+        answer(
+            self.do_backup_partition(request.into_inner())
+                .await
+                .map(|parts| self.while_admitted(pass, parts)),
+        )
     }
 
     async fn verify_scan(
