@@ -12,8 +12,9 @@ use kotoba_db_cluster::{
 use tokio::time::timeout;
 
 use crate::{
+    command::run,
     harness::{Cluster, Group, PATIENCE, eventually, rows, service},
-    load::{count_to, counter_named, seq_of},
+    load::{Load, count_to, counter_named, seq_of},
     metrics::{scrape, series},
 };
 
@@ -180,6 +181,39 @@ async fn entries_lost_on_two_of_three_nodes_come_back_from_whoever_has_them() {
     cluster.finish();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
+    let mut cluster = start_keeping().await;
+    let client = cluster.client(Duration::from_secs(30)).await;
+    let imported = cluster.import_graph().await;
+    client.execute(counter_named(MARK), None).await.expect("a serving cluster");
+    let load = Load::start(&cluster, 4, 2).await;
+    load.until_more(None, 50).await;
+    // A node that stops writes its rows to a table.
+    assert_eq!(cluster.terminate(0).await, 0);
+    load.until_more(None, 20).await;
+    cluster.kill(1);
+    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"));
+    flip_a_byte_of(MARK, &cluster.nodes[1].data_dir.join("wal"));
+    (0..2).for_each(|node| cluster.launch(node));
+    load.until_more(None, 20).await;
+    eventually("a replaced replica", PATIENCE, async || {
+        // Damage is met by whoever reads.
+        run(&["export", "--endpoints", &cluster.nodes[0].address]).await;
+        (replaced(&cluster, 0) > 0).then_some(()).ok_or("none".to_owned())
+    })
+    .await;
+    load.until_more(None, 20).await;
+    let ledgers = load.stop().await;
+    for node in 0..3 {
+        cluster.until_caught_up(node).await;
+    }
+    assert!(cluster.log_of(1).contains("has lost what is in these entries"), "it met the damage");
+    cluster.check_all(&ledgers).await;
+    assert!(imported.is_subset(&cluster.export().await));
+    cluster.finish();
+}
+
 /// Without the only node that still has it, an entry stays lost: the partition waits, and both say which one it is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
@@ -207,7 +241,10 @@ async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
             let own = status.nodes.iter().find(|row| row.id == cluster.nodes[node].id).ok_or("no member")?;
             let row = rows(own).find(|(group, _)| *group == Some(counter.partition.0)).ok_or("no replica")?.1;
             let (_, entries) = row.fault.split_once(lacks).ok_or_else(|| format!("{row:?}"))?;
-            assert_eq!(entries, counter.index.to_string());
+            assert!(
+                entries.starts_with(&format!("{} (", counter.index)) && entries.contains("recover"),
+                "{entries}"
+            );
             Ok(())
         })
         .await;
@@ -290,6 +327,17 @@ pub(crate) fn flip_a_byte_of(text: &str, wal: &Path) {
         }
     }
     assert!(flipped > 0, "the entry is in the log");
+}
+
+/// Flips bits all over the second quarter of a directory's largest file.
+fn flip_bytes_of_the_largest(directory: &Path) {
+    let files =
+        fs::read_dir(directory).expect("a directory of ours").map(|file| file.expect("a file").path());
+    let largest =
+        files.max_by_key(|path| fs::metadata(path).expect("a file").len()).expect("there is a file");
+    let mut bytes = fs::read(&largest).expect("a file of ours");
+    (bytes.len() / 4..bytes.len() / 2).step_by(500).for_each(|at| bytes[at] ^= 1);
+    fs::write(largest, bytes).expect("a file of ours");
 }
 
 /// Takes away the file that a log was written to last.

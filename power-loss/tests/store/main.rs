@@ -97,8 +97,13 @@ struct Losses {
     faults: Mutex<Vec<String>>,
 }
 
-/// Whether a store that lost power is as it should be. `least` is a commit that was durable by then.
-fn check<S: GraphStore>(seed: u64, least: u64, opened: Result<S, StoreError>) -> Result<(), String> {
+/// Whether a store that lost power is as it should be. `least` is a commit that was durable by then, and a log has those up
+/// to `acknowledged`.
+fn check<S: GraphStore>(
+    seed: u64,
+    [least, acknowledged]: [u64; 2],
+    opened: Result<S, StoreError>,
+) -> Result<(), String> {
     let store = opened.map_err(|error| error.to_string())?;
     let found = rows(&store)?;
     let number =
@@ -116,9 +121,11 @@ fn check<S: GraphStore>(seed: u64, least: u64, opened: Result<S, StoreError>) ->
     if !as_expected && found != expected {
         return Err(format!("the store is not as it was behind commit {number}"));
     }
-    // It goes on from there.
-    write(&store, seed, number + 1);
-    apply(&mut expected, seed, number + 1);
+    // Whoever has a log applies the rest again.
+    for later in number + 1..=acknowledged.max(number + 1) {
+        write(&store, seed, later);
+        apply(&mut expected, seed, later);
+    }
     let goes_on = rows(&store)? == expected;
     goes_on.then_some(()).ok_or_else(|| format!("the store does not go on behind commit {number}"))
 }
@@ -126,10 +133,14 @@ fn check<S: GraphStore>(seed: u64, least: u64, opened: Result<S, StoreError>) ->
 /// Runs a store, and opens what is left of it after each loss of power.
 fn lose_power<S: GraphStore>(seed: u64, one_in: u32, open: fn(&Path) -> Result<S, StoreError>) -> Losses {
     let losses = Arc::new(Losses::default());
-    let (told, durable) = (Arc::clone(&losses), Arc::new(AtomicU64::new(0)));
-    let known = Arc::clone(&durable);
+    let (told, known) = (Arc::clone(&losses), Arc::new([0; 2].map(AtomicU64::new)));
+    let [durable, acknowledged] = &*Arc::clone(&known);
     // Called by the system's flush, through which no panic may pass.
-    let look = move |left: &Path| match check(seed, known.load(SeqCst), open(left)) {
+    let look = move |left: &Path| match check(
+        seed,
+        known.each_ref().map(|commit| commit.load(SeqCst)),
+        open(left),
+    ) {
         Ok(()) => {
             told.sound.fetch_add(1, SeqCst);
         }
@@ -139,6 +150,7 @@ fn lose_power<S: GraphStore>(seed: u64, one_in: u32, open: fn(&Path) -> Result<S
     disk::watch(directory.path(), seed, one_in, look, || {
         let store = open(directory.path()).expect("the directory is usable");
         for number in 1..=COMMITS {
+            acknowledged.store(number, SeqCst);
             write(&store, seed, number);
             if number % 64 == 0 {
                 store.persist().expect("the disk works");

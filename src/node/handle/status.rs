@@ -33,7 +33,8 @@ impl GroupFault {
             })
             .collect();
         let what = format!(
-            "its log has lost what is in these entries, and asks the other members for it: {}",
+            "its log has lost what is in these entries, and asks the other members for it: {} (if none has it, `kotoba-cluster \
+             recover` goes on without)",
             runs.join(", ")
         );
         (!lacking.is_empty()).then(|| Self::new(ErrorCode::DataDirDamaged, what))
