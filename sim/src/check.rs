@@ -71,6 +71,11 @@ pub mod sessions;
 pub mod state_machine_safety;
 pub mod stickiness;
 pub mod transfer;
+/// [`pre_vote`] by its name in release 0.1.
+#[doc(hidden)]
+pub mod trial {
+    pub use super::pre_vote::{PreVote as Trial, asked, calls_upon, encouraged, heeds, told_of_end};
+}
 pub mod vote_quorum;
 
 use std::fmt;
@@ -150,6 +155,13 @@ pub enum Check {
     Atomicity,
     /// One serial order explains what transactions saw.
     Serializability,
+}
+
+impl Check {
+    /// [`Check::PreVote`] by its name in release 0.1.
+    #[doc(hidden)]
+    #[expect(non_upper_case_globals, reason = "it stands in for a variant")]
+    pub const Trial: Self = Self::PreVote;
 }
 
 impl fmt::Display for Check {
