@@ -61,7 +61,7 @@ mod runtime;
 #[cfg(all(feature = "disk", madsim))]
 pub mod runtime;
 pub mod storage;
-// Its interface may still change: the graph does not use it yet.
+// Public for the simulator. Its interface may still change.
 #[doc(hidden)]
 pub mod txn;
 #[cfg(feature = "node")]

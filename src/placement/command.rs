@@ -205,7 +205,7 @@ impl fmt::Display for MetaRefusal {
             Self::TooFewVoters { voters, possible } => {
                 return write!(f, "the group would have {voters} voters of {possible} it could have");
             }
-            Self::Misplaced => "a node is named twice, has another duty, or would be left out",
+            Self::Misplaced => "a node is named twice, has another role, or would be left out",
             Self::StillNeeded { groups } => {
                 return write!(f, "the node is not to leave, or still takes part in groups: {groups}");
             }

@@ -566,7 +566,7 @@ impl Keeper {
         let hooks = WalHooks::new(move |event| match event {
             WalEvent::Completed(completion) => {
                 let failed = |error: WriteError| {
-                    let what = format!("the log of writes that wait cannot be written: {error}");
+                    let what = format!("the log of queued writes cannot be written: {error}");
                     ClusterError::new(ErrorCode::DiskFailed, what)
                 };
                 // A keeper that is gone needs no answer.
@@ -587,7 +587,7 @@ impl Keeper {
         if let Some(log) = self.log.take()
             && let Err(error) = log.close().await
         {
-            tracing::warn!("the log of writes that wait was not closed: {error}");
+            tracing::warn!("the log of queued writes was not closed: {error}");
         }
         while let Ok((tags, result)) = self.written.1.try_recv() {
             self.on_written(&tags, &result);

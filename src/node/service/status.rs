@@ -98,7 +98,7 @@ impl Services {
         }
         if is_tie_breaker && node.partitions.is_empty() {
             node.warnings.push(
-                "this tie-breaker votes in no partition: one is used where there are two copies".into(),
+                "this tie-breaker votes in no partition: one is used where there are two replicas".into(),
             );
         }
         let leader = coordinator.routing.leader(GroupId::META);
