@@ -69,13 +69,13 @@ def running(commands):
 
 
 @contextlib.contextmanager
-def kotoba(program, nodes, port):
-    """Nodes with default settings. They take two ports each."""
+def kotoba(program, nodes, port, flags=()):
+    """Nodes with default settings, but for the flags. They take two ports each."""
     addresses = [f"127.0.0.1:{port + 2 * node + 1}" for node in range(nodes)]
     commands = []
     for node, address in enumerate(addresses):
         peers = ",".join(other for other in addresses if other != address)
-        command = [os.path.abspath(program), f"--node-id=n{node}", f"--address={address}"]
+        command = [os.path.abspath(program), f"--node-id=n{node}", f"--address={address}", *flags]
         command.append(f"--bolt-address=127.0.0.1:{port + 2 * node}")
         commands.append(command + ([f"--peers={peers}"] if peers else []))
     with running(commands) as processes:
