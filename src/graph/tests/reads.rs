@@ -233,3 +233,30 @@ fn a_search_looks_nothing_up_for_what_it_does_not_find() {
     let of_node = |view: &Counted| out_edges(view, GROUP, nodes[7], None, &all()).unwrap().items.len();
     assert_eq!(reads(&of_node), (1, 1, 1));
 }
+
+/// What is deleted counts as examined and is not looked up: a page ends in time, however little it finds.
+#[test]
+fn many_deletions_give_empty_pages_that_go_on() {
+    let mut bench = Bench::at_level(FeatureLevel::CURRENT);
+    let nodes: Vec<Cid> = (0..300).map(|n| bench.ok(create_node(&n.to_string())).cid).collect();
+    for pair in nodes.windows(2) {
+        bench.ok(create_edge(pair[0], "next", pair[1], 1));
+    }
+    for cid in nodes {
+        bench.ok(GraphOperation::DeleteNode { cid });
+    }
+    for is_search in [false, true] {
+        let (mut pages, mut after) = (0, None);
+        while pages == 0 || after.is_some() {
+            let view = Counted { store: bench.store.clone(), ..Counted::default() };
+            let page = Page { after, examine: 50, ..all() };
+            let page = match is_search {
+                true => by_property(&view, GROUP, "name", &Value::from("77"), &page).unwrap(),
+                false => read::living_of_kind(&view, GROUP, None, &page).unwrap(),
+            };
+            assert!(page.items.is_empty() && view.gets.get() <= 1, "{page:?}, {:?}", view.gets);
+            (pages, after) = (pages + 1, page.resume);
+        }
+        assert!((12..=13).contains(&pages), "{pages} pages for 599 entities");
+    }
+}
