@@ -88,8 +88,12 @@ with Nodes(options) as nodes:
     for _ in range(options.busy):
         clients.append(nodes.bench(1, options.seconds))
         idle.answer()
+    begun, told = time.monotonic(), 0
     while any(client.poll() is None for client in clients):
         idle.answer()
+        if time.monotonic() - begun >= told + 10:
+            told += 10
+            print(f"{told} s: {max(0, elections(nodes) - before)} lost leaders", file=sys.stderr)
         time.sleep(0.05)
     files = len(list((first / "fd").iterdir()))
     memory = int((first / "statm").read_text().split()[1]) * resource.getpagesize() >> 20
