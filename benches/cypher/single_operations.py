@@ -10,8 +10,8 @@ import time
 from servers import running
 
 
-def cost(program, client, port, seconds):
-    """Microseconds of all nodes for one write of a new cluster."""
+def cost(program, client, port, seconds, op):
+    """Microseconds of all nodes for one operation of a new cluster. Reads include the creation of the nodes that they read."""
     addresses = [f"127.0.0.1:{port + node}" for node in range(3)]
     node = lambda own: [program, f"--node-id=n{own[-5:]}", f"--address={own}", "--peers=" + ",".join(set(addresses) - {own})]
     with running(map(node, addresses)) as processes:
@@ -21,7 +21,7 @@ def cost(program, client, port, seconds):
         # Until leaders are elected and the feature level has risen.
         ask("bench", "--clients=1", "--seconds=2").check_returncode()
         before = used()
-        measured = ask("bench", "--clients=64", f"--seconds={seconds}")
+        measured = ask("bench", "--clients=64", f"--seconds={seconds}", f"--op={op}")
         measured.check_returncode()
         return (used() - before) * 1e6 / (json.loads(measured.stdout)["ops_per_s"] * seconds)
 
@@ -31,12 +31,13 @@ parser.add_argument("earlier", type=os.path.abspath)
 parser.add_argument("program", type=os.path.abspath)
 parser.add_argument("--pairs", type=int, default=20)
 parser.add_argument("--seconds", type=int, default=3)
+parser.add_argument("--op", choices=["put", "get"], default="put")
 parser.add_argument("--port", type=int, default=22400)
 options = parser.parse_args()
 ratios = []
 for pair in range(options.pairs):
     order = [options.earlier, options.program][:: 1 if pair % 2 else -1]
-    costs = {program: cost(program, options.earlier, options.port, options.seconds) for program in order}
+    costs = {program: cost(program, options.earlier, options.port, options.seconds, options.op) for program in order}
     ratios.append(costs[options.program] / costs[options.earlier])
     print(f"{costs[options.earlier]:.1f} µs, now {costs[options.program]:.1f}: {ratios[-1]:.3f}", flush=True)
 print("ratio: quartile {:.3f}, median {:.3f}, quartile {:.3f}".format(*statistics.quantiles(ratios)))
