@@ -36,6 +36,8 @@ struct Network {
     shared_batches: u64,
     /// Nodes that say and hear nothing.
     dead: BTreeSet<usize>,
+    /// Whether nodes look how late they are.
+    excuses: bool,
     /// Heartbeats between replicas.
     beats: u64,
     /// Heartbeat between nodes.
@@ -114,6 +116,9 @@ impl Network {
             return;
         }
         let now = Now { monotonic: Instant(self.now), wall: None };
+        if self.excuses {
+            self.nodes[at].excuse_lateness(now);
+        }
         self.nodes[at].handle(now, input);
         while let Some(output) = self.nodes[at].poll_output() {
             match output {
@@ -304,4 +309,42 @@ fn a_silent_leader_that_is_gone_from_a_living_node_is_missed_by_who_wants_to_rea
     network.handle((at + 1) % 3, NodeInput::Group { group, input: read });
     network.run(3 * SECOND);
     assert!(leads(&network, group).is_some(), "the two that are left have elected one of them");
+}
+
+/// Elections in the seconds after all nodes have stood still.
+fn elections_after_pause(hibernation: Option<Duration>, nanos: u64, excuses: bool) -> u64 {
+    let mut network = Network { excuses, ..Network::new(Timing { hibernation, ..Timing::default() }) };
+    network.run(10 * SECOND);
+    let before: u64 = network.won.values().sum();
+    network.now += nanos;
+    network.run(5 * SECOND);
+    assert!((0..GROUPS).all(|group| leads(&network, GroupId(group)).is_some()));
+    network.won.values().sum::<u64>() - before
+}
+
+#[test]
+fn a_pause_of_all_nodes_costs_no_leader() {
+    mutant::put_in();
+    assert!(elections_after_pause(None, SECOND, false) > 0, "it does without the excuse");
+    for hibernation in [None, Some(REST)] {
+        for tenths in [1, 2, 3, 4, 5, 6, 10, 30, 600] {
+            let elections = elections_after_pause(hibernation, tenths * SECOND / 10, true);
+            assert_eq!(elections, 0, "after {tenths} tenths of a second, hibernation {hibernation:?}");
+        }
+    }
+}
+
+#[test]
+fn nodes_that_are_late_again_and_again_replace_a_dead_leader() {
+    mutant::put_in();
+    let mut network = Network { excuses: true, ..Network::new(Timing::default()) };
+    network.run(10 * SECOND);
+    let dead = leads(&network, GroupId(0)).expect("it has a leader");
+    network.dead.insert(dead);
+    for _ in 0..20 {
+        network.now += SECOND / 4;
+        network.run(SECOND / 20);
+    }
+    let role = |node: &Node| node.replica(GroupId(0)).expect("all have it").role().role;
+    assert!((0..3).any(|at| at != dead && role(&network.nodes[at]) == RoleKind::Leader));
 }

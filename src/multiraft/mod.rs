@@ -8,6 +8,7 @@
 //! One group is stepped at a time, and nothing shared is touched before its step has returned: a
 //! violated invariant stops that group, not the node (see [`Node::quarantine_stepping`]).
 
+mod grace;
 mod pulse;
 mod routes;
 
@@ -21,6 +22,7 @@ use core::time::Duration;
 use crate::raft::{
     Body, GroupId, GroupMap, Input, Instant, Message, Now, Output, PeerId, Replica, ReplicaId, WriteToken,
 };
+use grace::Grace;
 use pulse::{Heard, Pulses};
 
 pub use pulse::Pulse;
@@ -108,6 +110,7 @@ pub struct Node {
     /// What is due for each peer, in the order of peers.
     beats: Vec<(PeerId, Vec<GroupMessage>)>,
     pulses: Pulses,
+    grace: Option<Grace>,
     /// Replicas of hibernating groups whose nodes are not known any more, so that nobody would miss them.
     unwatched: Vec<(GroupId, ReplicaId)>,
     stepping: Option<GroupId>,
@@ -195,7 +198,19 @@ impl Node {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let group = self.deadlines.first().map(|&(at, _)| at);
-        group.into_iter().chain(self.pulses.deadline()).min()
+        self.grace.map(|grace| grace.next).or(group).into_iter().chain(self.pulses.deadline()).min()
+    }
+
+    /// To be called when the embedder wakes up, before it hands over what has happened. Where [`Node::deadline`] is long past, the
+    /// node has stood still, and maybe its peers with it: for one election time-out it only sends heartbeats and listens, so that
+    /// a pause of the machine costs no leader. That is never prolonged. Returns whether it begins now.
+    pub fn excuse_lateness(&mut self, now: Now) -> bool {
+        let Some(due) = self.deadline().filter(|due| *due < now.monotonic && self.grace.is_none()) else {
+            return false;
+        };
+        let timing = self.groups().next().map(|(_, replica)| replica.timing());
+        self.grace = timing.and_then(|timing| Grace::of_late(timing, due, now.monotonic));
+        self.grace.is_some()
     }
 
     /// What was counted and dropped so far.
@@ -263,6 +278,11 @@ impl Node {
     }
 
     fn tick(&mut self, now: Now) {
+        self.grace = self.grace.and_then(|grace| grace.rest(now.monotonic));
+        if self.grace.is_some() {
+            let groups: Vec<_> = self.groups.keys().copied().collect();
+            return groups.into_iter().for_each(|group| self.advance(group, |replica| replica.speak_up(now)));
+        }
         // A step may set a deadline that is due again at once; those wait for the next tick.
         let due: Vec<_> = self
             .deadlines

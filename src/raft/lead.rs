@@ -129,6 +129,13 @@ impl Replica {
         }
     }
 
+    /// A heartbeat, where this replica leads and does not hibernate, without a look at any time-out.
+    pub(crate) fn speak_up(&mut self, now: Now) {
+        if !self.is_at_rest() {
+            self.start_round(now);
+        }
+    }
+
     /// Whether a majority was heard of within an election time-out (thesis, section 6.2), and the
     /// own disk answers.
     fn still_leads(&self, now: Now) -> bool {

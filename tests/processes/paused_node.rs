@@ -1,4 +1,4 @@
-//! A leader's process sleeps for longer than an election, and wakes up believing it still leads.
+//! Processes sleep for longer than an election, and wake up believing that they still lead.
 
 use std::{
     sync::{
@@ -9,7 +9,10 @@ use std::{
 };
 
 use kotoba_db_cluster::client::v1;
-use tokio::{task::JoinHandle, time::timeout};
+use tokio::{
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 
 use crate::{
     harness::{Cluster, Group, PATIENCE, eventually, leader_in, rows, service},
@@ -40,6 +43,31 @@ async fn a_paused_leader_steps_down_and_nobody_reads_the_past() {
 
     let answered = readers.stop().await;
     assert!(answered > 20, "the readers were answered {answered} times");
+    let ledgers = load.stop().await;
+    cluster.check_all(&ledgers).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pause_of_the_whole_machine_leaves_leaders_in_office() {
+    const PARTITIONS: u64 = 16;
+    let mut cluster = Cluster::start(PARTITIONS as u32).await;
+    // Groups that hibernate would bear it anyway.
+    let load = Load::start(&cluster, 8, 4).await;
+    load.until_more(None, 50).await;
+    let terms = async |cluster: &Cluster| -> u64 {
+        let status = eventually("status", PATIENCE, async || cluster.status().await).await;
+        let of_node = |node| rows(node).map(|(_, row)| row.term).sum();
+        status.nodes.iter().map(of_node).max().expect("there are nodes")
+    };
+    let before = terms(&cluster).await;
+    (0..3).for_each(|node| cluster.pause(node));
+    sleep(Duration::from_secs(2)).await;
+    (0..3).for_each(|node| cluster.resume(node));
+    load.until_more(None, 200).await;
+    // A busy machine may cause one or the other. Time-outs that count the pause cause one in every group with work.
+    let elections = terms(&cluster).await.saturating_sub(before);
+    assert!(elections < PARTITIONS / 2, "{elections} elections");
     let ledgers = load.stop().await;
     cluster.check_all(&ledgers).await;
     cluster.finish();

@@ -266,6 +266,11 @@ impl<V: Send + 'static> Driver<V> {
             let deadline = deadline.into_iter().chain(self.unhurried.due).min();
             let turn = intake.next_turn(deadline).await;
             self.now = self.clock.now();
+            if self.node.excuse_lateness(self.now) {
+                tracing::info!(
+                    "this node stood still: it listens for an election time-out before it misses anybody"
+                );
+            }
             match turn {
                 Turn::KeepHouse => self.keep_house(),
                 Turn::Work => {}
