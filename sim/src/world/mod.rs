@@ -91,6 +91,8 @@ use network::Network;
 
 /// Steps of one run, at most: beyond it something spins.
 const STEPS_MAX: u64 = 2_000_000;
+/// Or so many for each operation, where clients are that busy. One takes about five.
+const STEPS_PER_OPERATION_MAX: u64 = 20;
 
 /// When a client first wakes.
 pub(crate) const fn first_wake(client: u32) -> TrueTime {
@@ -295,8 +297,9 @@ impl<M: StateMachine> World<M> {
     pub fn run_until(&mut self, until: TrueTime) {
         while self.violation.is_none() {
             self.steps += 1;
-            if self.steps > STEPS_MAX {
-                self.fail(Check::Bounds, format!("more than {STEPS_MAX} steps: something spins"));
+            let most = STEPS_MAX.max(self.clients.history.operations.len() as u64 * STEPS_PER_OPERATION_MAX);
+            if self.steps > most {
+                self.fail(Check::Bounds, format!("more than {most} steps: something spins"));
             }
             if let Some(event) = self.at_once.pop_front() {
                 self.happen(event);
