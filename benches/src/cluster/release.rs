@@ -1,4 +1,4 @@
-//! This program beside an earlier one: a graph is imported, searched and exported by three nodes of each, in turns.
+//! This program beside an earlier one: three nodes of each, in turns, import, search and export a graph, and take single writes.
 
 use std::{
     fs::File,
@@ -12,7 +12,7 @@ use anyhow::ensure;
 use clap::Args;
 
 use super::{
-    build, median_of,
+    Load, Op, build, median_of,
     servers::{Kotoba, Servers as _},
 };
 
@@ -32,6 +32,9 @@ pub(crate) struct Options {
     /// Edges of the graph.
     #[arg(long, default_value_t = 300_000)]
     edges: u32,
+    /// How long 64 clients send single writes of 256 bytes, to a cluster of their own.
+    #[arg(long, default_value_t = 60)]
+    seconds: u64,
     /// Runs of each side, in turns; the median counts.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -46,6 +49,14 @@ struct Run {
     memory: u64,
     find: Duration,
     export: Duration,
+    singles: Singles,
+}
+
+/// What one side did with single writes. Times are microseconds for one write.
+struct Singles {
+    per_s: f64,
+    cpu: f64,
+    state_cpu: f64,
 }
 
 /// What is printed, and how it is taken from a run.
@@ -64,11 +75,16 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
-        theirs.push(measure(&options.earlier, &graph)?);
-        ours.push(measure(&program, &graph)?);
+        for (runs, program) in [(&mut theirs, &options.earlier), (&mut ours, &program)] {
+            let singles = write_singly(program, Duration::from_secs(options.seconds))?;
+            runs.push(measure(program, &graph, singles)?);
+        }
     }
     let lines = f64::from(options.nodes + options.edges);
-    let figures: [Figure<'_>; 8] = [
+    let figures: [Figure<'_>; 11] = [
+        ("single writes/s", &|run| run.singles.per_s),
+        ("single writes, cpu µs", &|run| run.singles.cpu),
+        ("  of it state machines, store", &|run| run.singles.state_cpu),
         ("import, lines/s", &|run| lines / run.import.as_secs_f64()),
         ("import, cpu µs/line", &|run| run.import_cpu.as_secs_f64() * 1e6 / lines),
         ("  of it state machines, store", &|run| run.state_cpu.as_secs_f64() * 1e6 / lines),
@@ -86,7 +102,19 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn measure(program: &Path, graph: &Path) -> anyhow::Result<Run> {
+fn write_singly(program: &Path, time: Duration) -> anyhow::Result<Singles> {
+    let cluster = Kotoba::start(program)?;
+    sleep(REST);
+    let (cpu, state_cpu) = (cluster.cpu()?, cluster.state_cpu()?);
+    let figures = cluster.load(Load { op: Op::Put, stream: false, clients: 64, payload: 256 }, time)?;
+    ensure!(figures.errors == 0, "{} writes failed", figures.errors);
+    await_merges(&cluster)?;
+    let each = |used: Duration| used.as_secs_f64() * 1e6 / (figures.per_s * time.as_secs_f64());
+    let (cpu, state_cpu) = (each(cluster.cpu()? - cpu), each(cluster.state_cpu()? - state_cpu));
+    Ok(Singles { per_s: figures.per_s, cpu, state_cpu })
+}
+
+fn measure(program: &Path, graph: &Path, singles: Singles) -> anyhow::Result<Run> {
     let cluster = Kotoba::start(program)?;
     // A new cluster still finds out what its members can do.
     sleep(REST);
@@ -98,10 +126,10 @@ fn measure(program: &Path, graph: &Path) -> anyhow::Result<Run> {
     let find = cluster.time(&["find", "number:=999"], Stdio::null())?;
     let export = cluster.time(&["export"], Stdio::null())?;
     let memory = cluster.memory()?;
-    Ok(Run { import, import_cpu, state_cpu, written, memory, find, export })
+    Ok(Run { import, import_cpu, state_cpu, written, memory, find, export, singles })
 }
 
-/// Tables are merged when the import is over, and that is a part of its cost.
+/// Tables are merged when the writing is over, and that is a part of its cost.
 fn await_merges(cluster: &Kotoba) -> anyhow::Result<()> {
     loop {
         let before = cluster.state_cpu()?;
