@@ -120,6 +120,18 @@ async fn a_replica_that_lost_its_state_is_replaced() {
     cluster.until_caught_up(victim).await;
     assert_eq!(replaced(&cluster, victim), 1);
     cluster.check_digests().await;
+
+    // Without its store the node knows only the first map, which does not name that new replica. It has voted all the same.
+    assert_eq!(cluster.terminate(victim).await, 0);
+    fs::remove_dir_all(cluster.nodes[victim].data_dir.join("tables")).expect("a directory of ours");
+    cluster.launch(victim);
+    cluster.until_caught_up(victim).await;
+    eventually("a new replica of every group", PATIENCE, async || {
+        let count = replaced(&cluster, victim);
+        (count == 5).then_some(()).ok_or(format!("{count} of 5"))
+    })
+    .await;
+    cluster.check_digests().await;
     cluster.finish();
 }
 
@@ -193,7 +205,7 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     assert_eq!(cluster.terminate(0).await, 0);
     load.until_more(None, 20).await;
     cluster.kill(1);
-    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"));
+    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"), 2..4);
     flip_a_byte_of(MARK, &cluster.nodes[1].data_dir.join("wal"));
     (0..2).for_each(|node| cluster.launch(node));
     load.until_more(None, 20).await;
@@ -210,6 +222,27 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     }
     assert!(cluster.log_of(1).contains("has lost what is in these entries"), "it met the damage");
     cluster.check_all(&ledgers).await;
+    assert!(imported.is_subset(&cluster.export().await));
+    cluster.finish();
+}
+
+/// The damage spans whole partitions, so also the rows that a node reads of each when it starts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
+    let mut cluster = start_keeping().await;
+    let imported = cluster.import_graph().await;
+    cluster.until_caught_up(0).await;
+    assert_eq!(cluster.terminate(0).await, 0);
+    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"), 1..6);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    eventually("a replaced replica", PATIENCE, async || {
+        // What it has not met by then is met by whoever reads.
+        run(&["export", "--endpoints", &cluster.nodes[0].address]).await;
+        (replaced(&cluster, 0) > 1).then_some(()).ok_or("too few".to_owned())
+    })
+    .await;
+    cluster.until_caught_up(0).await;
     assert!(imported.is_subset(&cluster.export().await));
     cluster.finish();
 }
@@ -330,13 +363,15 @@ pub(crate) fn flip_a_byte_of(text: &str, wal: &Path) {
 }
 
 /// Flips bits all over the second quarter of a directory's largest file.
-fn flip_bytes_of_the_largest(directory: &Path) {
+fn flip_bytes_of_the_largest(directory: &Path, eighths: std::ops::Range<usize>) {
     let files =
         fs::read_dir(directory).expect("a directory of ours").map(|file| file.expect("a file").path());
     let largest =
         files.max_by_key(|path| fs::metadata(path).expect("a file").len()).expect("there is a file");
     let mut bytes = fs::read(&largest).expect("a file of ours");
-    (bytes.len() / 4..bytes.len() / 2).step_by(500).for_each(|at| bytes[at] ^= 1);
+    (bytes.len() / 8 * eighths.start..bytes.len() / 8 * eighths.end)
+        .step_by(500)
+        .for_each(|at| bytes[at] ^= 1);
     fs::write(largest, bytes).expect("a file of ours");
 }
 

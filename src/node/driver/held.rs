@@ -21,7 +21,7 @@ use crate::{
     placement::{MemberStatus, MetaState},
     raft::{GroupId, Index, PeerId, Replica, ReplicaId, Restored},
     storage::{
-        graph_store::GraphStore,
+        graph_store::{GraphStore, StoreError},
         wal::{GroupWrite, OsDisk, RecoveredGroup, Recovery, WalWriter},
     },
     txn::Timestamp,
@@ -101,18 +101,27 @@ impl Held {
             return Err(ClusterError::new(ErrorCode::DataDirDamaged, what));
         }
         for (group, id) in living {
-            let applied = graph::applied(store, group)?;
-            let (applied, digest) =
-                applied.map_or((Index::ZERO, 0), |applied| (applied.position.index, applied.digest));
-            let restored = if graph::is_of_old_release(store, group)? {
-                // Without that nothing can be read from it, and it would look empty.
-                let what = "its state of release 0.1 is damaged and cannot be brought into today's order";
-                Err(GroupFault::new(ErrorCode::DataDirDamaged, what.to_owned()))
+            let mut held = HeldGroup {
+                group,
+                id,
+                applied: Index::ZERO,
+                digest: 0,
+                level: if group == GroupId::META { self.level } else { FeatureLevel::FIRST },
+                clock: Timestamp::ZERO,
+                fault: None,
+            };
+            let damage = match read_state(store, &mut held) {
+                Ok(()) => None,
+                Err(error @ StoreError::Damaged(_)) => Some(error.to_string()),
+                Err(error) => return Err(error.into()),
+            };
+            let restored = if let Some(what) = damage {
+                Err(GroupFault::new(ErrorCode::DataDirDamaged, what))
             } else if self.begins(recovery, group, id) {
                 Ok((Restored::default(), BTreeSet::new()))
             } else {
                 usable(recovery, writer, group).map(|(recovered, lacking)| {
-                    (Restored { damaged: false, ..recovered.restored(applied) }, lacking)
+                    (Restored { damaged: false, ..recovered.restored(held.applied) }, lacking)
                 })
             };
             let replica = restored.and_then(|(restored, lacking)| {
@@ -122,7 +131,7 @@ impl Held {
             });
             // The log takes no write of a damaged group, and a submission that holds one is refused
             // whole: the replica must not run beside the sound ones.
-            let fault = match replica {
+            held.fault = match replica {
                 Ok(replica) => {
                     if let Some(fault) = GroupFault::of_lacking(&replica) {
                         tracing::warn!("{}: {fault}", name_of(group));
@@ -135,18 +144,26 @@ impl Held {
                     Some(fault)
                 }
             };
-            let level = match group {
-                GroupId::META => self.level,
-                partition => graph::level_of(store, partition)?,
-            };
-            let clock = match group {
-                GroupId::META => Timestamp::ZERO,
-                partition => graph::clock_of(store, partition)?,
-            };
-            groups.push(HeldGroup { group, id, applied, digest, level, clock, fault });
+            groups.push(held);
         }
         Ok((node, groups))
     }
+}
+
+/// Notes how far the store has a replica's state.
+fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), StoreError> {
+    let group = held.group;
+    if let Some(applied) = graph::applied(store, group)? {
+        (held.applied, held.digest) = (applied.position.index, applied.digest);
+    }
+    if group != GroupId::META {
+        (held.level, held.clock) = (graph::level_of(store, group)?, graph::clock_of(store, group)?);
+    }
+    if graph::is_of_old_release(store, group)? {
+        // Nothing can be read from it, and it would look empty.
+        return Err(StoreError::Damaged("its state of release 0.1 cannot be brought into today's order"));
+    }
+    Ok(())
 }
 
 /// What the log holds of a group, and entries whose bytes are lost: others may have them. None where more is lost.

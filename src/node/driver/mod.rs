@@ -152,6 +152,8 @@ pub(crate) struct Driver<V> {
     groups: GroupMap<GroupState>,
     /// Groups whose last replica here is still being forgotten.
     ending: BTreeSet<GroupId>,
+    /// Replicas that are still to begin here, and may have lived here before without this node remembering it.
+    forgotten: BTreeMap<GroupId, ReplicaId>,
     unhurried: apply::Unhurried,
     /// Committed entries of this turn, submitted together at its end.
     applying: Vec<Portion>,
@@ -230,6 +232,7 @@ impl<V: Send + 'static> Driver<V> {
             full: Full::default(),
             groups,
             ending: BTreeSet::new(),
+            forgotten: BTreeMap::new(),
             unhurried: apply::Unhurried::default(),
             applying: Vec::new(),
             applying_bytes: 0,
@@ -428,7 +431,7 @@ impl<V: Send + 'static> Driver<V> {
             Command::Consensus { group, message, payloads, reply } => {
                 self.on_unary(group, message, payloads, reply);
             }
-            Command::AdoptMeta(meta) => self.adopt_meta(&meta),
+            Command::AdoptMeta(meta) => self.adopt_told_meta(&meta),
             Command::TakeOut { group, replica, fault } => {
                 let is_it = |state: &GroupState| state.id == replica && state.fault().is_none();
                 if self.groups.get(&group).is_some_and(is_it) {

@@ -43,6 +43,16 @@ impl<V: Send + 'static> Driver<V> {
         self.find_leaders();
     }
 
+    /// The same from another node's word, because this one's replica of the meta group was damaged. Its own map may have been lost
+    /// with that: a replica that is news to it may have voted here before, and must not begin again as if it had promised nothing.
+    pub(super) fn adopt_told_meta(&mut self, meta: &Arc<MetaState>) {
+        let is_news = |(group, id): &(GroupId, ReplicaId)| {
+            *group != GroupId::META && self.groups.get(group).is_none_or(|state| state.id != *id)
+        };
+        self.forgotten = meta.map.living_at(self.shared.peer).filter(is_news).collect();
+        self.adopt_meta(meta);
+    }
+
     /// A group may have followed a new leader before this node heard where that one lives.
     fn find_leaders(&mut self) {
         let unknown = |(group, state): (&GroupId, &GroupState)| {
@@ -59,18 +69,27 @@ impl<V: Send + 'static> Driver<V> {
         if self.groups.contains_key(&group) || self.ending.contains(&group) {
             return;
         }
+        if self.forgotten.remove(&group) == Some(id) {
+            self.hold(group, id);
+            let what = "this node lost its map of replicas, and with it what this one may have promised";
+            return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));
+        }
         let settings = self.settings.replica.settings(group, id);
         match Replica::recover(settings, Restored::default(), self.now) {
             Ok(replica) => {
                 tracing::info!(%group, replica = %id, "a new replica begins");
                 self.node.add_group(group, replica, routes_of(&self.meta, group));
-                let state = GroupState::new(id);
-                let hint = Arc::clone(&state.hint);
-                self.groups.insert(group, state);
-                self.shared.hints.write().expect("no holder of this lock panics").insert(group, hint);
+                self.hold(group, id);
             }
             Err(error) => tracing::error!(%group, "a new replica cannot begin: {error}"),
         }
+    }
+
+    fn hold(&mut self, group: GroupId, id: ReplicaId) {
+        let state = GroupState::new(id);
+        let hint = Arc::clone(&state.hint);
+        self.groups.insert(group, state);
+        self.shared.hints.write().expect("no holder of this lock panics").insert(group, hint);
     }
 
     fn end_replica(&mut self, group: GroupId) {

@@ -391,14 +391,20 @@ pub(crate) fn finish_installs<S: GraphStore>(
     dir: &Path,
 ) -> Result<(), ClusterError> {
     for (&group, recovered) in &recovery.groups {
-        let applied = graph::applied(store, group)?.map_or(Index::ZERO, |applied| applied.position.index);
+        let applied = match graph::applied(store, group) {
+            // Its replica is taken out of service, and replaced.
+            Err(StoreError::Damaged(_)) => continue,
+            applied => applied?.map_or(Index::ZERO, |applied| applied.position.index),
+        };
         let start = &recovered.start;
         let file = dir.join(received_name(group, start.position));
         if applied < start.position.index && fs::exists(&file).map_err(|error| unwritable(&file, &error))? {
             match import(store, group, start, &file) {
                 Ok(()) => {}
                 // Every group needs the store.
-                Err(ImportError::Store(error)) => return Err(error.into()),
+                Err(ImportError::Store(error)) if !matches!(error, StoreError::Damaged(_)) => {
+                    return Err(error.into());
+                }
                 Err(error) => {
                     tracing::error!(%group, path = %file.display(), "a snapshot cannot be installed: {error}");
                 }
