@@ -362,7 +362,7 @@ pub(crate) fn flip_a_byte_of(text: &str, wal: &Path) {
     assert!(flipped > 0, "the entry is in the log");
 }
 
-/// Flips bits all over the second quarter of a directory's largest file.
+/// Flips bits all over these eighths of a directory's largest file.
 fn flip_bytes_of_the_largest(directory: &Path, eighths: std::ops::Range<usize>) {
     let files =
         fs::read_dir(directory).expect("a directory of ours").map(|file| file.expect("a file").path());
