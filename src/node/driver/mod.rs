@@ -270,6 +270,7 @@ impl<V: Send + 'static> Driver<V> {
             let turn = intake.next_turn(deadline).await;
             self.now = self.clock.now();
             if self.node.excuse_lateness(self.now) {
+                watcher::set(&self.node);
                 tracing::info!(
                     "this node stood still: it listens for an election time-out before it misses anybody"
                 );
