@@ -21,6 +21,7 @@ mod graph;
 mod lower;
 mod memory;
 mod plan;
+mod planned;
 mod pool;
 mod procedures;
 mod run;

@@ -7,7 +7,8 @@ use super::{
     error::Error,
     graph::Graph,
     lower::{Lowered, lower},
-    plan::{Operator, Plan, describe, narrow, push_down, solve},
+    plan::{Operator, describe},
+    planned::{Known, Latest, Planned},
     procedures::Procedures,
     run::{Pipeline, Run, Session},
     summary::{Kind, Summary},
@@ -21,6 +22,7 @@ use crate::limits::STATEMENT_BYTES_MAX;
 pub struct Statement {
     lowered: Lowered,
     mode: Mode,
+    latest: Latest,
 }
 
 impl Statement {
@@ -47,7 +49,7 @@ impl Statement {
         }
         let parse = || {
             let tree = syntax::parse(text)?;
-            Ok(Self { lowered: lower(&tree, procedures)?, mode: tree.mode })
+            Ok(Self { lowered: lower(&tree, procedures)?, mode: tree.mode, latest: Latest::default() })
         };
         parse().map_err(|error: Error| error.locate(text))
     }
@@ -88,16 +90,19 @@ impl Statement {
             return Err(Error::missing_parameter(name));
         }
         let schema = graph.schema().await?;
-        let mut plan = self.lowered.plan.clone();
-        solve(&mut plan, &schema, &|counted| graph.estimate(counted));
+        let planned = self.latest.plan(
+            &self.lowered.plan,
+            &Known {
+                schema: &schema,
+                estimate: &|counted| graph.estimate(counted),
+                is_spread: &|| graph.is_spread(),
+            },
+        );
         if !self.is_read_only() {
             graph.expect_changes();
-        } else if !plan.iter().any(Operator::writes) {
-            push_down(&mut plan, || graph.is_spread());
         }
-        narrow(&mut plan);
-        let operators = plan.iter().map(Operator::size).sum();
-        let pipeline = Pipeline::new(&plan, 0, vec![Vec::new()]);
+        let operators = planned.plan.iter().map(Operator::size).sum();
+        let pipeline = Pipeline::new(&planned.plan, 0, vec![Vec::new()]);
         let session = Session { run: Run::new(context, parameters, schema, operators, graph.pool()), graph };
         Ok(Cursor {
             pipeline,
@@ -107,7 +112,7 @@ impl Statement {
             is_complete: self.mode == Mode::Explain,
             mode: self.mode,
             kind: self.kind(),
-            plan,
+            planned,
         })
     }
 
@@ -124,7 +129,7 @@ impl Statement {
 /// The result of a statement, as far as somebody wants it.
 #[derive(Debug)]
 pub struct Cursor<G> {
-    plan: Plan,
+    planned: Arc<Planned>,
     pipeline: Pipeline,
     session: Session<G>,
     columns: Vec<Arc<str>>,
@@ -159,7 +164,7 @@ impl<G: Graph> Cursor<G> {
     }
 
     async fn read(&mut self) -> Result<(), Error> {
-        let rows = match self.pipeline.next(&self.plan, &mut self.session).await {
+        let rows = match self.pipeline.next(&self.planned.plan, &mut self.session).await {
             Ok(rows) => rows,
             Err(error) => {
                 self.is_complete = true;
@@ -196,8 +201,8 @@ impl<G: Graph> Cursor<G> {
     pub fn summary(&self) -> Summary {
         let plan = match self.mode {
             Mode::Run => None,
-            Mode::Explain => Some(describe(&self.plan, None)),
-            Mode::Profile => Some(describe(&self.plan, Some(&self.session.run.profile))),
+            Mode::Explain => Some(describe(&self.planned.plan, None)),
+            Mode::Profile => Some(describe(&self.planned.plan, Some(&self.session.run.profile))),
         };
         Summary { kind: self.kind, counters: self.session.run.counters, plan }
     }

@@ -152,7 +152,7 @@ impl Graph for Transaction {
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {
-        let indexes = self.shell.catalogue().map_err(failure)?.indexes();
+        let indexes = self.shell.indexes().map_err(failure)?;
         Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
     }
 

@@ -1,4 +1,5 @@
-//! What a node keeps so that statements begin soon: their texts as they were read, and how many there are of labels and types.
+//! What a node keeps so that statements begin soon: their texts as they were read, the indexes, and how many there are of
+//! labels and types.
 
 use std::{
     collections::BTreeMap,
@@ -10,10 +11,11 @@ use tokio::time::Instant;
 
 use super::Transactions;
 use crate::{
+    error::ClusterError,
     graph::Kind,
     hashed::HashMap,
     limits::LABEL_BYTES_MAX,
-    query::{Counted, Error, Statement},
+    query::{Counted, Error, Index, Statement},
 };
 
 /// Statements that are kept, and estimates.
@@ -31,6 +33,8 @@ pub(super) struct Planning(Mutex<Kept>);
 #[derive(Debug, Default)]
 struct Kept {
     statements: HashMap<String, Arc<Statement>>,
+    /// With a version of the registers that they are no older than.
+    indexes: Option<(u64, Vec<Index>)>,
     /// Of nodes, and of edges.
     estimates: [BTreeMap<String, (Instant, u64)>; 2],
 }
@@ -51,6 +55,17 @@ impl Transactions {
         }
         statements.insert(text.to_owned(), Arc::clone(&statement));
         Ok(statement)
+    }
+
+    /// The indexes and constraints of the catalogue.
+    pub(super) fn indexes(&self) -> Result<Vec<Index>, ClusterError> {
+        let version = self.coordinator.handle.shared.registers().version();
+        if let Some((_, indexes)) = self.kept().indexes.as_ref().filter(|(of, _)| *of == version) {
+            return Ok(indexes.clone());
+        }
+        let indexes = self.catalogue()?.indexes();
+        self.kept().indexes = Some((version, indexes.clone()));
+        Ok(indexes)
     }
 
     /// About how many there are in the cluster, by this node's replicas.

@@ -1,0 +1,111 @@
+//! A statement's latest plan. It is used again while the graph answers the same to all that the planner has asked.
+
+use std::{
+    cell::RefCell,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use super::{
+    graph::{Counted, Schema},
+    plan::{Operator, Plan, narrow, push_down, solve},
+};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Latest(Arc<Mutex<Option<Arc<Planned>>>>);
+
+/// What a planner can ask of a [`Graph`](super::Graph).
+pub(super) struct Known<'a> {
+    pub(super) schema: &'a Schema,
+    pub(super) estimate: &'a dyn Fn(Counted<'_>) -> Option<u64>,
+    pub(super) is_spread: &'a dyn Fn() -> bool,
+}
+
+/// A plan that can run, and what it rests on.
+#[derive(Debug)]
+pub(super) struct Planned {
+    pub(super) plan: Plan,
+    schema: Schema,
+    estimates: Vec<Estimate>,
+    is_spread: Option<bool>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Estimate {
+    name: String,
+    is_of_nodes: bool,
+    count: Option<u64>,
+}
+
+impl Latest {
+    /// The plan for a statement's operators in a graph.
+    pub(super) fn plan(&self, lowered: &Plan, graph: &Known<'_>) -> Arc<Planned> {
+        let latest = self.lock().clone();
+        latest.filter(|latest| latest.fits(graph)).unwrap_or_else(|| {
+            let planned = Arc::new(Planned::new(lowered.clone(), graph));
+            *self.lock() = Some(Arc::clone(&planned));
+            planned
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Planned>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Planned {
+    fn new(mut plan: Plan, graph: &Known<'_>) -> Self {
+        let (estimates, mut is_spread) = (RefCell::new(Vec::new()), None);
+        solve(&mut plan, graph.schema, &|counted| {
+            let (Counted::Nodes(name) | Counted::Relationships(name)) = counted;
+            let count = (graph.estimate)(counted);
+            let estimate =
+                Estimate { name: name.to_owned(), is_of_nodes: matches!(counted, Counted::Nodes(_)), count };
+            // The planner asks for the same one many times in a row.
+            if estimates.borrow().iter().rev().take(8).all(|known| *known != estimate) {
+                estimates.borrow_mut().push(estimate);
+            }
+            count
+        });
+        if !plan.iter().any(Operator::writes) {
+            push_down(&mut plan, || *is_spread.insert((graph.is_spread)()));
+        }
+        narrow(&mut plan);
+        Self { plan, schema: graph.schema.clone(), estimates: estimates.into_inner(), is_spread }
+    }
+
+    fn fits(&self, graph: &Known<'_>) -> bool {
+        let holds = |Estimate { name, is_of_nodes, count }: &Estimate| {
+            (graph.estimate)(if *is_of_nodes { Counted::Nodes(name) } else { Counted::Relationships(name) })
+                == *count
+        };
+        self.schema == *graph.schema
+            && self.estimates.iter().all(holds)
+            && self.is_spread.is_none_or(|is_spread| is_spread == (graph.is_spread)())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::query::{Procedures, lower::lower, syntax};
+
+    #[test]
+    fn a_plan_is_made_anew_when_something_that_it_rests_on_has_changed() {
+        let tree = syntax::parse("MATCH (a:A)-[:R]->(b:B) RETURN a, b").unwrap();
+        let (lowered, latest) = (lower(&tree, &Procedures::default()).unwrap().plan, Latest::default());
+        let plan = |finds_any_value, count, is_spread| {
+            let schema = Schema { finds_any_value, ..Schema::default() };
+            let estimate =
+                |counted: Counted<'_>| Some(if counted == Counted::Nodes("B") { count } else { 100 });
+            latest.plan(&lowered, &Known { schema: &schema, estimate: &estimate, is_spread: &|| is_spread })
+        };
+        let mut before = plan(false, 10, false);
+        for (finds_any_value, count, is_spread) in
+            [(true, 10, false), (true, 1000, false), (true, 1000, true)]
+        {
+            let [first, second] = [(); 2].map(|()| plan(finds_any_value, count, is_spread));
+            assert!(!Arc::ptr_eq(&before, &first) && Arc::ptr_eq(&first, &second));
+            before = first;
+        }
+    }
+}
