@@ -3,7 +3,7 @@
 //! One end goes a whole step at a time. So when the two first meet, every node where they do lies on a shortest path, and every
 //! shortest path leads through exactly one of them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     super::{
@@ -66,8 +66,9 @@ struct Side {
 struct Reached {
     node: Arc<Node>,
     depth: u64,
-    /// The first steps of the shortest ways back to the end.
-    back: Vec<Step>,
+    /// The first step of a shortest way back to the end, and those of the others.
+    back: Option<Step>,
+    others: Vec<Step>,
 }
 
 impl Stage {
@@ -130,13 +131,14 @@ impl Stage {
             (End::To, Direction::In) => Direction::Out,
             (_, direction) => direction,
         };
-        let mut frontier: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+        let mut waiting = Vec::new();
         for (place, search) in open.iter_mut().enumerate() {
             let side = &mut search.sides[end as usize];
             side.depth += 1;
-            side.frontier.drain(..).for_each(|node| frontier.entry(node).or_default().push(place));
+            waiting.extend(side.frontier.drain(..).map(|node| (node, place)));
         }
-        let frontier = Vec::from_iter(frontier);
+        waiting.sort_unstable();
+        let frontier: Vec<_> = waiting.chunk_by(|(a, _), (b, _)| a == b).collect();
         // The sides often meet at one of the first nodes: where questions are cheap, they begin small.
         let (mut rest, mut most) =
             (&frontier[..], if session.graph.is_spread() { BATCH } else { FIRST_NODES });
@@ -144,17 +146,19 @@ impl Stage {
             let part;
             (part, rest) = rest.split_at(most.min(rest.len()));
             most = BATCH.min(most + most / 2);
-            let from = part.iter().map(|(node, _)| *node).collect();
+            let from = part.iter().map(|waiting| waiting[0].0).collect();
             let expansion =
                 Expansion { from, direction, kinds: expand.kinds.clone(), to: NodeFilter::default() };
             let mut resume = None;
             loop {
                 let page = session.graph.expand(&expansion, resume.as_deref()).await?;
                 session.run.count_hits(self.place, page.items.len() + part.len());
+                if let [search] = &mut open[..] {
+                    search.sides[end as usize].reached.reserve(page.items.len());
+                }
                 let mut kept = 0;
                 for hop in &page.items {
-                    let (near, places) = &part[hop.from];
-                    for place in places {
+                    for (near, place) in part[hop.from] {
                         kept +=
                             usize::from(open[*place].step(end, *near, hop, expand, &session.run.env())?);
                     }
@@ -244,16 +248,20 @@ impl Search {
         let reached = side.reached.entry(far).or_insert_with(|| {
             side.frontier.push(far);
             self.met.extend(other.reached.contains_key(&far).then_some(far));
-            Reached { node: Arc::clone(&hop.node), depth, back: Vec::with_capacity(1) }
+            Reached { node: Arc::clone(&hop.node), depth, back: None, others: Vec::new() }
         });
-        reached.back.push((Arc::clone(&hop.relationship), near));
+        let step = (Arc::clone(&hop.relationship), near);
+        match reached.back {
+            None => reached.back = Some(step),
+            Some(_) => reached.others.push(step),
+        }
         Ok(true)
     }
 }
 
 impl Side {
     fn new(end: &Arc<Node>) -> Self {
-        let reached = Reached { node: Arc::clone(end), depth: 0, back: Vec::new() };
+        let reached = Reached { node: Arc::clone(end), depth: 0, back: None, others: Vec::new() };
         Self { reached: [(end.id, reached)].into_iter().collect(), frontier: vec![end.id], depth: 0 }
     }
 
@@ -264,7 +272,7 @@ impl Side {
             loop {
                 let mut way = open.pop()?;
                 let at = way.last().map_or(from, |(_, node)| node.id);
-                let Some((first, others)) = self.reached[&at].back.split_first() else { return Some(way) };
+                let Reached { back: Some(first), others, .. } = &self.reached[&at] else { return Some(way) };
                 open.extend(others.iter().map(|step| [&way[..], std::slice::from_ref(step)].concat()));
                 way.push(first.clone());
                 open.push(way);
