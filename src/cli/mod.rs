@@ -57,13 +57,7 @@ fn run_all(arguments: Vec<OsString>) -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return refuse_arguments(&error),
     };
-    let advice = arguments.command.as_ref().and_then(stopped::advice);
-    let outcome = advice
-        .map_or(Ok(()), stopped::say_when)
-        .and_then(|()| runtime())
-        .map_err(|error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}")))
-        .and_then(|runtime| runtime.block_on(dispatch(arguments)));
-    match outcome {
+    match carry_out(arguments) {
         Ok(code) => code,
         Err(error) => {
             output::message(&output::visible(&error.report()));
@@ -72,16 +66,31 @@ fn run_all(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
+fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterError> {
+    let failed = |error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}"));
+    command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::say_when).map_err(failed)?;
+    let (is_lone_node, running): (_, Running) = match command {
+        Some(command) => (false, dispatch(command)),
+        None => {
+            let settings = settings::Settings::gather(node, |name| std::env::var(name).ok())?;
+            (settings.peers.is_empty(), Box::pin(serve::run(settings)))
+        }
+    };
+    runtime(is_lone_node).map_err(failed)?.block_on(running)
+}
+
 /// One processor is left to the log and the state machines, which have threads of their own; without it, workers wake each
-/// other for nothing. A single worker is the thread that is here already.
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+/// other for nothing. A node without peers has less work for those, and its statements use all. A single worker is the thread
+/// that is here already.
+fn runtime(is_lone_node: bool) -> std::io::Result<tokio::runtime::Runtime> {
+    let workers =
+        std::thread::available_parallelism().map_or(1, std::num::NonZero::get) - usize::from(!is_lone_node);
     let mut builder = match std::env::var_os("TOKIO_WORKER_THREADS") {
         Some(_) => tokio::runtime::Builder::new_multi_thread(),
-        None if processors <= 2 => tokio::runtime::Builder::new_current_thread(),
+        None if workers <= 1 => tokio::runtime::Builder::new_current_thread(),
         None => {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
-            builder.worker_threads(processors - 1);
+            builder.worker_threads(workers);
             builder
         }
     };
@@ -92,10 +101,7 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 /// in which the runtime can wait.
 type Running = Pin<Box<dyn Future<Output = Result<ExitCode, ClusterError>>>>;
 
-fn dispatch(arguments: Arguments) -> Running {
-    let Some(command) = arguments.command else {
-        return Box::pin(serve::run(arguments.node));
-    };
+fn dispatch(command: Command) -> Running {
     match command {
         Command::Demo(args) => Box::pin(demo::run(args)),
         Command::Status(args) => Box::pin(status::run(args)),

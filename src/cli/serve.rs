@@ -1,6 +1,6 @@
 //! Without a command: runs a node until it is told to stop.
 
-use std::{env, pin::pin, process::ExitCode, time::Duration};
+use std::{pin::pin, process::ExitCode, time::Duration};
 
 use futures_util::{FutureExt as _, future::FusedFuture as _};
 use tokio::{
@@ -9,7 +9,6 @@ use tokio::{
 };
 
 use super::{
-    args::NodeArgs,
     removed::{self, WhenRemoved},
     settings::Settings,
 };
@@ -25,8 +24,7 @@ use crate::{
 /// How often the node is looked at: it only ends by itself where it fails.
 const LOOK: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(args: NodeArgs) -> Result<ExitCode, ClusterError> {
-    let settings = Settings::gather(args, |name| env::var(name).ok())?;
+pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
     let Settings { log_format: log, when_removed, listen, .. } = settings;
     let tls = settings.tls.clone();
     log.begin();
