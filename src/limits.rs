@@ -51,6 +51,8 @@ pub const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
 pub const REMEMBERED_BYTES_MAX: usize = 256 << 20;
 /// Values, and targets of edges, of which a node knows from memory whether a partition has them.
 pub const SIFTED_VALUES_MAX: usize = 458_752;
+/// Values of a partition of which a node knows from memory which node has them.
+pub const NAMED_VALUES_MAX: usize = 14_336;
 /// Bytes of one line of an import: escapes make a text up to six times as long.
 pub const IMPORT_LINE_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of one edge label or node key.

@@ -560,6 +560,18 @@ mutants! {
         "elections in a partition and then in the oracle's group, and a reader that asks the leader before";
     M206 Transactions Safety "a leader counts as confirmed before a majority has answered",
         "an election, a write, and two readers that ask the leader before";
+    M207 Transactions Safety "a commit at once does not notice that another node has led a partition",
+        "two elections between a transaction's reads and its commit, and a write between them";
+    M208 Transactions Safety "a commit at once does not look whether the logs have grown",
+        "two transactions that each write what the other one has read";
+    M209 Transactions Safety "a commit at once takes reads of edges for reads of nodes",
+        "two transactions that each write an edge that the other one has read";
+    M210 Transactions Safety "in the simulator's model, a commit at once enters its home only",
+        "a write to what it has read, and a reader between their numbers";
+    M211 Transactions Safety "a node is deleted by a commit at once",
+        "a single write of an edge that has looked at the node just before";
+    M212 Transactions Safety "in the simulator's model, a commit at once needs to lead only what it has read",
+        "a lock that is met, and decided at a home that another node leads";
 }
 
 #[cfg(test)]

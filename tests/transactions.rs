@@ -1,9 +1,10 @@
-//! Transactions and statements on a cluster of three nodes.
+//! Transactions and statements on clusters of three nodes and of one.
 
 #![cfg(feature = "node")]
 
 use std::{
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    io::{Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     sync::Arc,
 };
 
@@ -242,4 +243,97 @@ async fn readers_that_share_a_snapshot_on_one_node_see_every_acknowledged_write(
     }
     reading.abort();
     assert!(reading.await.is_err_and(|ended| ended.is_cancelled()));
+}
+
+/// Entries that the node has appended to its logs.
+fn appended(node: &KotobaCluster) -> u64 {
+    let (mut stream, mut answer) = (TcpStream::connect(node.address().unwrap()).unwrap(), String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    stream.read_to_string(&mut answer).unwrap();
+    let count =
+        answer.lines().find_map(|line| line.strip_prefix("kotoba_raft_proposals_total ")?.parse().ok());
+    count.unwrap_or_else(|| panic!("{answer}"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_commits_without_locks_while_nothing_that_was_read_may_have_changed() {
+    let cluster = Cluster::of(1).await;
+    let node = cluster.node(0);
+    rows(&node, "UNWIND range(0, 9) AS id CREATE (:P {id: id})").await;
+    let link = |a, b| format!("MATCH (a:P {{id: {a}}}), (b:P {{id: {b}}}) CREATE (a)-[:R]->(b)");
+    let mut entries = Vec::new();
+    for _ in 0..9 {
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run(&link(0, 1), Parameters::new()).await.unwrap();
+        // It has read no edges.
+        rows(&node, &link(1, 0)).await;
+        let before = appended(&node);
+        transaction.commit().await.unwrap();
+        entries.push(appended(&node) - before);
+    }
+    // One that raises the clock, and its own. With locks it is twice that, and the node's own entries may come between.
+    entries.sort_unstable();
+    assert_eq!(entries[4], 2, "{entries:?}");
+    let mut transaction = node.begin().await.unwrap();
+    transaction.run("MATCH (n:P {id: 9}) DELETE n", Parameters::new()).await.unwrap();
+    let before = appended(&node);
+    transaction.commit().await.unwrap();
+    assert!(appended(&node) - before >= 4, "single writes of edges rely on the lock");
+    for (statement, meanwhile) in [
+        (link(2, 3), "MATCH (n:P {id: 3}) DELETE n".to_owned()),
+        ("MATCH (n:P {id: 4}) DELETE n".to_owned(), link(2, 4)),
+        ("MERGE (:P {id: 10})".to_owned(), "CREATE (:P {id: 10})".to_owned()),
+        ("MATCH (a:P {id: 5}), (b:P {id: 6}) MERGE (a)-[:R]->(b)".to_owned(), link(5, 6)),
+    ] {
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run(&statement, Parameters::new()).await.unwrap();
+        rows(&node, &meanwhile).await;
+        let refusal = transaction.commit().await.err().map(|error| error.code());
+        assert_eq!(refusal, Some(ErrorCode::Conflict), "{statement}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_one_node_merge_each_node_and_relationship_once() {
+    let cluster = Cluster::of(1).await;
+    let merging = (0..6).map(|_| {
+        let node = cluster.node(0);
+        tokio::spawn(async move {
+            for id in 0..30 {
+                rows(&node, &format!("MERGE (:P {{id: {id}}})")).await;
+                rows(&node, &format!("MATCH (a:P {{id: {id}}}), (b:P {{id: 0}}) MERGE (a)-[:ONE]->(b)"))
+                    .await;
+                rows(&node, &format!("MATCH (a:P {{id: {id}}}), (b:P {{id: 0}}) CREATE (a)-[:EACH]->(b)"))
+                    .await;
+            }
+        })
+    });
+    futures_util::future::try_join_all(merging).await.unwrap();
+    for (pattern, count) in [("(:P)", 30), ("()-[:ONE]->()", 30), ("()-[:EACH]->()", 180)] {
+        assert_eq!(
+            number(&cluster.node(0), &format!("MATCH {pattern} RETURN count(*)")).await,
+            count,
+            "{pattern}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_node_finds_from_memory_the_nodes_that_have_a_value_now() {
+    let cluster = Cluster::of(1).await;
+    let node = cluster.node(0);
+    for (change, count) in [
+        ("CREATE (:P {x: 1})", 1),
+        ("CREATE (:Q {x: 1}), (:P {y: 1})", 1),
+        ("MATCH (n:P {x: 1}) SET n.x = 2", 0),
+        ("MATCH (n:Q) SET n:P", 1),
+        ("UNWIND range(1, 30) AS i CREATE (:P {x: 1.0})", 31),
+        ("MATCH (n:P) DELETE n", 0),
+    ] {
+        rows(&node, change).await;
+        // From the third reader on the snapshot is shared.
+        for statement in ["MATCH (n:P {x: 1})", "UNWIND [1] AS x MATCH (n:P {x: x})"].repeat(3) {
+            assert_eq!(number(&node, &format!("{statement} RETURN count(n)")).await, count, "{change}");
+        }
+    }
 }

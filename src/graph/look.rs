@@ -209,6 +209,8 @@ pub(super) struct Hints {
     pub(super) locked: Option<Vec<Vec<u8>>>,
     /// For each filter or node of the question, whether there are no rows for it.
     pub(super) lacking: Vec<bool>,
+    /// For each filter of the question, the only node that may have an index row for it.
+    pub(super) only: Vec<Option<Identity>>,
     /// The names that are asked for.
     pub(super) names: Option<Names>,
 }
@@ -495,10 +497,15 @@ impl<V: ReadView> Looking<'_, V> {
             if range.is_empty() {
                 return Ok(Flow::Continue(()));
             }
-            self.view.scan(&range, Order::Ascending, &mut |key, row| {
-                page.push((key.to_vec(), Bytes::copy_from_slice(row)));
-                if page.len() < ROWS_AT_ONCE { Flow::Continue(()) } else { Flow::Break(()) }
-            })?;
+            if let Some(Some(node)) = self.hints.only.get(of as usize) {
+                let key = [prefix, node].concat();
+                page.extend((key >= range.start).then(|| (key, Bytes::new())));
+            } else {
+                self.view.scan(&range, Order::Ascending, &mut |key, row| {
+                    page.push((key.to_vec(), Bytes::copy_from_slice(row)));
+                    if page.len() < ROWS_AT_ONCE { Flow::Continue(()) } else { Flow::Break(()) }
+                })?;
+            }
             let is_last = page.len() < ROWS_AT_ONCE;
             if rows::table_of(prefix) == Some(LABELLED) {
                 self.fetch_nodes(&mut page)?;
@@ -631,7 +638,7 @@ impl<V: ReadView> Looking<'_, V> {
 }
 
 /// Whether a node is deleted by this version.
-fn ends_life(block: &[u8]) -> bool {
+pub(super) fn ends_life(block: &[u8]) -> bool {
     matches!(Block::decode(block), Ok(Block::Version(version)) if version.deleted)
 }
 

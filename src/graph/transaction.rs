@@ -49,6 +49,12 @@ impl Place {
         Self::of_row(&rows::out_key(GroupId::META, source, label, edge))
     }
 
+    /// Whether it is that of an edge.
+    #[must_use]
+    pub fn is_of_edge(&self) -> bool {
+        self.0.first() == Some(&OUT)
+    }
+
     fn of_row(key: &[u8]) -> Self {
         Self(key[KEY_PREFIX - 1..].to_vec())
     }
@@ -84,6 +90,14 @@ pub struct Write {
     /// Behind a first block: the version that the same transaction has made of it. Its CID names the entity from its
     /// creation on, whatever else happens to it until the commit.
     pub then: Option<Vec<u8>>,
+}
+
+impl Write {
+    /// Whether a node is deleted by it.
+    #[must_use]
+    pub fn deletes_node(&self) -> bool {
+        !self.place.is_of_edge() && super::look::ends_life(self.then.as_ref().unwrap_or(&self.block))
+    }
 }
 
 /// A row of [`INTENT`].

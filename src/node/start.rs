@@ -501,6 +501,7 @@ impl<S: GraphStore> Loaded<S> {
             events: broadcast::channel(1024).0,
             changes: watch::channel(0).0,
             stirred: 0.into(),
+            growth: std::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
             peer,
         });

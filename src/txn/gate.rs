@@ -76,6 +76,11 @@ impl Gate {
         }
     }
 
+    /// Nothing is written below it any more.
+    pub(super) const fn floor(&self) -> Timestamp {
+        self.floor
+    }
+
     /// A majority has answered in a round of heartbeats that began after this number was given out.
     pub fn on_confirmed(&mut self, number: Timestamp) {
         self.confirmed = self.confirmed.max(Some(number));

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`Oracle`] | where the numbers come from |
 //! | [`Coordinator`] | one commit, from the first lock to the last row unlocked |
+//! | [`AtOnce`] | a commit without locks, where one node is the only voter |
 //! | [`apply`] | what an entry does to a partition's rows, the same on every replica |
 //! | [`Gate`] | what only a partition's leader remembers: which readers it let in |
 //! | [`Encounter`] | a reader that finds a locked row |
@@ -16,6 +17,7 @@
 //! Nothing here does I/O. Whoever uses it draws numbers, proposes entries until their outcome is known, and reads rows.
 //! `docs/transactions.md` has the rules, and why they are enough.
 
+mod at_once;
 mod coordinator;
 mod encounter;
 mod gate;
@@ -28,6 +30,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    at_once::{AtOnce, Growth, Reach},
     coordinator::{Coordinator, Output, Plan, Request},
     encounter::{Encounter, Reader, Verdict},
     gate::Gate,

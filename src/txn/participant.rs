@@ -97,6 +97,14 @@ pub enum Entry<W, R> {
     Forget(Attempt),
 }
 
+impl<W, R> Entry<W, R> {
+    /// Whether the coordinator of a transaction removes another one with it.
+    #[must_use]
+    pub fn ends_another(&self, own: Attempt) -> bool {
+        matches!(self, Self::Abort(attempt) | Self::Finish { attempt, .. } if *attempt != own)
+    }
+}
+
 /// What came of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {

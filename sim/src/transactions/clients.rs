@@ -6,11 +6,13 @@ use std::{
     rc::Rc,
 };
 
-use kotoba_db_cluster::txn::{Attempt, Coordinator, Decision, Outcome, Output, Plan, Reader, Timestamp};
+use kotoba_db_cluster::txn::{
+    AtOnce, Attempt, Coordinator, Decision, Growth, Outcome, Output, Plan, Reach, Reader, Timestamp,
+};
 
 use super::{
     event::Kind,
-    model::{Model, View},
+    model::{Model, View, World},
     rows::{Entry, Name, RequestId, Row, Value},
     tasks::{Alive, Task, mortal, step},
 };
@@ -28,6 +30,8 @@ pub(super) async fn client(model: Rc<Model>, client: u32, operations: u32) {
     let seen = Seen::default();
     for _ in 0..operations {
         model.with(|world| world.choices.next_turn_of_client(client));
+        // Else hardly any commit finds the logs as they were.
+        model.dawdle(client, &[0, 10, 30, 100]).await;
         match model.below(Topic::Client, client, 4) {
             0 => single(&model, client, &seen).await,
             1 => query(&model, client, &seen).await,
@@ -48,13 +52,24 @@ async fn single(model: &Model, client: u32, seen: &Seen) {
     let rows = model.with(|world| world.rows);
     let row = model.below(Topic::Client, client, rows.into()) as Row;
     let target = (model.below(Topic::Client, client, u64::from(rows) + 1) as Row).checked_sub(1);
+    // A node that is being deleted is worth most.
+    let deleted = |world: &mut World| {
+        world.events.iter().rfind(|event| event.ended.is_none() && event.deletes.is_some())?.deletes
+    };
+    let target = model.with(deleted).filter(|_| model.with(|world| world.is_alone)).or(target);
     let place_of = |row| model.with(|world| world.place(row));
+    let known = model.with(|world| world.numbers.last);
     if let Some(target) = target {
         let fresh = model.fresh(place_of(target)).await;
-        let value = model.with(|world| world.partitions[world.place(target)].state(fresh).newest(target));
+        // With what it is about to become.
+        let value = model.with(|world| {
+            let state = world.partitions[world.place(target)].state(fresh);
+            [state.newest(target), Vec::from_iter(state.locked.get(&target).map(|(name, _)| *name))].concat()
+        });
         if model.is_deleted(target, &value) {
             return;
         }
+        model.dawdle(client, &[0, 30, 100]).await;
     }
     let name = model.begin_event(Kind::Single, client);
     model.change_event(name, |event| (event.writes, event.target) = (vec![row], target));
@@ -67,7 +82,7 @@ async fn single(model: &Model, client: u32, seen: &Seen) {
             _ => step().await,
         }
     };
-    if let Some(target) = target.filter(|_| number > Timestamp::ZERO && !mutant!(M203)) {
+    if let Some(target) = target.filter(|_| number > known && !mutant!(M203)) {
         // The target may have been deleted since it was looked up.
         let place = place_of(target);
         let mut view = View::from([(place, model.admit(place, number).await)]);
@@ -104,13 +119,14 @@ async fn transaction(model: &Rc<Model>, client: u32, seen: &Seen) {
     let mut rows = sample(model, client, 0..all, count);
     let count = u64::from(choose(4) == 3);
     let mut ranges = sample(model, client, 0..partitions, count);
-    let count = 1 + choose(2);
+    let count = 1 + choose(2) * u64::from(!model.with(|world| world.is_alone) || choose(2) == 1);
     let mut writes = sample(model, client, 0..all, count);
     let deleted = (choose(7) == 6).then(|| writes[0]);
     if let Some(node) = deleted {
         // Reads every edge that may lead there.
         (rows, ranges, writes) = (vec![node], (0..partitions).collect(), vec![node]);
     }
+    let since = model.with(|world| world.growth);
     let number = model.draw().await;
     let query = Reader::Query { is_impatient: false };
     let reads = model.look(&rows, &ranges, number, query).await.expect("queries never give up");
@@ -122,8 +138,16 @@ async fn transaction(model: &Rc<Model>, client: u32, seen: &Seen) {
         }
     }
     model.change_event(name, |event| (event.writes, event.deletes) = (writes.clone(), deleted));
-    let coordinate =
-        Coordinate { model: Rc::clone(model), name, client, rows, ranges, reads, seen: Rc::clone(seen) };
+    let coordinate = Coordinate {
+        model: Rc::clone(model),
+        name,
+        client,
+        since,
+        rows,
+        ranges,
+        reads,
+        seen: Rc::clone(seen),
+    };
     let life = (choose(4) == 3).then(|| 1 + choose(60));
     let answered = Rc::new(Cell::new(false));
     let (told, living) = (Rc::clone(&answered), Alive::new());
@@ -147,6 +171,7 @@ struct Coordinate {
     model: Rc<Model>,
     name: Name,
     client: u32,
+    since: Growth,
     rows: Vec<Row>,
     ranges: Vec<usize>,
     reads: BTreeMap<Row, Value>,
@@ -155,7 +180,7 @@ struct Coordinate {
 
 impl Coordinate {
     async fn run(self, from: Timestamp, writes: Vec<Row>, answered: Rc<Cell<bool>>, alive: Rc<Cell<bool>>) {
-        let Self { model, name, client, rows, ranges, reads, seen } = self;
+        let Self { model, name, client, since, rows, ranges, reads, seen } = self;
         let attempt = Attempt { age: from, coordinator: client.into(), number: name.into() };
         let group = |row: Row| model.with(|world| world.partitions[world.place(row)].here);
         let mut by_place = BTreeMap::<_, Vec<_>>::new();
@@ -168,6 +193,21 @@ impl Coordinate {
         let is_local = ranges.is_empty() && reads.keys().all(|row| group(*row) == home);
         let whole = is_local.then(|| reads.iter().map(|(row, value)| (*row, value.clone())).collect());
         let plan = Plan { attempt, from, home, writes: by_place, reads: whole };
+        let changes = model.with(|world| world.reach(writes));
+        if model.with(|world| world.is_alone) && plan.writes.len() == 1 && !is_local {
+            let at_once = model.with(|world| AtOnce {
+                since,
+                reads: world.reach(reads.keys().copied()),
+                deletes_node: world.events[name as usize].deletes.is_some(),
+            });
+            let read: Vec<_> = reads.keys().map(|row| group(*row).0 as usize).collect();
+            let entry = Entry::Transact { from, reads: Vec::new(), writes: plan.writes[&home].clone() };
+            match model.send_at_once(home.0 as usize, entry, changes, at_once, &read).await {
+                Some(Outcome::Committed(at)) => return tell(&model, name, Some(at), &seen),
+                Some(_) => {}
+                None => return,
+            }
+        }
         let mut coordinator = Coordinator::new(plan);
         let outcomes = Rc::new(RefCell::new(Vec::new()));
         while !coordinator.has_ended() {
@@ -176,9 +216,11 @@ impl Coordinate {
                     let (model, outcomes, alive) =
                         (Rc::clone(&model), Rc::clone(&outcomes), Rc::clone(&alive));
                     let of = RequestId { of: name, number: request.number };
+                    let changes = if request.entry.ends_another(attempt) { Reach::All } else { changes };
                     model.clone().begin(Task::new(async move {
-                        let outcome =
-                            model.send(request.to.0 as usize, Some(of), request.entry, &alive).await;
+                        let outcome = model
+                            .send_changing(request.to.0 as usize, Some(of), request.entry, changes, &alive)
+                            .await;
                         outcomes.borrow_mut().extend(outcome.map(|outcome| (request.number, outcome)));
                     }));
                 }

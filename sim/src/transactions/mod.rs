@@ -31,6 +31,8 @@ mod totals;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
+use kotoba_db_cluster::txn::Reach;
+
 use self::{
     model::{Model, World, nanos},
     tasks::Task,
@@ -232,6 +234,7 @@ impl<'a> Run<'a> {
     fn elect(&self) {
         let place = self.one_of(0, self.partitions + 1);
         self.model.with(|world| {
+            let place = world.away.unwrap_or(place);
             world.situations.count(Situation::Elected);
             if place == world.partitions.len() {
                 let waiting = world.numbers.waiting();
@@ -242,7 +245,7 @@ impl<'a> Run<'a> {
             let waiting = partition.length() - partition.applied();
             // All is kept where nothing is chosen.
             let lost = world.choices.below(Topic::Crash, 1, waiting as u64 + 1) as usize;
-            world.partitions[place].elect(waiting - lost);
+            world.elect(place, waiting - lost);
             world.say(trace::Kind::Role, Some(place as u32), || {
                 format!("has another leader, and {lost} entries less")
             });
@@ -256,7 +259,7 @@ impl<'a> Run<'a> {
             let which = world.choices.below(Topic::Replay, 0, count.max(1)) as usize;
             let Some((to, request, entry)) = world.sent.get(which).cloned() else { return };
             if world.partitions[to].gate.takes_writes() {
-                world.partitions[to].propose(request, entry);
+                world.propose(to, request, entry, Reach::All);
                 world.situations.count(Situation::Repeated);
             }
         });

@@ -8,13 +8,13 @@ use std::{
 
 use kotoba_db_cluster::{
     raft::{GroupId, Index},
-    txn::{Decision, Encounter, Holder, Outcome, Reader, Record, Timestamp, Verdict},
+    txn::{AtOnce, Decision, Encounter, Growth, Holder, Outcome, Reach, Reader, Record, Timestamp, Verdict},
 };
 
 use super::{
     event::{Event, Kind},
     oracle::{Numbers, Waiting},
-    partition::{Fate, Partition},
+    partition::{Fate, Partition, Place},
     rows::{Entry, Name, RequestId, Row, Value},
     tasks::{Task, step},
 };
@@ -36,12 +36,20 @@ pub(super) struct World {
     pub(super) sent: Vec<(usize, Option<RequestId>, Entry)>,
     pub(super) numbers: Numbers,
     pub(super) rows: u32,
+    /// One node is the only voter of all partitions.
+    pub(super) is_alone: bool,
+    /// Then clients may take their time, and another node may lead for a while.
+    is_leisurely: bool,
+    /// What that node has appended, and the partition that another one leads for a while.
+    pub(super) growth: Growth,
+    pub(super) away: Option<usize>,
 }
 
 impl World {
     pub(super) fn new(mut choices: Chooser, trace: Trace) -> Self {
         let partitions = choices.one_of(Topic::Profile, 0, &[2, 3]);
         let rows = choices.one_of(Topic::Profile, 1, &[3, 4, 6, 10]);
+        let kind = choices.below(Topic::Profile, 4, 5);
         Self {
             choices,
             trace,
@@ -52,12 +60,44 @@ impl World {
             sent: Vec::new(),
             numbers: Numbers::new(),
             rows,
+            is_alone: kind >= 3,
+            is_leisurely: kind == 4,
+            growth: Growth::default(),
+            away: None,
         }
     }
 
     /// Rows lie in partitions by their remainder.
     pub(super) fn place(&self, row: Row) -> usize {
         row as usize % self.partitions.len()
+    }
+
+    /// Every second row of a partition counts as an edge.
+    pub(super) fn reach(&self, rows: impl IntoIterator<Item = Row>) -> Reach {
+        let reach = |row| [Reach::Nodes, Reach::Edges][row as usize / self.partitions.len() % 2];
+        rows.into_iter().map(reach).reduce(|a, b| if a == b { a } else { Reach::All }).unwrap_or(Reach::Nodes)
+    }
+
+    pub(super) fn propose(
+        &mut self,
+        to: usize,
+        request: Option<RequestId>,
+        entry: Entry,
+        changes: Reach,
+    ) -> Place {
+        if self.away != Some(to) {
+            self.growth.on_appended(changes);
+        }
+        self.partitions[to].propose(request, entry)
+    }
+
+    /// The leader of a partition dies, and its successor has so many of the entries that were not applied.
+    pub(super) fn elect(&mut self, place: usize, kept: usize) {
+        self.partitions[place].elect(kept);
+        self.away = (self.is_leisurely && self.away != Some(place)).then_some(place);
+        if self.away != Some(place) {
+            self.growth.on_elected();
+        }
     }
 
     pub(super) fn say(&mut self, kind: trace::Kind, host: Option<u32>, text: impl FnOnce() -> String) {
@@ -116,6 +156,15 @@ impl Model {
         self.with(|world| world.choices.chance(Topic::Tardy, of, 20))
     }
 
+    /// Where one node leads all, much depends on what happens between two steps of a client.
+    pub(super) async fn dawdle(&self, of: u32, steps: &[u32]) {
+        let choose =
+            |world: &mut World| world.is_leisurely.then(|| world.choices.one_of(Topic::Delay, of, steps));
+        for _ in 0..self.with(choose).unwrap_or(0) {
+            step().await;
+        }
+    }
+
     pub(super) async fn draw(&self) -> Timestamp {
         self.draw_as(false).await
     }
@@ -142,6 +191,18 @@ impl Model {
         entry: Entry,
         sender: &Cell<bool>,
     ) -> Option<Outcome> {
+        self.send_changing(to, request, entry, Reach::All, sender).await
+    }
+
+    /// The same for who knows what it changes.
+    pub(super) async fn send_changing(
+        &self,
+        to: usize,
+        request: Option<RequestId>,
+        entry: Entry,
+        changes: Reach,
+        sender: &Cell<bool>,
+    ) -> Option<Outcome> {
         while sender.get() {
             if !self.with(|world| world.partitions[to].gate.takes_writes()) {
                 step().await;
@@ -149,7 +210,7 @@ impl Model {
             }
             let place = self.with(|world| {
                 world.sent.push((to, request, entry.clone()));
-                world.partitions[to].propose(request, entry.clone())
+                world.propose(to, request, entry.clone(), changes)
             });
             loop {
                 match self.with(|world| world.partitions[to].fate(place)) {
@@ -167,6 +228,38 @@ impl Model {
             step().await;
         }
         None
+    }
+
+    /// Has the only entry of a transaction appended once, where its reads hold. Nothing: nobody knows what became of it.
+    pub(super) async fn send_at_once(
+        &self,
+        home: usize,
+        entry: Entry,
+        changes: Reach,
+        at_once: AtOnce,
+        read: &[usize],
+    ) -> Option<Outcome> {
+        step().await;
+        self.dawdle(home as u32, &[0, 0, 10, 100]).await;
+        let place = self.with(|world| {
+            let entered = read.iter().filter(|_| !mutant!(M210)).chain([&home]);
+            let number = at_once.number(world.growth, world.numbers.last, &world.partitions[home].gate)?;
+            let is_away =
+                world.away.is_some_and(|away| !mutant!(M212) || away == home || read.contains(&away));
+            if is_away || !world.partitions[home].gate.takes_writes() {
+                return None;
+            }
+            entered.for_each(|place| world.partitions[*place].gate.admit(number));
+            Some(world.propose(home, None, entry, changes))
+        });
+        let Some(place) = place else { return Some(Outcome::Refused) };
+        loop {
+            match self.with(|world| world.partitions[home].fate(place)) {
+                Fate::Waits => step().await,
+                Fate::Lost => return None,
+                Fate::Applied(outcome) => return Some(outcome),
+            }
+        }
     }
 
     /// Waits for an index, or for a later term if the entries up to it were lost.

@@ -151,6 +151,11 @@ proptest! {
                 for reader in [number + 1, number / 2] {
                     let plain = history.plain(question, reader);
                     prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == Looked::default());
+                    if let Question::NodesLike(filters) = question
+                        && let Some(nodes) = history.store.candidates([GROUP].into_iter(), &filters[0])
+                    {
+                        prop_assert!(plain.met.is_empty() && plain.found.iter().all(|found| nodes.contains(&found.identity)));
+                    }
                     prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed()).unwrap(), plain);
                 }
                 let names = |told: &Vec<Topic>| topics.iter().any(|topic| told.contains(topic));
@@ -176,4 +181,24 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     history.store.end_group(GROUP).unwrap();
     assert_eq!(lacks(&history), [false, false]);
     assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed()).is_err());
+}
+
+#[test]
+fn a_value_names_its_node_until_another_one_has_it_or_a_row_is_locked() {
+    let mut history = History::new();
+    let named = |history: &History, x| {
+        let Question::NodesLike(filters) = having(x) else { unreachable!("it asks for nodes like these") };
+        history.store.candidates([GROUP].into_iter(), &filters[0])
+    };
+    (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
+    assert_eq!(named(&history, 1), None);
+    history.store.look(GROUP, &history.asking(&having(0), 3).borrowed()).unwrap();
+    assert_eq!(
+        [1, 2].map(|x| named(&history, x)),
+        [Some(vec![*Cid::of(&first(0)).digest()]), Some(Vec::new())]
+    );
+    (3..=4).for_each(|number| history.step(number, 3, history.write(false, 1, 0, 1)));
+    assert_eq!([1, 2].map(|x| named(&history, x)), [None, Some(Vec::new())]);
+    history.step(5, 0, history.write(false, 1, 0, 2));
+    assert_eq!(named(&history, 2), None);
 }

@@ -14,7 +14,7 @@ mod sieves;
 use std::{
     collections::BTreeSet,
     ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard},
 };
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub(crate) use self::news::{News, Topic};
 use self::{census::Census, news::Journal, sieves::Sieves};
 use super::{
     Applied, applied,
-    look::{Hints, Look, Looked, Question, Until, look_with},
+    look::{Filter, Hints, Identity, Look, Looked, Question, Until, look_with},
     rows::{self, APPLIED, CLOCK, IMPORTING, INTENT},
     transaction::{Concern, clock_of, holders_of},
 };
@@ -42,8 +42,10 @@ const LOCKED_MAX: usize = 256;
 #[derive(Clone, Debug)]
 pub(crate) struct Watched<S> {
     store: S,
-    posts: Arc<Mutex<GroupMap<Arc<Mutex<Post>>>>>,
+    posts: Arc<RwLock<Posts>>,
 }
+
+type Posts = GroupMap<Arc<Mutex<Post>>>;
 
 /// Where a group's batches pass.
 #[derive(Debug, Default)]
@@ -81,9 +83,26 @@ impl<S: GraphStore> Watched<S> {
 
     /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
     pub(crate) fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
-        let post = self.post(group);
-        let post = lock(&post);
-        post.watch.as_ref().is_some_and(|watch| watch.locked.is_empty() && watch.sieves.lack_all(question))
+        let lacks = |watch: &Watch| watch.locked.is_empty() && watch.sieves.lack_all(question);
+        self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
+    }
+
+    /// Nodes among which a reader who was let in finds all that pass a filter, where that is known without the store and it
+    /// would meet nobody.
+    pub(crate) fn candidates(
+        &self,
+        groups: impl Iterator<Item = GroupId>,
+        filter: &Filter,
+    ) -> Option<Vec<Identity>> {
+        let (posts, mut nodes) = (self.posts(), Vec::new());
+        for group in groups {
+            let post = lock(posts.get(&group)?);
+            let watch = post.watch.as_ref().filter(|watch| watch.locked.is_empty())?;
+            if !watch.sieves.lack_like(filter) {
+                nodes.push(watch.sieves.only(filter)?);
+            }
+        }
+        Some(nodes)
     }
 
     /// Answers a reader who was let in, like [`look`](super::look::look).
@@ -109,6 +128,12 @@ impl<S: GraphStore> Watched<S> {
             sees_all: watch.clock < look.number,
             locked: (watch.locked.len() <= LOCKED_MAX).then(|| watch.locked.iter().cloned().collect()),
             lacking: watch.sieves.lacking(look.question),
+            only: match look.question {
+                Question::NodesLike(filters) => {
+                    filters.iter().map(|filter| watch.sieves.only(filter)).collect()
+                }
+                _ => Vec::new(),
+            },
             names: None,
         };
         let unsifted = watch.sieves.unread_for(look.question);
@@ -185,7 +210,15 @@ impl<S: GraphStore> Watched<S> {
     }
 
     fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
-        Arc::clone(lock(&self.posts).get_or_insert_with(group, Arc::default))
+        let known = self.posts().get(&group).cloned();
+        known.unwrap_or_else(|| {
+            let mut posts = self.posts.write().expect("no holder of this lock panics");
+            Arc::clone(posts.get_or_insert_with(group, Arc::default))
+        })
+    }
+
+    fn posts(&self) -> RwLockReadGuard<'_, Posts> {
+        self.posts.read().expect("no holder of this lock panics")
     }
 }
 

@@ -1,16 +1,17 @@
 //! What a partition does not hold: values of the properties that nodes are sought by, and nodes that its edges enter.
 //!
 //! Every partition is asked for these, and nearly all have nothing. A sieve keeps four bytes of each hash that there are index
-//! rows for. Readers fill it, a stretch of rows each, while batches add theirs; it is used once all rows were read.
+//! rows for. Readers fill it, a stretch of rows each, while batches add theirs; it is used once all rows were read. While values
+//! are few it also names their nodes, so that the one partition which has a value need not scan for it.
 
 use super::{read_some, shorter};
 use crate::{
     graph::{
-        look::{Filter, Question},
+        look::{Filter, Identity, Question},
         rows::{self, IN, KEY_PREFIX, VALUED, label_part},
     },
-    hashed::HashSet,
-    limits::{LABEL_BYTES_MAX, SIFTED_VALUES_MAX},
+    hashed::{HashMap, HashSet},
+    limits::{LABEL_BYTES_MAX, NAMED_VALUES_MAX, SIFTED_VALUES_MAX},
     raft::GroupId,
     storage::graph_store::{KeyRange, ReadView, StoreError},
 };
@@ -29,6 +30,8 @@ struct Sieve {
     prefix: Vec<u8>,
     /// `None`: they were too many.
     prints: Option<HashSet<u32>>,
+    /// The node of each print, where it has only one. `None`: they were too many, or are no values.
+    nodes: Option<HashMap<u32, Option<Identity>>>,
     unread: Option<KeyRange>,
 }
 
@@ -44,7 +47,7 @@ pub(super) struct Unsifted {
 #[derive(Debug)]
 pub(super) struct Sifted {
     sieve: usize,
-    prints: Vec<u32>,
+    rows: Vec<(u32, Identity)>,
     unread: Option<KeyRange>,
 }
 
@@ -57,6 +60,11 @@ enum Subject<'q> {
 
 fn print(hash: &[u8]) -> u32 {
     hash.first_chunk().map_or(0, |print| u32::from_le_bytes(*print))
+}
+
+/// The print of an index row, and what its key ends with.
+fn row(key: &[u8], prefix_bytes: usize) -> (u32, Identity) {
+    (print(&key[prefix_bytes..]), key.last_chunk().copied().unwrap_or_default())
 }
 
 /// The values of a filter that there are index rows for.
@@ -91,7 +99,8 @@ impl Sieves {
                     Subject::Property(name) => rows::key(group, VALUED, &[&label_part(name)]),
                 };
                 let unread = Some(KeyRange::prefix(&prefix));
-                self.0.push(Sieve { prefix, prints: Some(HashSet::default()), unread });
+                let nodes = matches!(subject, Subject::Property(_)).then(HashMap::default);
+                self.0.push(Sieve { prefix, prints: Some(HashSet::default()), nodes, unread });
             }
         }
     }
@@ -116,6 +125,12 @@ impl Sieves {
         }
     }
 
+    /// The only node that has ever had a filter's first value, where that is known.
+    pub(super) fn only(&self, filter: &Filter) -> Option<Identity> {
+        let (subject, print) = values(filter).next()?;
+        *self.whole(subject)?.nodes.as_ref()?.get(&print)?
+    }
+
     /// What to read next, so that questions like this one are helped.
     pub(super) fn unread_for(&self, question: &Question) -> Option<Unsifted> {
         subjects(question).into_iter().find_map(|subject| {
@@ -128,7 +143,7 @@ impl Sieves {
     pub(super) fn take(&mut self, sifted: &Sifted) {
         let sieve = &mut self.0[sifted.sieve];
         sieve.unread = shorter(sieve.unread.as_ref(), sifted.unread.as_ref());
-        self.add(sifted.sieve, &sifted.prints);
+        self.add(sifted.sieve, &sifted.rows);
     }
 
     /// A row is written.
@@ -136,28 +151,42 @@ impl Sieves {
         if matches!(rows::table_of(key), Some(IN | VALUED))
             && let Some(sieve) = self.0.iter().position(|sieve| key.starts_with(&sieve.prefix))
         {
-            self.add(sieve, &[print(&key[self.0[sieve].prefix.len()..])]);
+            self.add(sieve, &[row(key, self.0[sieve].prefix.len())]);
         }
     }
 
-    fn add(&mut self, sieve: usize, new: &[u32]) {
+    fn add(&mut self, sieve: usize, new: &[(u32, Identity)]) {
+        let named: usize = self.0.iter().filter_map(|sieve| sieve.nodes.as_ref()).map(HashMap::len).sum();
         let held: usize = self.0.iter().filter_map(|sieve| sieve.prints.as_ref()).map(HashSet::len).sum();
         let sieve = &mut self.0[sieve];
+        match &mut sieve.nodes {
+            Some(nodes) if named + new.len() <= NAMED_VALUES_MAX => {
+                for &(print, node) in new {
+                    nodes.entry(print).or_insert(Some(node)).take_if(|known| *known != node);
+                }
+            }
+            nodes => *nodes = None,
+        }
         match &mut sieve.prints {
             Some(prints) if held + new.len() <= SIFTED_VALUES_MAX => {
-                new.iter().for_each(|print| _ = prints.insert(*print));
+                new.iter().for_each(|(print, _)| _ = prints.insert(*print));
             }
-            _ => (sieve.prints, sieve.unread) = (None, None),
+            _ => (sieve.prints, sieve.nodes, sieve.unread) = (None, None, None),
         }
     }
 
-    fn lack_like(&self, filter: &Filter) -> bool {
+    pub(super) fn lack_like(&self, filter: &Filter) -> bool {
         values(filter).any(|(subject, print)| self.lack(subject, print))
     }
 
     fn lack(&self, subject: Subject<'_>, print: u32) -> bool {
-        let whole = self.place(subject).map(|place| &self.0[place]).filter(|sieve| sieve.unread.is_none());
-        whole.and_then(|sieve| sieve.prints.as_ref()).is_some_and(|prints| !prints.contains(&print))
+        self.whole(subject)
+            .and_then(|sieve| sieve.prints.as_ref())
+            .is_some_and(|prints| !prints.contains(&print))
+    }
+
+    fn whole(&self, subject: Subject<'_>) -> Option<&Sieve> {
+        self.place(subject).map(|place| &self.0[place]).filter(|sieve| sieve.unread.is_none())
     }
 
     fn place(&self, subject: Subject<'_>) -> Option<usize> {
@@ -172,10 +201,9 @@ impl Sieves {
 impl Unsifted {
     /// Reads on, in a view that is no older than the sieve.
     pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
-        let mut prints = Vec::new();
-        let unread = read_some(view, &self.range, ROWS_AT_ONCE, |key, _| {
-            prints.push(print(&key[self.prefix_bytes..]));
-        })?;
-        Ok(Sifted { sieve: self.sieve, prints, unread })
+        let mut rows = Vec::new();
+        let unread =
+            read_some(view, &self.range, ROWS_AT_ONCE, |key, _| rows.push(row(key, self.prefix_bytes)))?;
+        Ok(Sifted { sieve: self.sieve, rows, unread })
     }
 }

@@ -1,14 +1,15 @@
 //! Letting readers of transactions into the partitions that this node leads, and keeping what is written later above what
 //! they see. [`Gate`] has the rules, and `docs/transactions.md` the reasons.
 
+use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::{
     level::FeatureLevel,
-    node::handle::{Admission, ReadUntil, RequestError},
-    raft::{GroupId, Index, ReadMode, Refusal, Term},
-    txn::{Calm, Gate, Timestamp},
+    node::handle::{Admission, ProposalResult, ReadUntil, RequestError, Responder},
+    raft::{GroupId, Index, ReadMode, Refusal, Replica, Term},
+    txn::{AtOnce, Calm, Gate, Reach, Timestamp},
 };
 
 /// Where the answer to a reader goes that wants to be let in.
@@ -39,6 +40,11 @@ impl Led {
     }
 }
 
+fn is_only_voter(replica: &Replica) -> bool {
+    let members = replica.configuration();
+    members.voters == [replica.id()] && members.outgoing.is_empty()
+}
+
 impl<V: Send + 'static> Driver<V> {
     /// This node leads a partition from now on, or goes on to.
     pub(super) fn begin_to_lead(&mut self, group: GroupId, term: Term) {
@@ -52,6 +58,7 @@ impl<V: Send + 'static> Driver<V> {
         if state.led.as_ref().is_some_and(|led| led.term == term) {
             return;
         }
+        self.shared.growth().on_elected();
         if let Some(before) = state.led.replace(Led::new(term, inherited)) {
             before.end();
         }
@@ -119,11 +126,10 @@ impl<V: Send + 'static> Driver<V> {
         let state = self.groups.get_mut(&group);
         let state =
             state.filter(|state| state.fault().is_none() && state.level >= FeatureLevel::TRANSACTIONS)?;
-        let (gate, last, members) =
-            (&mut state.led.as_mut()?.gate, replica.last().index, replica.configuration());
+        let (gate, last) = (&mut state.led.as_mut()?.gate, replica.last().index);
         let is_applied = state.applied >= last;
         let is_sure = calm.is_some_and(|calm| gate.is_vouched_for(number, calm))
-            || (is_applied && members.voters == [replica.id()] && members.outgoing.is_empty());
+            || (is_applied && is_only_voter(replica));
         if !is_sure || !gate.takes_readers(state.applied) {
             return None;
         }
@@ -166,6 +172,35 @@ impl<V: Send + 'static> Driver<V> {
             (led.term, number)
         });
         self.begin_read(group, ReadMode::Index, ReadUntil::Includes(last), admits, reader);
+    }
+
+    /// Appends the only entry of a transaction in this very step, or refuses it.
+    pub(super) fn propose_at_once(
+        &mut self,
+        home: GroupId,
+        entry: Bytes,
+        changes: Reach,
+        at_once: AtOnce,
+        read: &[GroupId],
+        reply: oneshot::Sender<ProposalResult>,
+    ) {
+        // What waits there would stand before it in the log.
+        self.propose_for(home);
+        // Also those that were not read: one may be the home of a lock that was met.
+        let mut partitions =
+            self.meta.map.groups.iter().map(|placed| placed.group).filter(|group| *group != GroupId::META);
+        let leads_all = partitions
+            .all(|group| self.node.replica(group).is_some_and(is_only_voter) && self.gate(group).is_some());
+        let gate = self.gate(home).filter(|gate| leads_all && gate.takes_writes());
+        let number = gate.and_then(|gate| at_once.number(*self.shared.growth(), self.shared.known(), gate));
+        let Some(number) = number else {
+            return drop(reply.send(Err(RequestError::Refused(Refusal::NotLeader(None)))));
+        };
+        for group in read.iter().chain([&home]) {
+            self.led(*group).expect("this node leads all partitions").gate.admit(number);
+        }
+        self.gather_proposal(home, entry, changes, Responder::One(reply));
+        self.propose_for(home);
     }
 
     /// A majority has answered in the round that a reader came in with.

@@ -7,6 +7,7 @@ use crate::{
     graph::level_entry,
     node::handle::Responder,
     raft::{GroupId, RoleKind},
+    txn::Reach,
 };
 
 impl<V: Send + 'static> Driver<V> {
@@ -29,7 +30,7 @@ impl<V: Send + 'static> Driver<V> {
             }
         }
         for (group, to) in below {
-            self.gather_proposal(group, level_entry(level), Responder::One(to));
+            self.gather_proposal(group, level_entry(level), Reach::All, Responder::One(to));
         }
     }
 }

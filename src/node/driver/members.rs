@@ -13,6 +13,7 @@ use crate::{
     node::handle::Responder,
     placement::{MetaCommand, MetaState, Plan, next_step_by_map},
     raft::{ConfigurationChange, GroupId, Input, PeerId, ReconfigurationRefusal, RoleKind},
+    txn::Reach,
     wire::{GroupMembers, members_to_wire},
 };
 
@@ -224,7 +225,7 @@ impl<V: Send + 'static> Driver<V> {
     fn propose_to_meta(&mut self, command: &MetaCommand) {
         // Nobody waits for the answer: the map tells.
         let (to, _) = oneshot::channel();
-        self.gather_proposal(GroupId::META, command.encode().into(), Responder::One(to));
+        self.gather_proposal(GroupId::META, command.encode().into(), Reach::All, Responder::One(to));
     }
 }
 

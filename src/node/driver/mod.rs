@@ -47,7 +47,7 @@ use unary::Unary;
 
 use super::{
     data_dir::room::Room,
-    handle::{Command, Shared, status::GroupFault},
+    handle::{Command, Responder, Shared, status::GroupFault},
     peers::Peers,
     state::{
         applier::{ApplyEvent, Job, Portion},
@@ -62,7 +62,7 @@ use crate::{
     placement::MetaState,
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
     storage::wal::{GroupWrite, LogIndex, WalEvent, WalHandle},
-    txn::Timestamp,
+    txn::{Reach, Timestamp},
 };
 
 /// How often members, compaction and the like are looked after.
@@ -419,7 +419,13 @@ impl<V: Send + 'static> Driver<V> {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Propose { group, entry, responder } => self.gather_proposal(group, entry, responder),
+            Command::Propose { group, entry, responder } => {
+                self.gather_proposal(group, entry, Reach::All, responder);
+            }
+            Command::Enter { group, entry, changes, at_once, reply } => match at_once.as_deref() {
+                Some((at_once, read)) => self.propose_at_once(group, entry, changes, *at_once, read, reply),
+                None => self.gather_proposal(group, entry, changes, Responder::One(reply)),
+            },
             Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
             Command::Admit { groups, number, calm, reply } => {

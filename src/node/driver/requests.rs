@@ -15,7 +15,7 @@ use crate::{
         Body, BusyReason, GroupId, Index, Input, PayloadId, PeerId, Position, Proposal, ReadId, ReadMode,
         Refusal, Term,
     },
-    txn::{Gate, Timestamp},
+    txn::{Gate, Reach, Timestamp},
     wire::{InboundFrame, InboundPayload},
 };
 
@@ -47,6 +47,7 @@ pub(super) struct Gathered {
     entries: Vec<Bytes>,
     responders: Vec<Responder>,
     bytes: u64,
+    changes: Reach,
 }
 
 /// A read that the core has not answered.
@@ -62,7 +63,13 @@ pub(super) struct PendingRead {
 
 impl<V: Send + 'static> Driver<V> {
     /// Puts a proposal beside the others of its group in this turn.
-    pub(super) fn gather_proposal(&mut self, group: GroupId, entry: Bytes, responder: Responder) {
+    pub(super) fn gather_proposal(
+        &mut self,
+        group: GroupId,
+        entry: Bytes,
+        changes: Reach,
+        responder: Responder,
+    ) {
         let Some(state) = self.groups.get(&group) else {
             return responder.answer(Err(RequestError::NotHere));
         };
@@ -85,6 +92,8 @@ impl<V: Send + 'static> Driver<V> {
             }
         }
         let gathered = self.proposals.gathered.entry(group).or_default();
+        let is_alike = gathered.entries.is_empty() || gathered.changes == changes;
+        gathered.changes = if is_alike { changes } else { Reach::All };
         gathered.entries.push(entry);
         gathered.responders.push(responder);
         gathered.bytes += bytes;
@@ -101,7 +110,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    fn propose_for(&mut self, group: GroupId) {
+    pub(super) fn propose_for(&mut self, group: GroupId) {
         if self.gate(group).is_some_and(|gate| !gate.takes_writes()) {
             return;
         }
@@ -109,7 +118,7 @@ impl<V: Send + 'static> Driver<V> {
         if let Some(number) = self.gate(group).and_then(Gate::before_write) {
             let (entries, responders) = (vec![advance_bytes(number)], vec![Responder::Nobody]);
             let bytes = entries[0].len() as u64;
-            self.propose(group, Gathered { entries, responders, bytes }, Some(number));
+            self.propose(group, Gathered { entries, responders, bytes, changes: Reach::All }, Some(number));
             if self.gate(group).is_some_and(|gate| gate.before_write().is_some()) {
                 for responder in gathered.responders {
                     let busy = Refusal::Busy(BusyReason::UncommittedBytes);
@@ -119,11 +128,14 @@ impl<V: Send + 'static> Driver<V> {
             }
         }
         if !gathered.entries.is_empty() {
+            if group != GroupId::META {
+                self.shared.growth().on_appended(gathered.changes);
+            }
             self.propose(group, gathered, None);
         }
     }
 
-    fn gate(&self, group: GroupId) -> Option<&Gate> {
+    pub(super) fn gate(&self, group: GroupId) -> Option<&Gate> {
         Some(&self.groups.get(&group)?.led.as_ref()?.gate)
     }
 

@@ -39,7 +39,7 @@ use crate::{
     },
     runtime::clock,
     storage::wal::WalMetrics,
-    txn::{Calm, Timestamp},
+    txn::{AtOnce, Calm, Growth, Reach, Timestamp},
     types::{ClusterEvent, Staleness},
     wire::{GroupMembers, InboundFrame},
 };
@@ -52,6 +52,15 @@ pub(crate) use crate::limits::COMMANDS_WAITING_MAX;
 pub(crate) enum Command {
     /// Append an entry to a group's log; answered when it is applied here, or cannot be.
     Propose { group: GroupId, entry: Bytes, responder: Responder },
+    /// The same for an entry of a transaction of this node. With `at_once` it is refused unless that holds, and this node is
+    /// the only voter of all partitions. Those that the transaction has read are named with it.
+    Enter {
+        group: GroupId,
+        entry: Bytes,
+        changes: Reach,
+        at_once: Option<Box<(AtOnce, Vec<GroupId>)>>,
+        reply: oneshot::Sender<ProposalResult>,
+    },
     /// Find an index for a linearizable read; answered with it, at once or when the local state includes it.
     Read {
         group: GroupId,
@@ -204,6 +213,8 @@ pub(crate) struct Shared {
     pub(crate) changes: watch::Sender<u64>,
     /// Rises before a log of this node grows, and when a replica fails.
     pub(crate) stirred: AtomicU64,
+    /// What the driver has appended to partitions.
+    pub(crate) growth: Mutex<Growth>,
     /// There is no room on the disk.
     pub(crate) disk_full: AtomicBool,
     /// This node's number.
@@ -299,6 +310,10 @@ impl Shared {
     /// See [`Shared::stirred`].
     pub(crate) fn stir(&self) {
         self.stirred.fetch_add(1, Ordering::Release);
+    }
+
+    pub(crate) fn growth(&self) -> MutexGuard<'_, Growth> {
+        self.growth.lock().expect("no holder of this lock panics")
     }
 
     /// The cluster's feature level.
@@ -399,6 +414,19 @@ impl NodeHandle {
     pub(crate) async fn propose(&self, group: GroupId, entry: Bytes) -> ProposalResult {
         let (to, answer) = oneshot::channel();
         self.send(Command::Propose { group, entry, responder: Responder::One(to) }).await?;
+        answer.await.map_err(|_| RequestError::Stopping)?
+    }
+
+    /// The same for an entry of a transaction: see [`Command::Enter`].
+    pub(crate) async fn enter(
+        &self,
+        group: GroupId,
+        entry: Bytes,
+        changes: Reach,
+        at_once: Option<(AtOnce, Vec<GroupId>)>,
+    ) -> ProposalResult {
+        let (reply, answer) = oneshot::channel();
+        self.send(Command::Enter { group, entry, changes, at_once: at_once.map(Box::new), reply }).await?;
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 

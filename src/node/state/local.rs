@@ -11,7 +11,7 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid, Kind, Marks, Properties, Value,
-        look::{Look, Looked, Question},
+        look::{Filter, Identity, Look, Looked, Question},
         read::{Page, PageOf},
         transaction::{Concern, Left},
         watch::News,
@@ -72,6 +72,14 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// Whether it is known from memory that a look would find nothing, and meet nobody.
     fn finds_nothing(&self, _partition: PartitionId, _question: &Question) -> bool {
         false
+    }
+    /// Nodes among which a look would find all that pass a filter, where that is known from memory and it would meet nobody.
+    fn candidates(
+        &self,
+        _partitions: &mut dyn Iterator<Item = PartitionId>,
+        _filter: &Filter,
+    ) -> Option<Vec<Identity>> {
+        None
     }
     /// What has changed behind an entry, where that can be told.
     fn news(&self, _partition: PartitionId, _since: Index) -> Option<News> {

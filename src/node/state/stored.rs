@@ -9,7 +9,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         self, Cid, Generation, Kind,
-        look::{Look, Looked, Question},
+        look::{Filter, Identity, Look, Looked, Question},
         read::{self, Detail, EdgeEnds, EdgeRef, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left, left_of},
@@ -172,6 +172,14 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
 
     fn finds_nothing(&self, partition: PartitionId, question: &Question) -> bool {
         self.0.finds_nothing(partition.group(), question)
+    }
+
+    fn candidates(
+        &self,
+        partitions: &mut dyn Iterator<Item = PartitionId>,
+        filter: &Filter,
+    ) -> Option<Vec<Identity>> {
+        self.0.candidates(partitions.map(PartitionId::group), filter)
     }
 
     fn news(&self, partition: PartitionId, since: Index) -> Option<News> {

@@ -18,7 +18,7 @@ use crate::{
     placement::{PartitionId, Register},
     query::{Failure, SchemaChange},
     raft::GroupId,
-    txn::Outcome,
+    txn::{Outcome, Reach},
     types::catalogue::{Catalogue, Rule},
 };
 
@@ -149,7 +149,7 @@ impl Transactions {
 
     async fn define(&self, partition: PartitionId, entry: bytes::Bytes) -> Result<(), ClusterError> {
         let until = self.deadline();
-        while let Outcome::Met(_) = self.enter(partition, entry.clone(), until).await? {
+        while let Outcome::Met(_) = self.enter(partition, entry.clone(), Reach::All, until).await? {
             sleep(PAUSE * 10).await;
         }
         Ok(())

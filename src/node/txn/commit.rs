@@ -14,7 +14,7 @@ use crate::{
     },
     limits::TRANSACTION_BYTES_MAX,
     placement::PartitionId,
-    txn::{Coordinator, Decision, Entry, Output, Plan, Request},
+    txn::{Coordinator, Decision, Entry, Output, Plan, Reach, Request},
 };
 
 /// What the transaction has come to.
@@ -38,7 +38,7 @@ impl Transaction {
 
     /// The same for writes that were checked against the constraints.
     pub(super) async fn commit_writes(
-        self,
+        mut self,
         writes: BTreeMap<PartitionId, Vec<Write>>,
         terms: Terms,
     ) -> Result<(), ClusterError> {
@@ -60,6 +60,8 @@ impl Transaction {
         let home =
             writes.iter().max_by_key(|(_, writes)| writes.len()).map(|(partition, _)| partition.group());
         let home = home.expect("there is a partition with writes");
+        let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
+        let changes = if is_of_edges { Reach::Edges } else { Reach::All };
         let plan = Plan {
             attempt: self.attempt,
             from: self.number,
@@ -67,9 +69,14 @@ impl Transaction {
             reads: PartitionId::of_group(home).and_then(|home| self.asked.seen_within(home)),
             writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
         };
+        if let Some(number) = self.commit_at_once(&plan, &terms, changes).await? {
+            self.shell.coordinator.handle.shared.learn_number(number);
+            return Ok(());
+        }
+        self.settle_sought().await?;
         let (to, answer) = oneshot::channel();
         // It goes on when whoever waits for the answer is gone: locked rows are in everybody's way.
-        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, terms, self.asked, to));
+        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, terms, changes, self.asked, to));
         let unknown = || ClusterError::new(ErrorCode::Internal, "a commit ended without an answer");
         match answer.await.map_err(|_| unknown())?? {
             Some(number) => {
@@ -85,6 +92,7 @@ async fn carry_out(
     shell: Arc<Transactions>,
     plan: Plan<Write, Seen>,
     terms: Terms,
+    changes: Reach,
     asked: Asked,
     answer: Answer,
 ) {
@@ -112,7 +120,8 @@ async fn carry_out(
                             Entry::Commit { .. } | Entry::Transact { .. } => terms.before(bytes),
                             _ => Terms { version: terms.version, operations: Vec::new() }.before(bytes),
                         };
-                        Ok((number, shell.enter(partition_of(to)?, bytes, until).await?, turn))
+                        let changes = if entry.ends_another(attempt) { Reach::All } else { changes };
+                        Ok((number, shell.enter(partition_of(to)?, bytes, changes, until).await?, turn))
                     });
                 }
                 Output::Draw => match shell.draw(until).await {

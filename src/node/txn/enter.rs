@@ -23,7 +23,7 @@ use crate::{
     placement::PartitionId,
     raft::PeerId,
     runtime::left,
-    txn::Outcome,
+    txn::{Outcome, Reach},
 };
 
 /// How long one answer is waited for.
@@ -45,7 +45,7 @@ impl Transactions {
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
         let turn = self.turn(until).await?;
-        self.enter(partition, in_session(&turn.session(), entry), until).await
+        self.enter(partition, in_session(&turn.session(), entry), Reach::All, until).await
     }
 
     /// Enters an entry as often as it takes to learn its outcome: whoever gets it again answers as the first time.
@@ -53,6 +53,7 @@ impl Transactions {
         &self,
         partition: PartitionId,
         bytes: bytes::Bytes,
+        changes: Reach,
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
         let mut leaders = self.coordinator.handle.shared.changes.subscribe();
@@ -62,7 +63,13 @@ impl Transactions {
             let answer = async {
                 match route {
                     Route::Here => {
-                        match self.coordinator.handle.propose(partition.group(), bytes.clone()).await.ok()? {
+                        match self
+                            .coordinator
+                            .handle
+                            .enter(partition.group(), bytes.clone(), changes, None)
+                            .await
+                            .ok()?
+                        {
                             Applied { outcome: AppliedOutcome::Transaction(answer), .. } => Some(answer),
                             // The partition has not heard of the cluster's feature level yet.
                             _ => None,

@@ -8,7 +8,7 @@ use std::{
 use super::{
     Transaction,
     reads::{Ask, NAMED_MAX, Owed},
-    remembered::Living,
+    remembered::{Living, warm},
     values,
 };
 use crate::{
@@ -52,6 +52,7 @@ impl Transaction {
             let memory = self.recalls().then(|| self.shell.remembered.read());
             // All are looked up before one is cloned: counting a reference would wait for each look-up.
             let known: Vec<_> = ids.iter().map(|id| memory.as_ref()?.node(id, self.number)).collect();
+            warm(known.iter().flatten().copied().flatten().map(|living| &living.node));
             let missed = (0..ids.len()).filter(|place| known[*place].is_none()).collect();
             (known.into_iter().map(|known| known?.clone()).collect(), missed)
         };
@@ -122,6 +123,11 @@ impl Transaction {
         &mut self,
         filters: &[NodeFilter],
     ) -> Result<Vec<Vec<Arc<Node>>>, ClusterError> {
+        if let [filter] = filters
+            && let Some(found) = self.seek(filter).await?
+        {
+            return Ok(vec![found]);
+        }
         let (mut found, mut bytes) = (vec![Vec::new(); filters.len()], 0);
         for (filters, found) in filters.chunks(2 * NAMED_MAX).zip(found.chunks_mut(2 * NAMED_MAX)) {
             let asks = self.everywhere(Question::NodesLike(filters.iter().map(values::filter).collect()));

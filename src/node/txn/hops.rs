@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Transaction,
     reads::{Ask, Owed},
-    remembered::{Link, LinksOf, Living},
+    remembered::{Link, LinksOf, Living, warm},
     scans::{Part, resumed},
     values,
 };
@@ -111,6 +111,7 @@ impl Transaction {
                 let of = LinksOf { node, is_incoming, kinds: Arc::clone(kinds) };
                 match memory.as_ref().and_then(|memory| memory.links(&of, self.number)) {
                     Some(links) => {
+                        warm(links.iter().map(|link| &link.relationship));
                         steps.extend(links.iter().map(|link| Step { from, is_incoming, link: link.clone() }));
                     }
                     None if is_incoming => rest.entered.push(from),

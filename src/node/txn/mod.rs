@@ -4,6 +4,7 @@
 //! a transaction changes until the commit, and enters the commit's steps into the partitions' logs. `docs/transactions.md` has
 //! the protocol.
 
+mod at_once;
 mod backup;
 mod blocks;
 mod calm;
@@ -29,6 +30,7 @@ mod scans;
 mod sent;
 pub(crate) mod session;
 mod singles;
+mod sought;
 mod standing;
 pub(crate) mod statements;
 pub(crate) mod terms;
@@ -57,7 +59,7 @@ use crate::{
     query::Pool,
     raft::{GroupId, GroupMap, Index, Term},
     runtime::random,
-    txn::{Attempt, Timestamp},
+    txn::{Attempt, Growth, Timestamp},
 };
 
 /// So long a transaction may keep rows locked before others remove it.
@@ -137,7 +139,8 @@ impl Transactions {
     ) -> Result<Transaction, ClusterError> {
         let until = Instant::now() + self.coordinator.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
-        Ok(self.at(self.draw(until).await?, age))
+        let since = Some(*self.coordinator.handle.shared.growth());
+        Ok(Transaction { since, ..self.at(self.draw(until).await?, age) })
     }
 
     fn at(self: &Arc<Self>, number: Timestamp, age: Option<Timestamp>) -> Transaction {
@@ -147,6 +150,7 @@ impl Transactions {
             shell: Arc::clone(self),
             attempt,
             number,
+            since: None,
             admitted: GroupMap::default(),
             asked: Asked::new(self.pool.clone()),
             changes: Changes::new(self.pool.clone()),
@@ -155,7 +159,13 @@ impl Transactions {
             is_of_one_statement: false,
             is_informed: None,
             is_alone: false,
+            is_in_all: false,
         }
+    }
+
+    /// Whether the cluster has no other node.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.coordinator.handle.meta().active().count() == 1
     }
 
     /// A cluster that has just begun, or was upgraded, gets there by itself.
@@ -182,6 +192,8 @@ pub(crate) struct Transaction {
     attempt: Attempt,
     /// It sees what is below.
     number: Timestamp,
+    /// What this node had appended before that was drawn.
+    since: Option<Growth>,
     /// From which index on the partitions' states answer.
     admitted: GroupMap<Index>,
     /// What it has asked, to see before the commit whether it would still be answered the same.
@@ -197,6 +209,8 @@ pub(crate) struct Transaction {
     is_informed: Option<bool>,
     /// It only reads, and this node has let it into all partitions.
     is_alone: bool,
+    /// This node's replicas of all partitions hold what it is to see.
+    is_in_all: bool,
 }
 
 impl Transaction {

@@ -20,7 +20,7 @@ use crate::{
     placement::PartitionId,
     query::{Expansion, Pool, Share},
     raft::{GroupMap, Index},
-    txn::{Attempt, Timestamp},
+    txn::{Attempt, Reach, Timestamp},
     wire::errors,
 };
 
@@ -68,6 +68,8 @@ pub(super) struct Asked {
     /// Other questions, with what their answers add up to.
     others: Vec<(Ask, [u8; 16])>,
     owed: Vec<Owed>,
+    /// Owed as well, unless it commits at once.
+    sought: Vec<Filter>,
     memory: Share,
     /// Why all of it was forgotten. The transaction can read on, and not write.
     lost: Option<String>,
@@ -76,7 +78,14 @@ pub(super) struct Asked {
 impl Asked {
     pub(super) fn new(pool: Pool) -> Self {
         let memory = Share::new(pool, "a transaction", TRANSACTION_MEMORY_BYTES_MAX);
-        Self { nodes: BTreeMap::new(), others: Vec::new(), owed: Vec::new(), memory, lost: None }
+        Self {
+            nodes: BTreeMap::new(),
+            others: Vec::new(),
+            owed: Vec::new(),
+            sought: Vec::new(),
+            memory,
+            lost: None,
+        }
     }
 
     fn note(&mut self, mut ask: Ask, answer: &Looked) {
@@ -104,9 +113,24 @@ impl Asked {
         self.hold(NOTE_BYTES + question_bytes);
     }
 
+    pub(super) fn note_sought(&mut self, filter: Filter) {
+        if self.lost.is_none() {
+            let names = filter.labels.iter().chain(filter.equal.iter().map(|(name, _)| name));
+            let bytes = size_of::<Filter>() + names.map(|name| NOTE_BYTES + name.len()).sum::<usize>();
+            self.sought.push(filter);
+            self.hold(bytes);
+        }
+    }
+
+    /// As many of them as make one question.
+    pub(super) fn take_sought(&mut self) -> Option<Vec<Filter>> {
+        let rest = self.sought.len().saturating_sub(NAMED_MAX);
+        (!self.sought.is_empty()).then(|| self.sought.split_off(rest))
+    }
+
     fn hold(&mut self, bytes: usize) {
         if let Err(more) = self.memory.hold(bytes) {
-            (self.nodes, self.others, self.owed) = Default::default();
+            (self.nodes, self.others, self.owed, self.sought) = Default::default();
             self.memory.release(usize::MAX);
             self.lost = Some(more);
         }
@@ -123,6 +147,7 @@ impl Asked {
     pub(super) fn seen_within(&self, home: PartitionId) -> Option<Vec<Seen>> {
         if self.lost.is_some()
             || !self.others.is_empty()
+            || !self.sought.is_empty()
             || self.nodes.keys().any(|partition| *partition != home)
         {
             return None;
@@ -134,6 +159,12 @@ impl Asked {
         };
         let seen: Vec<Seen> = nodes.map(seen).collect();
         (seen.len() <= SEEN_MAX).then_some(seen)
+    }
+
+    /// What the answers depend on.
+    pub(super) fn reach(&self) -> Reach {
+        let is_of_nodes = self.others.iter().all(|(ask, _)| matches!(*ask.question, Question::NodesLike(_)));
+        if is_of_nodes && self.lost.is_none() && self.owed.is_empty() { Reach::Nodes } else { Reach::All }
     }
 
     /// The same questions again, as few as they can be, each with what its answer added up to where that is kept.
@@ -223,7 +254,10 @@ impl Transaction {
         number: Timestamp,
     ) -> Result<bool, ClusterError> {
         asked.check()?;
-        assert!(asked.owed.is_empty(), "a transaction that writes has asked for all that it has read");
+        assert!(
+            asked.owed.is_empty() && asked.sought.is_empty(),
+            "a transaction that writes has asked for all that it has read"
+        );
         let ((asks, digests), mut admitted) = (asked.again(), GroupMap::default());
         for (asks, digests) in asks.chunks(REPEATED_MAX).zip(digests.chunks(REPEATED_MAX)) {
             let view = View { number, committing: Some(attempt), admitted: &mut admitted };

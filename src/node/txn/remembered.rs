@@ -227,6 +227,12 @@ impl Memory {
     }
 }
 
+/// Brings what is about to be cloned into the processor's cache. Plain reads wait for memory together; counting a reference
+/// waits alone.
+pub(super) fn warm<'a, T: 'a>(shared: impl Iterator<Item = &'a Arc<T>>) {
+    std::hint::black_box(shared.map(Arc::strong_count).fold(0, usize::wrapping_add));
+}
+
 fn shelf_of(node: &Identity) -> usize {
     usize::from(node[31]) % SHELVES
 }

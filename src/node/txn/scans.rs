@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     Transaction, Transactions,
     reads::{Ask, Owed, View},
-    remembered::{NodePage, PageOf},
+    remembered::{NodePage, PageOf, warm},
     values,
 };
 use crate::{
@@ -136,6 +136,11 @@ impl Transaction {
         filter: &NodeFilter,
         after: Option<&[u8]>,
     ) -> Result<NodePage, ClusterError> {
+        if after.is_none()
+            && let Some(items) = self.seek(filter).await?
+        {
+            return Ok(Page { items, resume: None });
+        }
         let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
         // An index answers at once, wherever the nodes are.
         let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
@@ -276,8 +281,10 @@ impl Transactions {
             labels: Arc::clone(&labels),
             after: part.after.clone(),
         };
-        let recall =
-            |part| recalls.then(|| self.remembered.read().page(&name(part), number).cloned()).flatten();
+        let recall = |part| {
+            let memory = recalls.then(|| self.remembered.read())?;
+            memory.page(&name(part), number).inspect(|page| warm(page.items.iter())).cloned()
+        };
         let mut pages: Vec<_> = parts.iter().map(recall).collect();
         let missed: Vec<usize> = (0..parts.len()).filter(|place| pages[*place].is_none()).collect();
         let asks: Vec<_> = missed.iter().map(|place| parts[*place].ask(&question)).collect();

@@ -50,10 +50,10 @@ impl Transactions {
             }
             (since, is_second)
         };
-        let mut reader = self.begin().await?;
+        let mut reader = Box::pin(self.begin()).await?;
         reader.only_reads();
         // A reader between two writes would enter all partitions for nobody else.
-        if is_second && handle.meta().active().count() == 1 && Box::pin(reader.enter_alone()).await {
+        if is_second && self.is_alone() && Box::pin(reader.enter_alone()).await {
             let mut still = self.still();
             if still.since == since {
                 still.snapshot = Some((reader.number, reader.admitted.clone()));

@@ -159,6 +159,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         events: broadcast::channel(1).0,
         changes: watch::channel(0).0,
         stirred: 0.into(),
+        growth: std::sync::Mutex::default(),
         disk_full: AtomicBool::new(false),
         peer: PeerId(1),
     })

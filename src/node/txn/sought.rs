@@ -1,0 +1,68 @@
+//! Look-ups by value in a cluster of one node, whose watches know which nodes may have a value.
+//!
+//! Only those are read. All other partitions are asked when a commit needs answers to compare.
+
+use std::sync::Arc;
+
+use super::{Transaction, reads::Ask, values};
+use crate::{
+    error::ClusterError,
+    graph::look::{Question, Until},
+    placement::PartitionId,
+    query::{Node, NodeFilter},
+    raft::Index,
+};
+
+impl Transaction {
+    /// The nodes that pass a filter, where they can be found that way.
+    pub(super) async fn seek(&mut self, filter: &NodeFilter) -> Result<Option<Vec<Arc<Node>>>, ClusterError> {
+        if filter.equal.is_empty() || filter.labels.is_empty() || !(self.is_alone || self.enter_all().await) {
+            return Ok(None);
+        }
+        let asked = values::filter(filter);
+        let Some(candidates) = self.shell.coordinator.reads.candidates(&mut self.shell.partitions(), &asked)
+        else {
+            return Ok(None);
+        };
+        let nodes = self.stored_nodes(&candidates).await?.into_iter().flatten().map(|living| living.node);
+        let is_wanted =
+            |node: &Arc<Node>| !self.changes.nodes.contains_key(&node.id.0) && values::passes(node, filter);
+        let mut nodes: Vec<_> = nodes.filter(is_wanted).collect();
+        nodes.extend(self.changes.nodes_like(filter));
+        if !self.is_read_only {
+            self.asked.note_sought(asked);
+        }
+        Ok(Some(nodes))
+    }
+
+    /// Returns whether this node has let the reader into all partitions, and holds what it is to see.
+    async fn enter_all(&mut self) -> bool {
+        if self.is_in_all || !self.shell.is_alone() {
+            return self.is_in_all;
+        }
+        let known = |partition: &PartitionId| self.admitted.get(&partition.group()).copied();
+        let partitions: Vec<_> = self
+            .shell
+            .partitions()
+            .map(|partition| (partition, known(&partition).unwrap_or(Index::ZERO)))
+            .collect();
+        let admitted = Box::pin(self.shell.admit(&partitions, self.number, self.shell.calm.get())).await;
+        for ((partition, _), admitted) in partitions.iter().zip(admitted) {
+            let Ok(admitted) = admitted else { return false };
+            self.admitted.insert(partition.group(), admitted);
+        }
+        self.is_in_all = true;
+        true
+    }
+
+    /// Asks all partitions for what was sought.
+    pub(super) async fn settle_sought(&mut self) -> Result<(), ClusterError> {
+        while let Some(filters) = self.asked.take_sought() {
+            let question = Arc::new(Question::NodesLike(filters));
+            let ask =
+                |partition| Ask { until: Some(Until::End), ..Ask::new(partition, Arc::clone(&question)) };
+            self.ask(self.shell.partitions().map(ask).collect()).await?;
+        }
+        self.settle().await
+    }
+}
