@@ -3,7 +3,7 @@
 //! The latest statement runs only as far as its rows are taken, and has the transaction meanwhile. The next one must see all
 //! that it does, and it nothing of the next one: so before that begins it runs to its end, and its rows wait.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
 use super::{
     Transaction, Transactions,
@@ -36,6 +36,11 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn is_in_transaction(&self) -> bool {
         self.is_in_transaction
+    }
+
+    /// Whether the statement of a result has not run to its end.
+    pub(crate) fn is_under_way(&self, result: u64) -> bool {
+        matches!(self.results.get(&result), Some((Running::Reading(_), _)))
     }
 
     /// Begins a transaction.
@@ -79,12 +84,12 @@ impl Session {
         parameters: Map,
     ) -> Result<Vec<Arc<str>>, Error> {
         let terms = self.terms;
-        let transaction = terms.within(self.take_transaction()).await?;
+        let transaction = terms.within(pin!(self.take_transaction())).await?;
         let statement = transaction.shell.parse(text)?;
         terms.allow(&statement)?;
         self.sole = (!self.has_statements).then(|| (text.to_owned(), parameters.clone()));
         self.has_statements = true;
-        let cursor = terms.within(statement.run(transaction, parameters, context()?)).await?;
+        let cursor = terms.within(pin!(statement.run(transaction, parameters, context()?))).await?;
         Ok(self.keep(result, Running::Reading(Box::new(cursor))))
     }
 
@@ -95,7 +100,7 @@ impl Session {
         most: usize,
     ) -> Result<(Vec<Vec<Value>>, Option<Summary>), Error> {
         let (running, _) = self.results.get_mut(&result).ok_or_else(not_open)?;
-        let rows = self.terms.within(running.next(most)).await?;
+        let rows = self.terms.within(pin!(running.next(most))).await?;
         let summary = if running.is_complete() { Some(self.close(result).await?) } else { None };
         Ok((rows, summary))
     }
@@ -105,7 +110,7 @@ impl Session {
         match self.results.remove(&result).ok_or_else(not_open)? {
             (Running::Done { summary, .. }, _) => Ok(summary),
             (Running::Reading(cursor), _) => {
-                let (summary, transaction) = self.terms.within(cursor.finish()).await?;
+                let (summary, transaction) = self.terms.within(pin!(cursor.finish())).await?;
                 // Of this kind there are no rows.
                 self.terms.told =
                     (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
@@ -165,7 +170,7 @@ impl Session {
         };
         let before: usize = self.results.values().map(|(_, bytes)| bytes).sum();
         let mut bytes = before;
-        let (done, transaction) = hold(*cursor, &mut bytes).await?;
+        let (done, transaction) = Box::pin(hold(*cursor, &mut bytes)).await?;
         self.results.insert(result, (done, bytes - before));
         Ok(transaction)
     }

@@ -1,6 +1,6 @@
 //! Statements of Cypher, each as a transaction or as a part of one.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -9,7 +9,7 @@ use crate::{
     error::{CONFLICT, ClusterError, of_statement},
     graph::Cid,
     limits::STATEMENT_ROWS_BYTES_MAX,
-    query::{Context, Cursor, DateTime, Error, Failure, Map, Summary, Value, Zone, weight},
+    query::{Context, Cursor, DateTime, Error, Failure, Map, Statement, Summary, Value, Zone, weight},
     runtime::clock,
     txn::Timestamp,
     types::Table,
@@ -96,22 +96,32 @@ impl Transactions {
         if statement.is_read_only() {
             let transaction = self.begin_on(Terms { only_reads: true, ..terms }, None).await?;
             let number = transaction.number;
-            let cursor = terms.within(statement.run(transaction, parameters, context()?)).await?;
+            let cursor = terms.within(pin!(statement.run(transaction, parameters, context()?))).await?;
             return Ok((Running::Reading(Box::new(cursor)), number));
         }
+        Box::pin(self.run_writing(terms, &statement, text, parameters)).await
+    }
+
+    async fn run_writing(
+        self: &Arc<Self>,
+        terms: Terms,
+        statement: &Statement,
+        text: &str,
+        parameters: Map,
+    ) -> Result<(Running, Timestamp), Error> {
         let queue = self.contended.queue(text);
         let (mut age, mut turn) = (None, None);
         loop {
             if turn.is_none() && (age.is_some() || queue.is_crowded(text, &parameters)) {
-                turn = Some((terms.within(async { Ok(queue.turn().await) }).await?, Instant::now()));
+                turn = Some((terms.within(pin!(async { Ok(queue.turn().await) })).await?, Instant::now()));
             }
             let mut transaction = self.begin_on(terms, age).await?;
             transaction.is_of_one_statement = true;
             let number = transaction.number;
             age = Some(transaction.age());
-            let running = async {
+            let running = pin!(async {
                 hold(statement.run(transaction, parameters.clone(), context()?).await?, &mut 0).await
-            };
+            });
             let ran = match statement.commits_in_batches() {
                 true => terms.within_batches(running).await,
                 false => terms.within(running).await,
@@ -142,11 +152,11 @@ impl Transactions {
         let beginning = async {
             let begun = match terms.only_reads {
                 true => self.begin_reading(terms.after).await,
-                false => self.begin_again(age).await,
+                false => Box::pin(self.begin_again(age)).await,
             };
             Ok(begun.map_err(failure)?)
         };
-        let transaction = terms.within(beginning).await?;
+        let transaction = terms.within(pin!(beginning)).await?;
         terms.check_order(&transaction)?;
         Ok(transaction)
     }

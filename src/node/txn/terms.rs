@@ -1,5 +1,7 @@
 //! What a client asks of a transaction, beside its statements.
 
+use std::pin::Pin;
+
 use tokio::time::{Instant, timeout};
 
 use super::Transaction;
@@ -51,8 +53,11 @@ impl Terms {
         if self.until.is_some_and(|until| Instant::now() >= until) { Err(timed_out()) } else { Ok(()) }
     }
 
-    /// Does something that can be given up at any moment.
-    pub(super) async fn within<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    /// Does something that can be given up at any moment. Taken by value it would be here three times, and be copied.
+    pub(super) async fn within<T>(
+        &self,
+        work: Pin<&mut impl Future<Output = Result<T, Error>>>,
+    ) -> Result<T, Error> {
         let Some(until) = self.until else { return work.await };
         self.check_time()?;
         timeout(left(until), work).await.map_err(|_| timed_out())?
@@ -61,7 +66,7 @@ impl Terms {
     /// The same for what commits on its way.
     pub(super) async fn within_batches<T>(
         &self,
-        work: impl Future<Output = Result<T, Error>>,
+        work: Pin<&mut impl Future<Output = Result<T, Error>>>,
     ) -> Result<T, Error> {
         let message = "The statement took longer than its time-out. Batches that were committed stay, and the last one may follow: \
                        allow it more time, and leave out what is done.";

@@ -7,7 +7,10 @@ use std::{
     collections::VecDeque,
     io,
     net::{Ipv4Addr, SocketAddr},
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -56,6 +59,9 @@ pub(crate) struct BoltListener {
 /// One connection, as far as that does not change.
 pub(super) struct Guest {
     pub(super) services: Services,
+    pub(super) number: u64,
+    /// The number of the one that began the node's latest statement.
+    latest: Arc<AtomicU64>,
     /// It is served while there are no users.
     pub(super) is_trusted: bool,
     places: Arc<Semaphore>,
@@ -63,6 +69,11 @@ pub(super) struct Guest {
 }
 
 impl Guest {
+    /// It begins a statement. Returns whether nobody else has since its last one.
+    pub(super) fn runs_alone(&self) -> bool {
+        self.latest.swap(self.number, Ordering::Relaxed) == self.number
+    }
+
     /// Takes a place, unless it has one.
     pub(super) fn stay(&self) -> Result<(), ClusterError> {
         if self.place.get().is_none() {
@@ -124,7 +135,7 @@ impl BoltListener {
         let places_max = fs::open_files_max().map_or(usize::MAX, share_of).clamp(1, BOLT_CONNECTIONS_MAX);
         let places = Arc::new(Semaphore::new(places_max));
         let mut incoming = select_all(self.listeners.into_iter().map(TcpListenerStream::new));
-        let (mut connections, mut number) = (JoinSet::new(), 0);
+        let (mut connections, mut number, latest) = (JoinSet::new(), 0, Arc::default());
         let mut strangers = VecDeque::<(Weak<Guest>, AbortHandle)>::new();
         loop {
             open.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
@@ -155,15 +166,17 @@ impl BoltListener {
                 tokio::task::yield_now().await;
             }
             let is_local = stream.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
+            number += 1;
             let guest = Arc::new(Guest {
                 services: services.clone(),
+                number,
+                latest: Arc::clone(&latest),
                 is_trusted: is_local && self.trusts_machine,
                 places: Arc::clone(&places),
                 place: OnceLock::new(),
             });
-            number += 1;
             let talking =
-                talk::serve(stream, self.tls.as_ref().map(DriversTls::acceptor), Arc::clone(&guest), number);
+                talk::serve(stream, self.tls.as_ref().map(DriversTls::acceptor), Arc::clone(&guest));
             strangers.push_back((Arc::downgrade(&guest), connections.spawn(taking_turns(talking))));
         }
     }

@@ -1,6 +1,9 @@
 //! What is done about a driver's requests.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -38,9 +41,16 @@ pub(super) enum Done {
     Nothing,
     LoggedOn(Pass),
     Route(RoutingTable),
-    Open { columns: Vec<Arc<str>>, took: Duration },
+    /// With `is_under_way` the statement still has to find its rows.
+    Open {
+        columns: Vec<Arc<str>>,
+        took: Duration,
+        is_under_way: bool,
+    },
     Rows(Vec<Vec<Value>>, Rest),
-    Committed { bookmark: Option<String> },
+    Committed {
+        bookmark: Option<String>,
+    },
 }
 
 /// What is behind some rows.
@@ -62,6 +72,7 @@ pub(super) struct Requests {
     guest: Arc<Guest>,
     session: Session,
     database: &'static str,
+    bookmark_prefix: OnceLock<String>,
     /// When the latest statement began.
     began: Instant,
     /// From the first request on.
@@ -70,7 +81,14 @@ pub(super) struct Requests {
 
 impl Requests {
     pub(super) fn new(guest: Arc<Guest>) -> Self {
-        Self { guest, session: Session::default(), database: DATABASE, began: Instant::now(), clock: None }
+        Self {
+            guest,
+            session: Session::default(),
+            database: DATABASE,
+            bookmark_prefix: OnceLock::new(),
+            began: Instant::now(),
+            clock: None,
+        }
     }
 
     pub(super) async fn answer(&mut self, pass: &Pass, request: Request) -> Result<Done, Error> {
@@ -84,7 +102,9 @@ impl Requests {
             _ => clock.end(Ending::Done),
         }
         let done = match request {
-            Request::LogOn(credentials) => Done::LoggedOn(log_on(&guest, serving, credentials).await?),
+            Request::LogOn(credentials) => {
+                Done::LoggedOn(Box::pin(log_on(&guest, serving, credentials)).await?)
+            }
             // Drivers log on anew after this code.
             _ if !serving.users.still_admit(pass) => {
                 let message = "The users have changed since this connection logged on: log on again.";
@@ -114,7 +134,7 @@ impl Requests {
             }
             Request::Commit => {
                 let stopwatch = Stopwatch::start(&serving.coordinator.handle.shared, Call::BoltCommit);
-                stopwatch.stop_with(self.session.commit().await)?;
+                stopwatch.stop_with(Box::pin(self.session.commit()).await)?;
                 Done::Committed { bookmark: self.bookmark(serving) }
             }
             Request::Rollback | Request::Reset => {
@@ -134,13 +154,17 @@ impl Requests {
         let Run { result, statement, parameters, auto_commit } = run;
         self.began = Instant::now();
         let columns = match auto_commit {
-            None => self.session.run(result.0, &statement, parameters).await?,
+            None => Box::pin(self.session.run(result.0, &statement, parameters)).await?,
             Some(options) => {
                 let terms = self.terms(serving, &options)?;
                 self.session.run_alone(&serving.transactions, terms, result.0, &statement, parameters).await?
             }
         };
-        Ok(Done::Open { columns, took: self.began.elapsed() })
+        Ok(Done::Open {
+            columns,
+            took: self.began.elapsed(),
+            is_under_way: self.session.is_under_way(result.0),
+        })
     }
 
     async fn fetch(
@@ -170,7 +194,7 @@ impl Requests {
         let mut after = None;
         for bookmark in &options.bookmarks {
             let number =
-                bookmark.strip_prefix(&bookmark_prefix(serving)).and_then(|number| number.parse().ok());
+                bookmark.strip_prefix(self.bookmark_prefix(serving)).and_then(|number| number.parse().ok());
             let foreign =
                 || format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it.");
             after = after.max(Some(Timestamp(number.ok_or_else(|| refusal(INVALID_BOOKMARK, foreign()))?)));
@@ -187,12 +211,12 @@ impl Requests {
     /// Names the cluster and the transaction, once that has ended.
     fn bookmark(&self, serving: &Serving) -> Option<String> {
         let Timestamp(number) = self.session.number.filter(|_| !self.session.is_in_transaction())?;
-        Some(format!("{}{number}", bookmark_prefix(serving)))
+        Some(format!("{}{number}", self.bookmark_prefix(serving)))
     }
-}
 
-fn bookmark_prefix(serving: &Serving) -> String {
-    format!("kdb:{}:", serving.coordinator.routing.meta().cluster_id)
+    fn bookmark_prefix(&self, serving: &Serving) -> &str {
+        self.bookmark_prefix.get_or_init(|| format!("kdb:{}:", serving.coordinator.routing.meta().cluster_id))
+    }
 }
 
 async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> Result<Pass, Error> {

@@ -37,12 +37,7 @@ const SILENCE: Duration = Duration::from_secs(20);
 const OUTPUT_BYTES: usize = 64 << 10;
 
 /// Serves a connection to its end. With that ends what it had asked for.
-pub(super) async fn serve(
-    stream: TcpStream,
-    tls: Option<TlsAcceptor>,
-    guest: Arc<Guest>,
-    number: u64,
-) -> io::Result<()> {
+pub(super) async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, guest: Arc<Guest>) -> io::Result<()> {
     let log_on_by = Instant::now() + BOLT_LOG_ON_MAX;
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
@@ -53,10 +48,12 @@ pub(super) async fn serve(
         Some(tls) if !lacks_tls => Box::new(timeout_at(log_on_by, tls.accept(stream)).await??),
         _ => Box::new(stream),
     };
+    // A driver that watches the time pays for it at each read. That is for nothing where it has no other node to turn to.
+    let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.is_alone());
     let connection = Connection::new(Settings {
         server: SERVER.into(),
-        connection_id: format!("bolt-{number}").into(),
-        silence_max: Some(SILENCE),
+        connection_id: format!("bolt-{}", guest.number).into(),
+        silence_max: (!is_alone).then_some(SILENCE),
         element_id: |digest, text| {
             // Writing to a text does not fail.
             let _ = write!(text, "{}", Cid::from_digest(*digest));
@@ -204,8 +201,12 @@ impl Talk {
                 self.connection.success(Success::Done);
             }
             Done::Route(table) => self.connection.success(Success::Route(&table)),
-            Done::Open { columns, took } => {
+            Done::Open { columns, took, is_under_way } => {
                 self.connection.success(Success::Open { columns: &columns, took });
+                // Its driver reads this while the rows are found. Among others, the second write would cost them more.
+                if self.guest.runs_alone() && is_under_way {
+                    self.send().await?;
+                }
             }
             Done::Committed { bookmark } => {
                 self.connection.success(Success::Committed { bookmark: bookmark.as_deref() });
