@@ -1,4 +1,4 @@
-"""Processor time of single operations: one program beside another, three nodes each, in interleaved pairs of runs."""
+"""Speed and processor time of single operations: one program beside another, three nodes each, in interleaved pairs of runs."""
 
 import argparse
 import json
@@ -11,7 +11,10 @@ from servers import running
 
 
 def cost(program, client, port, seconds, op):
-    """Microseconds of all nodes for one operation of a new cluster. Reads include the creation of the nodes that they read."""
+    """Microseconds of all nodes for one operation of a new cluster, and operations a second.
+
+    Reads include the creation of the nodes that they read.
+    """
     addresses = [f"127.0.0.1:{port + node}" for node in range(3)]
     node = lambda own: [program, f"--node-id=n{own[-5:]}", f"--address={own}", "--peers=" + ",".join(set(addresses) - {own})]
     with running(map(node, addresses)) as processes:
@@ -23,7 +26,8 @@ def cost(program, client, port, seconds, op):
         before = used()
         measured = ask("bench", "--clients=64", f"--seconds={seconds}", f"--op={op}")
         measured.check_returncode()
-        return (used() - before) * 1e6 / (json.loads(measured.stdout)["ops_per_s"] * seconds)
+        rate = json.loads(measured.stdout)["ops_per_s"]
+        return (used() - before) * 1e6 / (rate * seconds), rate
 
 
 parser = argparse.ArgumentParser(description=__doc__)
@@ -38,6 +42,8 @@ ratios = []
 for pair in range(options.pairs):
     order = [options.earlier, options.program][:: 1 if pair % 2 else -1]
     costs = {program: cost(program, options.earlier, options.port, options.seconds, options.op) for program in order}
-    ratios.append(costs[options.program] / costs[options.earlier])
-    print(f"{costs[options.earlier]:.1f} µs, now {costs[options.program]:.1f}: {ratios[-1]:.3f}", flush=True)
-print("ratio: quartile {:.3f}, median {:.3f}, quartile {:.3f}".format(*statistics.quantiles(ratios)))
+    earlier, now = costs[options.earlier], costs[options.program]
+    ratios.append([own / other for own, other in zip(now, earlier)])
+    print("{:.1f} µs and {:,.0f} a second, now {:.1f} and {:,.0f}".format(*earlier, *now), flush=True)
+for name, own in zip(["processor time", "operations a second"], zip(*ratios)):
+    print("{}: quartile {:.3f}, median {:.3f}, quartile {:.3f}".format(name, *statistics.quantiles(own)))
