@@ -218,6 +218,9 @@ impl Coordinate {
                     let of = RequestId { of: name, number: request.number };
                     let changes = if request.entry.ends_another(attempt) { Reach::All } else { changes };
                     model.clone().begin(Task::new(async move {
+                        if matches!(request.entry, Entry::Commit { .. } | Entry::Finish { .. }) {
+                            model.dawdle(client, &[0, 30, 300]).await;
+                        }
                         let outcome = model
                             .send_changing(request.to.0 as usize, Some(of), request.entry, changes, &alive)
                             .await;

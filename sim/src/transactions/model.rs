@@ -50,6 +50,7 @@ impl World {
         let partitions = choices.one_of(Topic::Profile, 0, &[2, 3]);
         let rows = choices.one_of(Topic::Profile, 1, &[3, 4, 6, 10]);
         let kind = choices.below(Topic::Profile, 4, 5);
+        let away = (kind == 4 && choices.chance(Topic::Profile, 5, 400)).then_some(0);
         Self {
             choices,
             trace,
@@ -63,7 +64,7 @@ impl World {
             is_alone: kind >= 3,
             is_leisurely: kind == 4,
             growth: Growth::default(),
-            away: None,
+            away,
         }
     }
 
