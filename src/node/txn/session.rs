@@ -39,6 +39,7 @@ impl Session {
     }
 
     /// Whether the statement of a result has not run to its end.
+    #[cfg(not(madsim))]
     pub(crate) fn is_under_way(&self, result: u64) -> bool {
         matches!(self.results.get(&result), Some((Running::Reading(_), _)))
     }
