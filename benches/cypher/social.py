@@ -14,6 +14,7 @@ import time
 import servers
 
 PEOPLE, RELATIONSHIPS = 10_000, 120_000
+TURNS = 7
 START = "MATCH (a:Person {id: $a})"
 BOTH = START + ", (b:Person {id: $b})"
 
@@ -93,16 +94,26 @@ def client(address, text, seconds, seed):
         return done / (time.monotonic() - begun)
 
 
+def many_clients(pool, clients, measured, text, seconds, draw):
+    """For each server the statements a second: the median of short turns, so that a busy host slows all alike."""
+    rates = [[] for _ in measured]
+    for _ in range(TURNS):
+        seeds = [draw.random() for _ in range(clients)]
+        for own, server in zip(rates, measured):
+            own.append(sum(pool.starmap(client, [(server.address, text, seconds / 2, seed) for seed in seeds])))
+    return [statistics.median(own) for own in rates]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="kotoba-cluster, built with --release")
     parser.add_argument("--nodes", type=int, nargs="*", default=[1, 3], help="sizes of our clusters")
-    parser.add_argument("--seconds", type=float, default=2, help="for each figure, and to warm up")
+    parser.add_argument("--seconds", type=float, default=2, help="to warm up, for a median, for two turns of throughput")
     parser.add_argument("--clients", type=int, default=4, help="processes that measure throughput")
     parser.add_argument("--port", type=int, default=22000, help="the first of those that are taken")
     options = parser.parse_args()
     with contextlib.ExitStack() as stack:
-        clients = stack.enter_context(multiprocessing.Pool(max(options.clients, 1)))
+        pool = stack.enter_context(multiprocessing.Pool(max(options.clients, 1)))
         measured, port = [stack.enter_context(servers.arcadedb(options.port))], options.port + 2
         for nodes in options.nodes:
             measured.append(stack.enter_context(servers.kotoba(options.program, nodes, port)))
@@ -125,11 +136,7 @@ def main():
         draw = random.Random(2)
         for name, text in statements():
             one_client(measured, text, options.seconds, draw)
-            seeds = [draw.random() for _ in range(options.clients)]
-            rates = [
-                sum(clients.starmap(client, [(server.address, text, options.seconds, seed) for seed in seeds]))
-                for server in measured
-            ]
+            rates = many_clients(pool, options.clients, measured, text, options.seconds, draw)
             medians, used = one_client(measured, text, options.seconds, draw)
             cells = [f"{figure:.2f}" for figure in medians + used] + [f"{rate:,.0f}" for rate in rates]
             print(f"| {name} | {' | '.join(cells)} |", flush=True)
