@@ -1,5 +1,3 @@
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    kotoba_fuzz::bolt_talk::run(data);
-});
+kotoba_fuzz::program!(bolt_talk);

@@ -1,8 +1,8 @@
 //! What the fuzz targets do, as plain functions of bytes.
 //!
 //! A target's body reads its input as a list of choices, drives a part of the product with them and
-//! asserts what must hold. It knows nothing of libFuzzer: `fuzz_targets/` wraps each body in a few
-//! lines, and the test below runs every checked-in seed through it on a stable toolchain. A body returns
+//! asserts what must hold. It knows nothing of libFuzzer: `fuzz_targets/` makes a program of each
+//! body, and the test below runs every checked-in seed through it on a stable toolchain. A body returns
 //! the [`Situations`] that its input reached, so that the test can tell that the seeds still reach what
 //! they are for.
 //!
@@ -26,6 +26,25 @@ pub mod wire_decode;
 pub mod world;
 
 pub use situations::Situations;
+
+/// The program of a target. Only `cargo fuzz` links libFuzzer.
+#[macro_export]
+macro_rules! program {
+    ($target:ident) => {
+        #[cfg(fuzzing)]
+        libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+            $crate::$target::run(data);
+        });
+
+        #[cfg(not(fuzzing))]
+        fn main() -> Result<(), &'static str> {
+            Err(concat!(
+                "built without libFuzzer; next: cargo +nightly fuzz run -s none ",
+                stringify!($target)
+            ))
+        }
+    };
+}
 
 /// One target: its name, its body, and what its seeds must reach together.
 #[derive(Clone, Copy, Debug)]
