@@ -337,3 +337,33 @@ async fn one_node_finds_from_memory_the_nodes_that_have_a_value_now() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_another_label_with_the_same_value_is_not_read_by_a_look_up() {
+    let cluster = Cluster::of(1).await;
+    let node = cluster.node(0);
+    rows(&node, "CREATE (:A {id: 1}), (:B {id: 1})").await;
+    let find = "MATCH (a:A {id: 1})";
+    for (statement, meanwhile, refusal) in [
+        (format!("{find} SET a.x = 1"), "SET b.y = 1", None),
+        (format!("{find} SET a.x = 2"), "SET b.y = 2", None),
+        (format!("{find} SET a.x = 3"), "SET b.y = 3", None),
+        // Unless it is read for itself, before or afterwards, or comes to have the label.
+        (
+            format!("MATCH (b:B {{id: 1}}) WITH b {find} SET a.x = b.y"),
+            "SET b.y = 4",
+            Some(ErrorCode::Conflict),
+        ),
+        (
+            format!("{find} WITH a MATCH (b:B {{id: 1}}) SET a.x = b.y"),
+            "SET b.y = 5",
+            Some(ErrorCode::Conflict),
+        ),
+        (format!("{find} SET a.x = 6"), "SET b:A", Some(ErrorCode::Conflict)),
+    ] {
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run(&statement, Parameters::new()).await.unwrap();
+        rows(&node, &format!("MATCH (b:B {{id: 1}}) {meanwhile}")).await;
+        assert_eq!(transaction.commit().await.err().map(|error| error.code()), refusal, "{statement}");
+    }
+}

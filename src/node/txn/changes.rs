@@ -99,6 +99,11 @@ impl Changes {
         }
     }
 
+    /// The read of a node no longer counts.
+    pub(super) fn forget_base(&mut self, node: &Identity) {
+        self.bases.remove(node);
+    }
+
     /// Remembers a version that a change needs.
     pub(super) fn rest_on(&mut self, found: &Found) {
         self.bases.insert(found.identity, found.into());

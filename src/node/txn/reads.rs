@@ -113,6 +113,16 @@ impl Asked {
         self.hold(NOTE_BYTES + question_bytes);
     }
 
+    /// Whether a node was asked for by name.
+    pub(super) fn has_node(&self, home: PartitionId, node: &Identity) -> bool {
+        self.nodes.get(&home).is_some_and(|nodes| nodes.contains_key(node))
+    }
+
+    /// Returns whether it was.
+    pub(super) fn forget_node(&mut self, home: PartitionId, node: &Identity) -> bool {
+        self.nodes.get_mut(&home).is_some_and(|nodes| nodes.remove(node).is_some())
+    }
+
     pub(super) fn note_sought(&mut self, filter: Filter) {
         if self.lost.is_none() {
             let names = filter.labels.iter().chain(filter.equal.iter().map(|(name, _)| name));

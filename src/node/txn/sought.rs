@@ -7,7 +7,10 @@ use std::sync::Arc;
 use super::{Transaction, reads::Ask, values};
 use crate::{
     error::ClusterError,
-    graph::look::{Question, Until},
+    graph::{
+        Cid,
+        look::{Identity, Question, Until},
+    },
     placement::PartitionId,
     query::{Node, NodeFilter},
     raft::Index,
@@ -24,15 +27,29 @@ impl Transaction {
         else {
             return Ok(None);
         };
-        let nodes = self.stored_nodes(&candidates).await?.into_iter().flatten().map(|living| living.node);
-        let is_wanted =
-            |node: &Arc<Node>| !self.changes.nodes.contains_key(&node.id.0) && values::passes(node, filter);
-        let mut nodes: Vec<_> = nodes.filter(is_wanted).collect();
+        let were_read: Vec<_> =
+            candidates.iter().map(|id| self.asked.has_node(self.home_of(id), id)).collect();
+        let (stored, mut nodes) = (self.stored_nodes(&candidates).await?, Vec::new());
+        for ((id, was_read), living) in candidates.iter().zip(were_read).zip(stored) {
+            match living {
+                _ if self.changes.nodes.contains_key(id) => {}
+                Some(living) if values::passes(&living.node, filter) => nodes.push(living.node),
+                // One of another label, say. It may change as it likes: the filter is asked again.
+                _ if !was_read && self.asked.forget_node(self.home_of(id), id) => {
+                    self.changes.forget_base(id);
+                }
+                _ => {}
+            }
+        }
         nodes.extend(self.changes.nodes_like(filter));
         if !self.is_read_only {
             self.asked.note_sought(asked);
         }
         Ok(Some(nodes))
+    }
+
+    fn home_of(&self, node: &Identity) -> PartitionId {
+        self.shell.home_of(&Cid::from_digest(*node))
     }
 
     /// Returns whether this node has let the reader into all partitions, and holds what it is to see.
