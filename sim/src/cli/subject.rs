@@ -34,6 +34,10 @@ pub(super) struct Subject {
     #[arg(long, conflicts_with = "benchmark")]
     #[serde(skip_serializing_if = "is_not_said")]
     pub(super) short: bool,
+    /// A cluster of one node, with --engine madsim: it commits and finds nodes in ways of its own.
+    #[arg(long, conflicts_with = "benchmark")]
+    #[serde(skip_serializing_if = "is_not_said")]
+    pub(super) one_node: bool,
     /// Share of replication messages to drop beside all other faults, from 0 to 1 (`ReplicationConfig::failure_rate`).
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,8 +64,13 @@ impl Subject {
         program::allows(&[
             ("--machine", self.machine.is_some()),
             ("--engine", self.engine.is_some()),
+            ("--one-node", self.one_node),
             ("--mutant", self.mutant.is_some()),
         ])?;
+        if self.one_node && self.engine != Some(Engine::Madsim) {
+            let what = "only the whole program runs with --one-node; next: add --engine madsim";
+            return Err(CommandError::Usage(what.to_owned()));
+        }
         let own = [
             ("a --machine other than transactions", self.machine.is_some() && !self.has_transactions()),
             ("--short", self.short),
@@ -112,6 +121,7 @@ impl Subject {
             machine: self.machine.or(file.machine),
             benchmark: scaled.benchmark,
             short: scaled.short,
+            one_node: self.one_node || file.one_node,
             failure_rate: self.failure_rate.or(file.failure_rate),
             clocks: self.clocks.or(file.clocks),
             mutant: self.mutant.clone(),
@@ -131,6 +141,7 @@ impl Subject {
             (" --machine ", self.machine.map(|machine| machine.name().to_owned())),
             (" --benchmark", flag(self.benchmark)),
             (" --short", flag(self.short)),
+            (" --one-node", flag(self.one_node)),
             (" --failure-rate ", self.failure_rate.map(|rate| rate.to_string())),
             (
                 " --clocks ",

@@ -18,6 +18,7 @@ const RUNS: u64 = 80;
 pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandError> {
     let settings = Settings { mutant: subject.mutant.clone(), setup: subject.setup(), build };
     let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
+    let engine = if subject.one_node { engine.on_one_node() } else { engine };
     Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })
 }
 

@@ -159,6 +159,12 @@ impl Engine {
         self
     }
 
+    /// The same with a cluster of one node.
+    pub(crate) fn on_one_node(mut self) -> Self {
+        self.options.push("--one-node".to_owned());
+        self
+    }
+
     /// The same in three regions, in place of drawn faults.
     pub(crate) fn in_regions(mut self) -> Self {
         self.options.push("--regions".to_owned());

@@ -8,7 +8,7 @@ use std::{
 
 use clap::Parser;
 
-use super::run::{Settings, run};
+use super::run::{Settings, run_on};
 use crate::{
     choice::Schedule,
     profile::{FailureRate, Scale, Setup},
@@ -31,6 +31,9 @@ struct Arguments {
     /// Three regions far apart, and the loss of each, in place of drawn faults.
     #[arg(long, conflicts_with_all = ["transactions", "benchmark"])]
     regions: bool,
+    /// A cluster of one node.
+    #[arg(long, conflicts_with_all = ["regions", "benchmark"])]
+    one_node: bool,
     /// The share of messages that replicate something and are lost.
     #[arg(long, default_value = "0")]
     failure_rate: FailureRate,
@@ -54,6 +57,7 @@ pub fn main() -> ExitCode {
         benchmark,
         transactions,
         regions,
+        one_node,
         failure_rate,
         history,
         scheduled,
@@ -78,7 +82,8 @@ pub fn main() -> ExitCode {
         }
     };
     let setup = Setup { scale, failure_rate, ..Setup::default() };
-    let mut outcome = run(&Settings { seed, setup, transactions, regions, schedule, history });
+    let settings = Settings { seed, setup, transactions, regions, schedule, history };
+    let mut outcome = run_on(one_node.then_some(1), &settings);
     if !tell_choices {
         outcome.choices = Schedule::default();
     }

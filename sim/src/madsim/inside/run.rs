@@ -55,19 +55,24 @@ static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// Runs a seed. Once only in a process: what a run leaves behind would change the next one.
 #[must_use]
 pub fn run(settings: &Settings) -> Outcome {
+    run_on(None, settings)
+}
+
+/// The same on so many nodes, in place of those that are drawn.
+pub(super) fn run_on(nodes: Option<u32>, settings: &Settings) -> Outcome {
     let seed = settings.seed;
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         PANICS.lock().unwrap_or_else(PoisonError::into_inner).push(panic.to_string());
         previous(panic);
     }));
-    let nodes = (1..=9).map(|number| cluster::address(number).ip());
+    let addresses = (1..=9).map(|number| cluster::address(number).ip());
     let clients = (1..=OBSERVER).map(cluster::client_ip);
-    let certificates = Certificates::make(nodes.chain(clients)).expect("certificates can be made");
+    let certificates = Certificates::make(addresses.chain(clients)).expect("certificates can be made");
     // A thread of its own: the first hash map of a thread decides how all of them iterate.
     let thread = thread::Builder::new().name("run".into()).stack_size(64 << 20);
     let own = settings.clone();
-    let running = thread.spawn(move || simulate(own, certificates));
+    let running = thread.spawn(move || simulate(own, nodes, certificates));
     let run = running.expect("the system has a thread").join();
     let (mut outcome, report) = run.unwrap_or_else(|_| (Outcome::blank(seed), Report::default()));
     let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(PoisonError::into_inner));
@@ -86,7 +91,7 @@ fn cpu_seconds() -> f64 {
     seconds
 }
 
-fn simulate(settings: Settings, certificates: Certificates) -> (Outcome, Report) {
+fn simulate(settings: Settings, nodes: Option<u32>, certificates: Certificates) -> (Outcome, Report) {
     let Settings { seed, setup, transactions, regions, schedule, history } = settings;
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
@@ -94,7 +99,8 @@ fn simulate(settings: Settings, certificates: Certificates) -> (Outcome, Report)
     };
     let (recorder, notes) = Recorder::new(source);
     let mut choices = Chooser::new(recorder);
-    let profile = Profile::draw(&mut choices, setup);
+    let mut profile = Profile::draw(&mut choices, setup);
+    profile.shared.hosts = nodes.unwrap_or(profile.shared.hosts);
     let profile = if transactions { profile.with_transactions() } else { profile };
     let profile = if regions { Profile::of_regions() } else { profile };
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));

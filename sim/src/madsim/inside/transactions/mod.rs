@@ -7,12 +7,13 @@ mod bank;
 mod counters;
 mod edges;
 pub(super) mod leftovers;
+mod links;
 mod lists;
 mod teller;
 mod unique;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -53,6 +54,8 @@ struct Book {
     lists: lists::Lists,
     counters: counters::Counters,
     targets: edges::Targets,
+    /// The names of relationships whose `MERGE` was acknowledged.
+    links: BTreeSet<u64>,
     labels: unique::Labels,
     /// The first answer that cannot be right.
     violation: Option<Violation>,
@@ -171,6 +174,7 @@ impl Tellers {
         lists::judge(auditor).await?;
         counters::judge(auditor).await?;
         edges::judge(auditor).await?;
+        links::judge(auditor).await?;
         unique::judge(auditor).await?;
         Ok(std::mem::take(&mut auditor.book().situations))
     }
@@ -186,11 +190,12 @@ async fn work(teller: Teller) {
         if teller.below(8) == 0 && teller.book().insisting.is_none() {
             continue;
         }
-        match beat % 7 {
+        match beat % 8 {
             0 | 1 => bank::work(&teller).await,
             2 | 3 => lists::work(&teller).await,
             4 => edges::work(&teller, beat).await,
             5 => unique::work(&teller, beat).await,
+            6 => links::work(&teller, beat).await,
             _ => counters::work(&teller, beat).await,
         }
     }
