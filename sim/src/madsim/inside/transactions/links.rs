@@ -1,8 +1,13 @@
 //! All tellers make the same relationship at once if it is missing. They read edges, and write nothing that another one writes.
 
+use std::time::Duration;
+
+use madsim::time::sleep;
+
 use super::{
     super::clients::now,
-    teller::{Teller, number},
+    LATE_MILLIS,
+    teller::{Teller, number, patiently, rows},
 };
 use crate::check::{Check, Verdict, Violation};
 
@@ -10,7 +15,13 @@ pub(super) async fn work(teller: &Teller, name: u64) {
     let merge =
         format!("MATCH (a:Account {{id: 0}}), (b:Account {{id: 1}}) MERGE (a)-[:LINK {{name: {name}}}]->(b)");
     let begun = now();
-    let outcome = teller.run(&merge).await;
+    let outcome = patiently(async {
+        let mut transaction = teller.begin().await?;
+        rows(&mut transaction, &merge).await?;
+        sleep(Duration::from_millis(teller.below(LATE_MILLIS))).await;
+        transaction.commit().await
+    })
+    .await;
     if teller.fate("links-committed", begun, &outcome) == Some(true) {
         teller.book().links.insert(name);
     }
