@@ -4,7 +4,7 @@
 //! and when it crashes. The embedder is the one of the product's own tests: it keeps the contract, but
 //! reports late, out of order, twice, and what was never asked for; the remotes keep nothing. After every
 //! step: the replica's own invariants hold (they are assertions), a clone that was given the same input
-//! did the same and is equal to it, and [`promises`] holds.
+//! did the same and is equal to it, and `promises` holds.
 
 mod message;
 mod promises;

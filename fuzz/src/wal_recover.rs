@@ -1,9 +1,9 @@
 //! Recovery of the log from a disk that broke.
 //!
-//! The real writer lives through what the input chooses ([`history`]), on a disk that crashes, fills up and
+//! The real writer lives through what the input chooses (`history`), on a disk that crashes, fills up and
 //! fails; each time the log is opened in that life, exactly what was acknowledged comes back. Then the
-//! disk is broken ([`damage`]) or forged ([`forge`]), and the log is opened once more. It opens or refuses
-//! with a typed error, and by how much was broken, [`check`] says what must hold of it. Whatever opened
+//! disk is broken (`damage`) or forged (`forge`), and the log is opened once more. It opens or refuses
+//! with a typed error, and by how much was broken, `check` says what must hold of it. Whatever opened
 //! goes on: it takes another group, and opens again as it was.
 
 mod check;
