@@ -31,7 +31,8 @@ pub(super) async fn client(model: Rc<Model>, client: u32, operations: u32) {
     for _ in 0..operations {
         model.with(|world| world.choices.next_turn_of_client(client));
         // Else hardly any commit finds the logs as they were.
-        model.dawdle(client, &[0, 10, 30, 100]).await;
+        let is_away = model.with(|world| world.away.is_some());
+        model.dawdle(client, if is_away { &[0, 100, 300, 1_000] } else { &[0, 10, 30, 100] }).await;
         match model.below(Topic::Client, client, 4) {
             0 => single(&model, client, &seen).await,
             1 => query(&model, client, &seen).await,
@@ -121,6 +122,10 @@ async fn transaction(model: &Rc<Model>, client: u32, seen: &Seen) {
     let mut ranges = sample(model, client, 0..partitions, count);
     let count = 1 + choose(2) * u64::from(!model.with(|world| world.is_alone) || choose(2) == 1);
     let mut writes = sample(model, client, 0..all, count);
+    // That node's entries are not counted here.
+    if let Some((written, read)) = model.with(|world| world.crosswise()) {
+        (rows, writes) = (vec![written], vec![read]);
+    }
     let deleted = (choose(7) == 6).then(|| writes[0]);
     if let Some(node) = deleted {
         // Reads every edge that may lead there.
@@ -227,7 +232,10 @@ impl Coordinate {
                         outcomes.borrow_mut().extend(outcome.map(|outcome| (request.number, outcome)));
                     }));
                 }
-                Some(Output::Draw) => coordinator.on_number(model.draw().await),
+                Some(Output::Draw) => {
+                    model.dawdle(client, &[0, 100, 300]).await;
+                    coordinator.on_number(model.draw().await);
+                }
                 Some(Output::Refresh(at)) => {
                     let now = model.look(&rows, &ranges, at, Reader::Committing(attempt)).await;
                     coordinator.on_refreshed(now.is_ok_and(|now| now == reads));

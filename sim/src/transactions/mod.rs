@@ -166,6 +166,12 @@ impl<'a> Run<'a> {
     }
 
     fn step(&mut self, is_troubled: bool) -> Verdict {
+        self.model.with(|world| {
+            if world.time == world.cut_off_until {
+                world.elect(0, 0);
+                world.say(trace::Kind::Role, Some(0), || "has another leader, and no entries".to_owned());
+            }
+        });
         if is_troubled && self.model.with(|world| world.choices.chance(Topic::Crash, 0, self.deaths)) {
             self.elect();
             return Ok(());
@@ -215,6 +221,9 @@ impl<'a> Run<'a> {
     fn apply(&self, place: usize) -> Verdict {
         self.model.with(|world| {
             let (time, drawn) = (world.time, world.numbers.last);
+            if place == 0 && time < world.cut_off_until {
+                return Ok(());
+            }
             let partition = &mut world.partitions[place];
             let Some((entry, outcome)) = partition.apply() else { return Ok(()) };
             world.trace.event(nanos(time), place as u32, &(entry, outcome));

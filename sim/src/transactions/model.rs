@@ -43,6 +43,8 @@ pub(super) struct World {
     /// What that node has appended, and the partition that another one leads for a while.
     pub(super) growth: Growth,
     pub(super) away: Option<usize>,
+    /// Until this step the first leader of partition 0 commits nothing. Then it dies, and all its entries with it.
+    pub(super) cut_off_until: u64,
 }
 
 impl World {
@@ -51,6 +53,7 @@ impl World {
         let rows = choices.one_of(Topic::Profile, 1, &[3, 4, 6, 10]);
         let kind = choices.below(Topic::Profile, 4, 5);
         let away = (kind == 4 && choices.chance(Topic::Profile, 5, 400)).then_some(0);
+        let cut_off_until = if kind == 0 { choices.one_of(Topic::Profile, 6, &[0, 0, 100, 400]) } else { 0 };
         Self {
             choices,
             trace,
@@ -65,7 +68,19 @@ impl World {
             is_leisurely: kind == 4,
             growth: Growth::default(),
             away,
+            cut_off_until,
         }
+    }
+
+    /// A row that a transaction under way writes and one that it has read, while another node leads where it writes too.
+    pub(super) fn crosswise(&self) -> Option<(Row, Row)> {
+        let away = self.away?;
+        let is_here = |row: &&Row| self.place(**row) != away;
+        let open = |event: &&Event| event.ended.is_none() && !event.writes.iter().all(|row| is_here(&row));
+        self.events.iter().rev().filter(open).find_map(|event| {
+            let read = event.reads.keys().filter(is_here).find(|row| !event.writes.contains(row))?;
+            Some((*event.writes.iter().find(is_here)?, *read))
+        })
     }
 
     /// Rows lie in partitions by their remainder.
