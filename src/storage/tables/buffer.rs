@@ -14,36 +14,10 @@ use bytes::Bytes;
 
 use super::{
     Change, Error, GroupKey, Space,
-    leaf::{Row, Value},
-    shared_map::SharedMap,
+    row::{Row, Value},
+    rows::Rows,
     tree::Version,
 };
-
-/// Changed rows of a group. Their keys are without its name.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Rows {
-    pub(super) map: SharedMap,
-    pub(super) bytes: usize,
-}
-
-impl Rows {
-    fn change(&mut self, mut row: Row<'_>) {
-        let found = self.map.find(row.key);
-        if let Ok(place) = found {
-            let before = self.map.row(place);
-            self.bytes -= before.cost();
-            row.fresh = before.fresh;
-        }
-        // What is absent below and removed here needs no trace.
-        match (found, row.value.is_some() || !row.fresh) {
-            (Ok(place), true) => self.map.replace(place, row),
-            (Err(place), true) => self.map.insert(place, row),
-            (Ok(place), false) => return self.map.remove(place),
-            (Err(_), false) => return,
-        }
-        self.bytes += row.cost();
-    }
-}
 
 /// A group's rows in memory, and where those on disk are.
 #[derive(Clone, Debug)]
@@ -63,7 +37,7 @@ impl Group {
 
     /// The value of a row that is in memory; `Some(None)`: it is removed.
     pub(super) fn value(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        let row = self.changed.map.get(key).or_else(|| self.leaving.map.get(key))?;
+        let row = self.changed.get(key).or_else(|| self.leaving.get(key))?;
         Some(row.value.map(Value::to_bytes))
     }
 }
@@ -149,7 +123,7 @@ impl Buffer {
         for key in groups {
             self.named.remove(key);
             if let Some(group) = self.groups.get_mut(key) {
-                self.changed_bytes -= group.changed.bytes;
+                self.changed_bytes -= group.changed.bytes();
                 *group = Group { is_lost: true, ..Group::new(group.space) };
             }
         }
@@ -168,10 +142,10 @@ impl Buffer {
                     Group::new(space)
                 }),
             };
-            let before = group.changed.bytes;
+            let before = group.changed.bytes();
             let value = change.value.as_ref().map(Value::of);
             group.changed.change(Row { key: key.strip(&change.key), value, fresh: change.fresh });
-            self.changed_bytes = self.changed_bytes + group.changed.bytes - before;
+            self.changed_bytes = self.changed_bytes + group.changed.bytes() - before;
             last = Some((key, group));
         }
         self.committed += 1;
@@ -180,7 +154,7 @@ impl Buffer {
     /// Ends a group: its next row begins another one, in a space of its own.
     pub(super) fn end(&mut self, key: GroupKey) {
         if let Some(group) = self.groups.remove(&key) {
-            self.changed_bytes -= group.changed.bytes;
+            self.changed_bytes -= group.changed.bytes();
             self.committed += 1;
         }
     }
@@ -193,7 +167,7 @@ impl Buffer {
         }
         let mut rows = BTreeMap::new();
         for (&key, group) in &mut self.groups {
-            if !group.changed.map.is_empty() {
+            if group.changed.bytes() > 0 {
                 group.leaving = take(&mut group.changed);
                 rows.insert(group.space, (key, group.leaving.clone()));
             }

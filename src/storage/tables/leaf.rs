@@ -1,83 +1,13 @@
 //! A few sorted rows in one piece of memory.
-//!
-//! A search, a copy and a flush wait for memory more than they compute. So keys and small values lie side by side, and a row
-//! needs no allocation of its own.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::row::{Row, head};
+
 /// Rows of one leaf: few enough that copying it costs less than what made the copy necessary.
-const ROWS_MAX: usize = 64;
-/// Larger values are shared, not copied.
-const SMALL_VALUE_BYTES: usize = 512;
-
-/// A record begins with its flags, the length of its key, and that of its value or the value's place among the large ones.
-const HEADER_BYTES: usize = 7;
-const FRESH: u8 = 1;
-const REMOVED: u8 = 2;
-const LARGE: u8 = 4;
-
-/// A changed row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Row<'l> {
-    pub(super) key: &'l [u8],
-    /// `None`: it is removed.
-    pub(super) value: Option<Value<'l>>,
-    /// Whether nothing that is older holds it.
-    pub(super) fresh: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value<'l> {
-    Small(&'l [u8]),
-    Large(&'l Bytes),
-}
-
-impl<'l> Value<'l> {
-    pub(super) fn of(value: &'l Bytes) -> Self {
-        if value.len() <= SMALL_VALUE_BYTES { Self::Small(value) } else { Self::Large(value) }
-    }
-
-    pub(super) fn as_slice(self) -> &'l [u8] {
-        match self {
-            Self::Small(value) => value,
-            Self::Large(value) => value,
-        }
-    }
-
-    pub(super) fn to_bytes(self) -> Bytes {
-        match self {
-            Self::Small(value) => Bytes::copy_from_slice(value),
-            Self::Large(value) => value.clone(),
-        }
-    }
-}
-
-impl Row<'_> {
-    /// What it takes of memory, in a leaf that is two thirds full as the average one is.
-    pub(super) fn cost(&self) -> usize {
-        let large = match self.value {
-            Some(Value::Large(value)) => 2 * size_of::<Bytes>() + value.len(),
-            Some(Value::Small(_)) | None => 0,
-        };
-        (size_of::<Slot>() + self.record_bytes()) * 3 / 2 + large
-    }
-
-    fn record_bytes(&self) -> usize {
-        let small = if let Some(Value::Small(value)) = self.value { value.len() } else { 0 };
-        HEADER_BYTES + self.key.len() + small
-    }
-}
-
-/// The first bytes of a key, which sort like it: where they differ nobody has to look at the rest.
-pub(super) fn head<const N: usize>(key: &[u8]) -> [u8; N] {
-    key.first_chunk().copied().unwrap_or_else(|| {
-        let mut head = [0; N];
-        head[..key.len()].copy_from_slice(key);
-        head
-    })
-}
+pub(super) const ROWS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Default)]
 struct Slot {
@@ -138,62 +68,37 @@ impl Leaf {
         range.map(|at| self.row(at))
     }
 
-    /// A row, and where its value is if that is a large one.
     #[inline]
-    fn read(&self, slot: Slot) -> (Row<'_>, usize) {
-        let record = self.records[slot.record as usize..].split_first_chunk::<HEADER_BYTES>();
-        let (&[flags, key @ .., low, high], rest) = record.expect("a slot leads to a record");
-        let (key, rest) = rest.split_at(u32::from_le_bytes(key) as usize);
-        let number = usize::from(u16::from_le_bytes([low, high]));
-        let value = match flags & !FRESH {
-            REMOVED => None,
-            LARGE => Some(Value::Large(&self.large[number])),
-            _ => Some(Value::Small(&rest[..number])),
-        };
-        (Row { key, value, fresh: flags & FRESH != 0 }, number)
+    fn read(&self, slot: Slot) -> (Row<'_>, Option<usize>) {
+        Row::read(&self.records[slot.record as usize..], &self.large)
     }
 
     pub(super) fn insert(&mut self, at: usize, row: Row<'_>) {
         if !self.has_room_for(&row) || self.large.len() == 2 * ROWS_MAX {
             self.tidy();
         }
-        let (kind, number, small): (_, _, &[u8]) = match row.value {
-            None => (REMOVED, 0, &[]),
-            Some(Value::Small(value)) => (0, value.len(), value),
-            Some(Value::Large(value)) => {
-                self.large.push(value.clone());
-                (LARGE, self.large.len() - 1, &[])
-            }
-        };
-        let short = |bytes| u32::try_from(bytes).expect("keys are far smaller");
+        let record = u32::try_from(self.records.len()).expect("keys are far smaller");
         self.slots.copy_within(at..self.len, at + 1);
-        self.slots[at] = Slot { head: u32::from_be_bytes(head(row.key)), record: short(self.records.len()) };
-        self.records.push(if row.fresh { kind | FRESH } else { kind });
-        self.records.extend_from_slice(&short(row.key.len()).to_le_bytes());
-        self.records.extend_from_slice(&u16::try_from(number).expect("both are bounded").to_le_bytes());
-        self.records.extend_from_slice(row.key);
-        self.records.extend_from_slice(small);
+        self.slots[at] = Slot { head: u32::from_be_bytes(head(row.key)), record };
+        row.write(&mut self.large, |piece| self.records.extend_from_slice(piece));
         self.len += 1;
         self.used += row.record_bytes();
     }
 
     /// Puts a row in the place of the one that has its key.
     pub(super) fn replace(&mut self, at: usize, row: Row<'_>) {
-        let before = self.row(at);
-        if let (Some(Value::Small(old)), Some(Value::Small(new))) = (before.value, row.value)
-            && (old.len(), before.fresh) == (new.len(), row.fresh)
-        {
-            let value = self.slots[at].record as usize + HEADER_BYTES + row.key.len();
-            return self.records[value..][..new.len()].copy_from_slice(new);
+        let (before, large) = self.read(self.slots[at]);
+        if large.is_none() && before.record_bytes() == row.record_bytes() && self.large.len() < 2 * ROWS_MAX {
+            return row.overwrite(&mut self.large, &mut self.records[self.slots[at].record as usize..]);
         }
         self.remove(at);
         self.insert(at, row);
     }
 
     pub(super) fn remove(&mut self, at: usize) {
-        let (row, place) = self.read(self.slots[at]);
-        let (bytes, is_large) = (row.record_bytes(), matches!(row.value, Some(Value::Large(_))));
-        if is_large {
+        let (row, large) = self.read(self.slots[at]);
+        let bytes = row.record_bytes();
+        if let Some(place) = large {
             self.large[place] = Bytes::new();
         }
         self.slots.copy_within(at + 1..self.len, at);

@@ -12,8 +12,11 @@
 mod buffer;
 mod generation;
 mod leaf;
+mod pile;
 mod read;
 mod rebuild;
+mod row;
+mod rows;
 mod shared_map;
 mod sieve;
 mod tree;
@@ -37,7 +40,7 @@ use lsm_tree::UserKey;
 use self::{
     buffer::{Buffer, Leaving},
     generation::{Generation, Generations},
-    leaf::Value,
+    row::Value,
     tree::{LEVEL_0_RUNS_MAX, Tree},
 };
 pub(crate) use self::{
@@ -150,7 +153,7 @@ impl PartialOrd for GroupKey {
 
 impl GroupKey {
     fn of(key: &[u8]) -> Self {
-        Self(leaf::head(key), key.len().min(4) as u8)
+        Self(row::head(key), key.len().min(4) as u8)
     }
 
     /// The rest of one of the group's keys.
@@ -604,7 +607,7 @@ impl Store {
         let own = own.iter().map(|(key, value)| (UserKey::new(key), value.as_deref()));
         let rows = leaving.rows.iter().flat_map(|(space, (_, rows))| {
             let mut key = space.key(&[]);
-            rows.map.range(&[], None).map(move |row| {
+            rows.range(&[], None).map(move |row| {
                 key.truncate(size_of::<Space>());
                 key.extend_from_slice(row.key);
                 (UserKey::new(&key), row.value.map(Value::as_slice))

@@ -5,7 +5,7 @@ use std::{cmp::Ordering, collections::BTreeMap, ops::ControlFlow, sync::Arc, tim
 use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
-use super::{Error, GroupKey, buffer::Group, leaf::Row, tree::Version};
+use super::{Error, GroupKey, buffer::Group, row::Row, tree::Version};
 use crate::runtime::fs;
 
 /// How often, and after which pauses, a read tries to get a file descriptor.
@@ -132,7 +132,7 @@ impl GroupScan<'_> {
         let (start, end) = (within(stretch.start).unwrap_or_default(), stretch.end.and_then(within));
         let behind = end.map_or_else(|| group.space.next().key(&[]), |end| group.space.key(end));
         let on_disk = self.version.range(group.space.key(start), Some(behind));
-        let (changed, leaving) = (group.changed.map.range(start, end), group.leaving.map.range(start, end));
+        let (changed, leaving) = (group.changed.range(start, end), group.leaving.range(start, end));
         if stretch.descending {
             self.merge(changed.rev(), leaving.rev(), on_disk.rev(), Ordering::Greater, visit)
         } else {

@@ -5,7 +5,10 @@
 
 use std::{cmp::Ordering, fmt, iter::once, sync::Arc};
 
-use super::leaf::{Leaf, Row, head};
+use super::{
+    leaf::{Leaf, ROWS_MAX},
+    row::{Row, head, more_cost},
+};
 
 /// The first bytes of a leaf's first key, as numbers.
 type Head = [u64; 3];
@@ -31,14 +34,19 @@ impl fmt::Debug for SharedMap {
 
 /// Where a row stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+struct Place {
     leaf: usize,
     row: usize,
 }
 
 impl SharedMap {
+    /// Of rows that are in order.
+    pub(super) fn of(rows: &[Row<'_>]) -> Self {
+        Self(Arc::new(rows.chunks(ROWS_MAX / 2).map(|rows| listed(Leaf::of(rows.iter().copied()))).collect()))
+    }
+
     /// Where a key is, or where it would have to stand.
-    pub(super) fn find(&self, key: &[u8]) -> Result<Place, Place> {
+    fn find(&self, key: &[u8]) -> Result<Place, Place> {
         let head = head_of(key);
         let begins_before = |(first, leaf): &(Head, Arc<Leaf>)| match first.cmp(&head) {
             Ordering::Equal => leaf.row(0).key <= key,
@@ -50,16 +58,12 @@ impl SharedMap {
     }
 
     /// The row at a place that [`SharedMap::find`] found.
-    pub(super) fn row(&self, at: Place) -> Row<'_> {
+    fn row(&self, at: Place) -> Row<'_> {
         self.0[at.leaf].1.row(at.row)
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
         self.find(key).ok().map(|place| self.row(place))
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
     }
 
     /// The rows from `start`, which is included, to `end`, which is not; `None`: to the last.
@@ -80,13 +84,28 @@ impl SharedMap {
         })
     }
 
+    /// Puts a row behind what has become of it so far. Returns what the rows cost more.
+    pub(super) fn change(&mut self, row: Row<'_>) -> isize {
+        let found = self.find(row.key);
+        let before = found.ok().map(|place| self.row(place));
+        let row = row.after(before);
+        let more = more_cost(before, row);
+        match (found, row) {
+            (Ok(place), Some(row)) => self.replace(place, row),
+            (Err(place), Some(row)) => self.insert(place, row),
+            (Ok(place), None) => self.remove(place),
+            (Err(_), None) => {}
+        }
+        more
+    }
+
     /// Puts a row where [`SharedMap::find`] found its key.
-    pub(super) fn replace(&mut self, at: Place, row: Row<'_>) {
+    fn replace(&mut self, at: Place, row: Row<'_>) {
         Arc::make_mut(&mut Arc::make_mut(&mut self.0)[at.leaf].1).replace(at.row, row);
     }
 
     /// Adds a row where [`SharedMap::find`] said that it is missing.
-    pub(super) fn insert(&mut self, at: Place, row: Row<'_>) {
+    fn insert(&mut self, at: Place, row: Row<'_>) {
         let leaves = Arc::make_mut(&mut self.0);
         let Some((first, leaf)) = leaves.get_mut(at.leaf) else {
             return leaves.push(listed(Leaf::of(once(row))));
@@ -105,7 +124,7 @@ impl SharedMap {
     }
 
     /// Removes the row at a place that [`SharedMap::find`] found.
-    pub(super) fn remove(&mut self, at: Place) {
+    fn remove(&mut self, at: Place) {
         let leaves = Arc::make_mut(&mut self.0);
         let (first, leaf) = &mut leaves[at.leaf];
         if leaf.len() == 1 {
@@ -127,7 +146,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::storage::tables::leaf::Value;
+    use crate::storage::tables::row::Value;
 
     /// Short keys, and long ones that begin alike.
     fn key_of(id: u16) -> Vec<u8> {
@@ -186,7 +205,7 @@ mod tests {
             for (mut map, twin) in clones {
                 prop_assert!(map.range(&[], None).eq(twin.iter().map(row_of)));
                 twin.keys().for_each(|key| map.remove(map.find(key).unwrap()));
-                prop_assert!(map.is_empty());
+                prop_assert!(map.0.is_empty());
             }
         }
     }
