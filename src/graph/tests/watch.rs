@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     graph::{
         look::{Ends, Filter, Found, Look, Looked, Question, brief, look},
-        transaction::{Entry, Place, Write, entry_bytes},
+        transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
         watch::{Topic, Watched},
     },
     txn::{Attempt, Holder, Timestamp},
@@ -142,6 +142,7 @@ proptest! {
             let before: Vec<_> = questions.iter().map(|(question, _)| history.plain(question, number)).collect();
             let since = history.machine.applied().index;
             history.step(number, what, history.write(is_edge, a, b, x));
+            prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
             if number <= unwatched {
                 continue;
             }
@@ -201,4 +202,22 @@ fn a_value_names_its_node_until_another_one_has_it_or_a_row_is_locked() {
     assert_eq!([1, 2].map(|x| named(&history, x)), [None, Some(Vec::new())]);
     history.step(5, 0, history.write(false, 1, 0, 2));
     assert_eq!(named(&history, 2), None);
+}
+
+#[test]
+fn a_tidy_partition_is_not_read_again_until_a_transaction_leaves_something() {
+    let Bench { store, mut machine, .. } = Bench::at_level(FeatureLevel::TRANSACTIONS);
+    let watched = Watched::new(store.clone());
+    let attempt = |number| Attempt { age: Timestamp(1), coordinator: 1, number };
+    // A record, and no locked row.
+    let begin = |number| {
+        let entry =
+            Entry::Lock { holder: Holder { attempt: attempt(number), home: GROUP }, writes: Vec::new() };
+        entry_bytes("coordinator", RequestId(number), RequestId(0), &entry)
+    };
+    assert_eq!(watched.left(GROUP), Ok(Left::default()));
+    machine.apply_batch(&store, &[(machine.applied().index.next(), Term(1), &begin(1))]).unwrap();
+    assert_eq!(watched.left(GROUP), Ok(Left::default()), "it would see that only by reading");
+    machine.apply_batch(&watched, &[(machine.applied().index.next(), Term(1), &begin(2))]).unwrap();
+    assert_eq!(watched.left(GROUP).unwrap().0.len(), 2);
 }

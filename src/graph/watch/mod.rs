@@ -24,8 +24,8 @@ use self::{census::Census, news::Journal, sieves::Sieves};
 use super::{
     Applied, applied,
     look::{Filter, Hints, Identity, Look, Looked, Question, Until, look_with},
-    rows::{self, APPLIED, CLOCK, IMPORTING, INTENT},
-    transaction::{Concern, clock_of, holders_of},
+    rows::{self, APPLIED, CLOCK, IMPORTING, INTENT, RECORD},
+    transaction::{Concern, Left, clock_of, holders_of, left_of},
 };
 use crate::{
     raft::{GroupId, GroupMap, Index},
@@ -55,10 +55,12 @@ struct Post {
     /// How many watches have begun here.
     begun: u64,
     watch: Option<Watch>,
-    /// How many batches have locked or unlocked rows …
+    /// How many batches have locked or unlocked rows, or changed a record of a transaction …
     lockings: u64,
-    /// … and how many had when a reader last found none locked.
+    /// … how many had when a reader last found none locked …
     unlocked_at: Option<u64>,
+    /// … and when there was no record either.
+    tidy_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -209,6 +211,23 @@ impl<S: GraphStore> Watched<S> {
         Ok(holders.unwrap_or_default())
     }
 
+    /// What transactions have left. Every leader asks twice a second, and nearly always there is nothing.
+    pub(crate) fn left(&self, group: GroupId) -> Result<Left, StoreError> {
+        let post = self.post(group);
+        let held = lock(&post);
+        if held.tidy_at == Some(held.lockings) {
+            return Ok(Left::default());
+        }
+        let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
+        drop(held);
+        applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+        let (records, holders) = left_of(&view, group)?;
+        if records.is_empty() && holders.is_empty() {
+            lock(&post).tidy_at = still_at;
+        }
+        Ok((records, holders))
+    }
+
     fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
         let known = self.posts().get(&group).cloned();
         known.unwrap_or_else(|| {
@@ -243,7 +262,9 @@ impl Post {
     /// Notes a batch. Returns the intents that it removes.
     fn pass(&mut self, group: GroupId, changes: &[Change]) -> BTreeSet<Vec<u8>> {
         self.under_way += 1;
-        self.lockings += u64::from(changes.iter().any(|change| rows::table_of(&change.key) == Some(INTENT)));
+        let is_of_transaction =
+            |change: &Change| matches!(rows::table_of(&change.key), Some(INTENT | RECORD));
+        self.lockings += u64::from(changes.iter().any(is_of_transaction));
         let unlocked = self.watch.as_mut().and_then(|watch| watch.note(group, changes));
         if unlocked.is_none() {
             self.watch = None;

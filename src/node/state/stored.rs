@@ -12,7 +12,7 @@ use crate::{
         look::{Filter, Identity, Look, Looked, Question},
         read::{self, Detail, EdgeEnds, EdgeRef, Page, PageOf, VersionRecord},
         sample, snapshot,
-        transaction::{Concern, Left, left_of},
+        transaction::{Concern, Left},
         watch::{News, Watched},
     },
     limits::ANSWER_BYTES_MAX,
@@ -200,7 +200,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {
-        self.at_once(partition, |view| left_of(view, partition.group()))
+        self.0.left(partition.group()).map_err(failed(partition))
     }
 
     fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
