@@ -7,6 +7,8 @@
 
 use std::ops::ControlFlow;
 
+use bytes::BufMut as _;
+
 use crate::{
     graph::{
         Cid, content,
@@ -20,16 +22,24 @@ use crate::{
     storage::graph_store::{Batch, GraphStore, ReadView, StoreError},
 };
 
+/// Sessions and outcomes have fewer.
+const SHORT_ROW_BYTES: usize = 192;
+
 /// What one row adds to the digest. `key` is the whole key; its group does not count.
 pub(crate) fn row_sum(key: &[u8], value: &[u8]) -> u128 {
     let key = &key[4..];
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&(key.len() as u32).to_le_bytes());
-    hasher.update(key);
-    hasher.update(value);
-    let mut sum = [0; 16];
-    hasher.finalize_xof().fill(&mut sum);
-    u128::from_le_bytes(sum)
+    let length = (key.len() as u32).to_le_bytes();
+    let (parts, mut room) = ([&length, key, value], [0; SHORT_ROW_BYTES]);
+    // A hasher is two kilobytes to set up.
+    let hash = match room.get_mut(..length.len() + key.len() + value.len()) {
+        Some(row) => {
+            let mut rest = &mut *row;
+            parts.into_iter().for_each(|part| rest.put_slice(part));
+            blake3::hash(row)
+        }
+        None => blake3::Hasher::new().update(&length).update(key).update(value).finalize(),
+    };
+    u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
 /// What a version of an entity adds to the digest of the contents. Its CID stands for its block.

@@ -239,8 +239,12 @@ impl Head {
     /// The row with its block.
     pub(crate) fn encode(&self, block: &[u8]) -> Bytes {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let key_bytes = self.key.as_ref().map_or(0, String::len);
-        let mut out = Vec::with_capacity(101 + key_bytes + block.len());
+        // With room to spare it would take a second allocation to be shared.
+        let bytes = self.number.map_or(9, |_| 17)
+            + self.target.map_or(0, |_| 48)
+            + self.version.map_or(0, |_| 40)
+            + self.key.as_ref().map_or(0, |key| 4 + key.len());
+        let mut out = Vec::with_capacity(bytes + block.len());
         out.put_u8(
             flag(self.deleted, DELETED)
                 | flag(self.target.is_some(), HAS_TARGET)
