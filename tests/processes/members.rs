@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     /// Adds a node as an operator does: announces it, starts it, waits until it has its share.
-    async fn join(&mut self, id: &str) -> usize {
+    pub(crate) async fn join(&mut self, id: &str) -> usize {
         let (node, row) = self.join_with(id, &[]).await;
         assert!(row["votes"].as_u64() > Some(0), "{row}");
         node

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -209,5 +209,53 @@ async fn a_read_of_all_partitions_ends_under_full_load_and_sees_one_state() {
         () = reading => {}
         _ = cluster.command(&["bench", "--clients=64", "--mode=stream", "--seconds=50"]) => panic!("the load ended first"),
     }
+    cluster.finish();
+}
+
+/// Each reads all partitions and writes to one, which a node alone commits without locks. Two that miss each other draw the same.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_ticket_is_drawn_twice_while_one_node_becomes_three() {
+    let mut cluster = Cluster::prepare(1, PARTITIONS);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    let (client, none) = (cluster.client(PATIENCE).await, Parameters::new());
+    rows(&client, "UNWIND range(0, 7) AS id CREATE (:Desk {id: id, ticket: 0})", &none)
+        .await
+        .expect("it serves");
+    let (tickets, is_over) = (Mutex::new(BTreeSet::new()), AtomicBool::new(false));
+    let draw = async |clerk: i64| {
+        for desk in (clerk..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            let draw = "MATCH (d:Desk) WITH max(d.ticket) AS last MATCH (own:Desk {id: $id}) \
+                        SET own.ticket = last + 1 RETURN own.ticket";
+            match rows(&client, draw, &Parameters::from([("id".into(), Value::Integer(desk % 8))])).await {
+                Ok(rows) => {
+                    let Value::Integer(ticket) = rows[0][0] else { panic!("{rows:?}") };
+                    assert!(tickets.lock().unwrap().insert(ticket), "{ticket} was drawn before");
+                }
+                Err(error) => assert!(is_of_the_dead(&error), "{error}"),
+            }
+        }
+    };
+    let until_more = async || {
+        let drawn = || tickets.lock().unwrap().len();
+        let wanted = drawn() + 20;
+        eventually("more tickets", PATIENCE, async || {
+            (drawn() >= wanted).then_some(()).ok_or(drawn().to_string())
+        })
+        .await;
+    };
+    let grow = async {
+        until_more().await;
+        for newcomer in ["n2", "n3"] {
+            cluster.join(newcomer).await;
+            until_more().await;
+        }
+        is_over.store(true, Ordering::Relaxed);
+    };
+    tokio::join!(draw(0), draw(3), draw(5), grow);
+    let last = rows(&client, "MATCH (d:Desk) RETURN max(d.ticket)", &none).await.expect("a serving cluster");
+    let Value::Integer(last) = last[0][0] else { panic!("{last:?}") };
+    assert!(tickets.into_inner().unwrap().last() <= Some(&last), "none is lost");
+    cluster.check_digests().await;
     cluster.finish();
 }
