@@ -179,7 +179,9 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     assert_eq!(lacks(&history), [true, true]);
     (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
     assert_eq!(lacks(&history), [false, true]);
+    assert_eq!(history.store.left(GROUP), Ok(Left::default()));
     history.store.end_group(GROUP).unwrap();
+    assert!(history.store.left(GROUP).is_err());
     assert_eq!(lacks(&history), [false, false]);
     assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed()).is_err());
 }

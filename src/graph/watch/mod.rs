@@ -357,6 +357,7 @@ impl<S: GraphStore> GraphStore for Watched<S> {
         {
             let mut post = lock(&post);
             post.under_way += 1;
+            post.lockings += 1;
             post.watch = None;
         }
         let ended = self.store.end_group(group);

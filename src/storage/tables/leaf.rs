@@ -30,7 +30,13 @@ pub(super) struct Leaf {
 impl Leaf {
     /// Has room for as much again.
     pub(super) fn of<'r>(rows: impl Iterator<Item = Row<'r>> + Clone) -> Self {
-        let records = Vec::with_capacity(2 * rows.clone().map(|row| row.record_bytes()).sum::<usize>());
+        Self::with_room(rows, 4)
+    }
+
+    /// Has so many halves of the room that the rows take.
+    pub(super) fn with_room<'r>(rows: impl Iterator<Item = Row<'r>> + Clone, halves: usize) -> Self {
+        let bytes: usize = rows.clone().map(|row| row.record_bytes()).sum();
+        let records = Vec::with_capacity(bytes * halves / 2);
         let mut leaf =
             Self { len: 0, slots: [Slot::default(); ROWS_MAX], records, used: 0, large: Vec::new() };
         rows.for_each(|row| leaf.insert(leaf.len, row));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::row::{Row, head, more_cost};
 use crate::hashed::HashMap;
 
-/// Bytes of records: whoever has to sort them is not kept waiting for much more than a millisecond.
+/// Bytes of records: whoever has to sort them keeps others waiting, and these are some ten thousand small rows.
 const BYTES_MAX: usize = 1 << 20;
 const CHUNK_BYTES_MIN: usize = 256;
 const CHUNK_BYTES_MAX: usize = 16 << 10;

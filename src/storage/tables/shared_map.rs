@@ -40,9 +40,10 @@ struct Place {
 }
 
 impl SharedMap {
-    /// Of rows that are in order.
+    /// Of rows that are in order. Leaves are as full as [`Row::cost`] takes them to be.
     pub(super) fn of(rows: &[Row<'_>]) -> Self {
-        Self(Arc::new(rows.chunks(ROWS_MAX / 2).map(|rows| listed(Leaf::of(rows.iter().copied()))).collect()))
+        let leaf = |rows: &[Row<'_>]| listed(Leaf::with_room(rows.iter().copied(), 3));
+        Self(Arc::new(rows.chunks(ROWS_MAX * 2 / 3).map(leaf).collect()))
     }
 
     /// Where a key is, or where it would have to stand.
