@@ -24,7 +24,9 @@ use lsm_tree::{
         Leveled,
         filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict},
     },
-    config::{BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry},
+    config::{
+        BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy,
+    },
     table::filter::standard_bloom,
 };
 
@@ -75,6 +77,10 @@ impl Tree {
             .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes)))
             .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES))))
             .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
+            // In pieces of a block's size. A whole filter or index has megabytes: a look-up that misses the cache would read
+            // all of it, and the cache, which has four shards for each core, keeps nothing that is larger than a shard.
+            .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+            .index_block_partitioning_policy(PartitioningPolicy::all(true))
             .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
             .with_compaction_filter_factory(Some(Arc::clone(&living) as Arc<dyn Factory>))
             .open()
