@@ -3,6 +3,9 @@
 //! Files are written by the system as always; only `fsync` and `fdatasync` are ours. They note what is durable from then
 //! on: a file's bytes, or a directory's names. At any moment the power may fail: what is left then has, for each page and
 //! each name that changed since, the old one or the new one, in any combination.
+//!
+//! It may be small too: then the flush of a file that has grown fails while all files together are larger, as where a file system finds
+//! room for bytes only when they are flushed.
 
 use std::{
     collections::BTreeMap,
@@ -31,6 +34,8 @@ type Names = BTreeMap<String, FileId>;
 /// Called at each flush, before it has happened, with a directory that holds what would be left if the power failed now.
 type OnFailure = Box<dyn FnMut(&Path) + Send>;
 
+type Refuses = Box<dyn FnMut(&Path) -> bool + Send>;
+
 struct Disk {
     root: PathBuf,
     /// Bytes of files as they were flushed last.
@@ -43,6 +48,12 @@ struct Disk {
     on_failure: OnFailure,
     /// Bytes that files had more when they were flushed than the time before.
     written: u64,
+    /// Bytes that all files together may have.
+    size: u64,
+    /// Other flushes that find no room, of directories too.
+    refuses: Refuses,
+    /// Flushes that failed.
+    refused: u64,
 }
 
 fn lock<T>(mutex: &'static Mutex<T>) -> MutexGuard<'static, T> {
@@ -52,6 +63,31 @@ fn lock<T>(mutex: &'static Mutex<T>) -> MutexGuard<'static, T> {
 /// Bytes that were written to files of the directory that is watched, as far as they were flushed.
 pub(crate) fn written() -> u64 {
     lock(&DISK).as_ref().map_or(0, |disk| disk.written)
+}
+
+/// Gives the disk of the directory that is watched another size.
+pub(crate) fn resize(bytes: u64) {
+    lock(&DISK).as_mut().expect("a directory is watched").size = bytes;
+}
+
+/// From now on the flushes of these files and directories find no room, whatever the size.
+pub(crate) fn refuse(which: impl FnMut(&Path) -> bool + Send + 'static) {
+    lock(&DISK).as_mut().expect("a directory is watched").refuses = Box::new(which);
+}
+
+/// How often it had no room.
+pub(crate) fn refused() -> u64 {
+    lock(&DISK).as_ref().map_or(0, |disk| disk.refused)
+}
+
+/// Bytes of all files below a directory.
+pub(crate) fn used(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let bytes = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => used(&entry.path()),
+        found => found.map_or(0, |metadata| metadata.len()),
+    };
+    entries.map(bytes).sum()
 }
 
 /// Watches a directory until `work` is done.
@@ -71,6 +107,9 @@ pub(crate) fn watch<T>(
         on_failure: Box::new(on_failure),
         root: root.clone(),
         written: 0,
+        size: u64::MAX,
+        refuses: Box::new(|_| false),
+        refused: 0,
     };
     begun.directories.insert(id(&fs::metadata(&root).expect("it exists")), Names::new());
     *lock(&DISK) = Some(begun);
@@ -111,6 +150,12 @@ impl Disk {
         }
         let file = fs::File::open(path)?;
         let metadata = file.metadata()?;
+        let flushed = self.files.get(&id(&metadata)).map_or(0, |bytes| bytes.len() as u64);
+        let needs_room = self.size < u64::MAX && metadata.is_file() && metadata.len() > flushed;
+        if (self.refuses)(path) || (needs_room && used(&self.root) > self.size) {
+            self.refused += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         if metadata.is_dir() {
             self.directories.insert(id(&metadata), names(path)?);
         } else {
@@ -173,6 +218,14 @@ fn flush(fd: c_int) -> c_int {
         && let Some(disk) = &mut *lock(&DISK)
         && let Err(error) = disk.flushing(&path)
     {
+        if error.kind() == io::ErrorKind::StorageFull {
+            // SAFETY: the C library has this number for each thread, as long as the thread lives.
+            #[expect(unsafe_code, reason = "the caller of the system's flush looks there")]
+            unsafe {
+                *libc::__errno_location() = libc::ENOSPC;
+            }
+            return -1;
+        }
         // A merge may have removed the file meanwhile.
         assert_eq!(error.kind(), io::ErrorKind::NotFound, "{}: {error}", path.display());
     }

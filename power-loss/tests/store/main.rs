@@ -130,8 +130,13 @@ fn check<S: GraphStore>(
     goes_on.then_some(()).ok_or_else(|| format!("the store does not go on behind commit {number}"))
 }
 
-/// Runs a store, and opens what is left of it after each loss of power.
-fn lose_power<S: GraphStore>(seed: u64, one_in: u32, open: fn(&Path) -> Result<S, StoreError>) -> Losses {
+/// Runs a store, and opens what is left of it after each loss of power. A fickle disk has no room for a moment now and then.
+fn lose_power<S: GraphStore>(
+    seed: u64,
+    one_in: u32,
+    is_fickle: bool,
+    open: fn(&Path) -> Result<S, StoreError>,
+) -> Losses {
     let losses = Arc::new(Losses::default());
     let (told, known) = (Arc::clone(&losses), Arc::new([0; 2].map(AtomicU64::new)));
     let [durable, acknowledged] = &*Arc::clone(&known);
@@ -149,11 +154,13 @@ fn lose_power<S: GraphStore>(seed: u64, one_in: u32, open: fn(&Path) -> Result<S
     let directory = tempfile::tempdir().expect("there is room");
     disk::watch(directory.path(), seed, one_in, look, || {
         let store = open(directory.path()).expect("the directory is usable");
+        let mut random = StdRng::seed_from_u64(!seed);
+        disk::refuse(move |_| is_fickle && random.random_ratio(1, 25));
         for number in 1..=COMMITS {
             acknowledged.store(number, SeqCst);
             write(&store, seed, number);
             if number % 64 == 0 {
-                store.persist().expect("the disk works");
+                eventually("rows are durable", || store.persist().is_ok());
                 durable.store(number, SeqCst);
             }
         }
@@ -241,10 +248,128 @@ fn bytes_written<S: GraphStore>(open: fn(&Path) -> Result<S, StoreError>) -> f64
     )
 }
 
+/// Waits for what the threads of a store do.
+#[expect(clippy::disallowed_methods, reason = "they live in real time")]
+#[track_caller]
+fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    let held = (0..6_000).any(|_| {
+        let held = holds();
+        if !held {
+            thread::sleep(Duration::from_millis(10));
+        }
+        held
+    });
+    assert!(held, "not within a minute: {what}");
+}
+
+/// A merge needs room for a second copy of what it merges. Where there is none, there may be enough for new rows.
+fn what_finds_no_room_takes_none() {
+    const TABLE_BYTES: u64 = 20_000;
+    let directory = tempfile::tempdir().expect("there is room");
+    let (mut random, mut expected) = (StdRng::seed_from_u64(1), Rows::new());
+    let mut add = |store: &TablesStore, tables: u64| {
+        let key = [&[0, 0, 0, 1][..], &expected.len().to_be_bytes()].concat();
+        let row: Vec<u8> = (0..tables * TABLE_BYTES).map(|_| random.random()).collect();
+        let mut batch = Batch::new();
+        batch.insert(key.clone(), row.clone());
+        store.commit(batch).expect("memory has room");
+        expected.insert(key, row);
+    };
+    let work = || {
+        let store = open_default(directory.path()).expect("the directory is usable");
+        disk::resize(55 * TABLE_BYTES);
+        for table in 0..45 {
+            add(&store, 1);
+            eventually("a table that has room is written", || store.persist().is_ok());
+            if table == 35 {
+                eventually("a merge finds no room", || disk::refused() > 0);
+            }
+        }
+        // Neither does a flush that is tried again and again take more and more.
+        add(&store, 15);
+        let before = disk::refused();
+        eventually("a flush finds no room", || store.persist().is_err() && disk::refused() > before + 3);
+        disk::resize(70 * TABLE_BYTES);
+        eventually("it has room on a disk that is a little larger", || store.persist().is_ok());
+        let merges = store.figures().merges;
+        disk::resize(u64::MAX);
+        eventually("tables are merged when there is room", || store.figures().merges > merges);
+        eventually("nothing is left of the attempts", || disk::used(directory.path()) < 63 * TABLE_BYTES);
+    };
+    disk::watch(directory.path(), 1, u32::MAX, |_| {}, work);
+    let store = open_default(directory.path()).expect("it opens again");
+    assert!(rows(&store) == Ok(expected), "rows are lost");
+}
+
+/// A row of its own in a group, with so many bytes of noise.
+fn add_noise(store: &TablesStore, group: u8, number: u8, bytes: usize) {
+    let mut row = vec![0; bytes];
+    StdRng::seed_from_u64(number.into()).fill(&mut row[..]);
+    let mut batch = Batch::new();
+    batch.insert(vec![0, 0, 0, group, number], row);
+    store.commit(batch).expect("memory has room");
+}
+
+/// The manifest has room for a limited number of tables that are not merged.
+fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let work = || {
+        let store = open_default(directory.path()).expect("the directory is usable");
+        disk::resize(3_000_000);
+        for table in 0..125 {
+            add_noise(&store, 1, table, if table < 4 { 450_000 } else { 1 });
+            eventually("a table that has room is written", || store.persist().is_ok());
+        }
+        let is_stuck = |table: &u8| {
+            add_noise(&store, 1, *table, 1);
+            store.persist().is_err()
+                && (0..3).all(|_| {
+                    thread::park_timeout(Duration::from_millis(300));
+                    matches!(store.persist(), Err(StoreError::Full { .. }))
+                })
+        };
+        let last = (125..140).find(is_stuck).expect("it says so, and keeps nobody waiting");
+        disk::resize(u64::MAX);
+        eventually("it goes on when there is room", || store.persist().is_ok());
+        assert_eq!(rows(&store).map(|rows| rows.len()), Ok(usize::from(last) + 1));
+    };
+    disk::watch(directory.path(), 1, u32::MAX, |_| {}, work);
+}
+
+/// The next start takes the tables that were written in the place of damaged ones, as soon as they have their name.
+fn nothing_is_written_to_tables_that_others_have_replaced() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let root = directory.path().canonicalize().expect("it exists");
+    let work = || {
+        let store = open_default(&root).expect("the directory is usable");
+        add_noise(&store, 1, 0, 100_000);
+        store.persist().expect("the disk works");
+        let mut tables = root.join("1/tables").read_dir().expect("there are tables");
+        let table = tables.next().expect("there is one").expect("it has a name").path();
+        let mut bytes = std::fs::read(&table).expect("it can be read");
+        bytes[50_000] ^= 1;
+        std::fs::write(table, bytes).expect("there is room");
+        let (renamed, mut times) = (root.clone(), 0..2);
+        disk::refuse(move |path| path == renamed && times.next().is_some());
+        assert!(rows(&store).is_err(), "the damage is noticed");
+        add_noise(&store, 2, 0, 1);
+        store.persist().expect("the disk works");
+        eventually("the name of the new tables is not durable", || disk::refused() > 0);
+        add_noise(&store, 2, 1, 1);
+        eventually("a later row is durable", || store.persist().is_ok());
+    };
+    disk::watch(&root, 1, u32::MAX, |_| {}, work);
+    let store = open_default(&root).expect("it opens again");
+    assert!(rows(&store).is_ok_and(|rows| rows.contains_key(&vec![0, 0, 0, 2, 1])), "a durable row is lost");
+}
+
 /// One test: only one disk is watched at a time. What is tried on a store with a journal of its own, which release 0.1 had, has
 /// to fail there.
 #[test]
 fn a_store_bears_what_a_disk_does() {
+    what_finds_no_room_takes_none();
+    the_disk_is_full_when_only_a_merge_could_help_and_has_no_room();
+    nothing_is_written_to_tables_that_others_have_replaced();
     assert_eq!(flushes_waited_for(open_default, Duration::from_secs(60)), 0, "nobody waits for a flush");
     assert_ne!(flushes_waited_for(open_fjall, Duration::from_secs(2)), 0, "those who wait go unnoticed");
     let written = bytes_written(open_default);
@@ -258,7 +383,7 @@ fn opens_after_every_loss_of_power() {
     let (mut seed, mut sound) = (0, 0);
     while sound < wanted {
         seed += 1;
-        let losses = lose_power(seed, 4, open_tables);
+        let losses = lose_power(seed, 4, seed % 2 == 1, open_tables);
         let faults = losses.faults.into_inner().expect("nobody panics with it");
         assert!(faults.is_empty(), "seed {seed}: {faults:?}");
         sound += losses.sound.into_inner();
@@ -267,7 +392,7 @@ fn opens_after_every_loss_of_power() {
 
     // The check finds what it is for: a store with a journal of its own, which is only flushed now and then.
     let found = (1..=8).any(|seed| {
-        let losses = lose_power(seed, 2, open_fjall);
+        let losses = lose_power(seed, 2, false, open_fjall);
         !losses.faults.into_inner().expect("nobody panics with it").is_empty()
     });
     assert!(found, "a journal with holes goes unnoticed");

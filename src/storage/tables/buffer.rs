@@ -121,8 +121,9 @@ impl Buffer {
     pub(super) fn lose(&mut self, groups: &BTreeSet<GroupKey>) {
         self.has_lost = true;
         for key in groups {
-            self.named.remove(key);
-            if let Some(group) = self.groups.get_mut(key) {
+            let damaged = self.named.remove(key);
+            // One that has begun anew since needs nothing of them.
+            if let Some(group) = self.groups.get_mut(key).filter(|group| Some(group.space) == damaged) {
                 self.changed_bytes -= group.changed.bytes();
                 *group = Group { is_lost: true, ..Group::new(group.space) };
             }

@@ -86,11 +86,10 @@ impl Generations {
         }
     }
 
-    /// Gives a generation that is complete, and not open, its name.
+    /// Gives a generation that is complete, and not open, its name. That is durable after [`Generations::sync`].
     pub(super) fn finish(&self, number: u64) -> io::Result<Generation> {
         let name = self.name(number);
         fs::rename(name.with_extension(UNFINISHED), &name)?;
-        File::open(&self.path)?.sync_all()?;
         Ok(self.generation(number))
     }
 

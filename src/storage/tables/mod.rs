@@ -12,6 +12,8 @@
 mod buffer;
 mod generation;
 mod leaf;
+mod leftovers;
+mod manifest;
 mod pile;
 mod read;
 mod rebuild;
@@ -29,7 +31,7 @@ use std::{
     path::Path,
     sync::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -51,6 +53,8 @@ use crate::runtime::thread;
 
 /// How long a disk without room, or a system without file descriptors, is left alone before the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// A merge may do much, and fill the disk, before it fails. Each time it waits twice as many of those intervals, up to this many.
+const RETRY_INTERVALS_MAX: u32 = 256;
 
 /// Tables are merged without need when hardly anything came for so long …
 const QUIET_INTERVAL: Duration = Duration::from_secs(3);
@@ -257,6 +261,10 @@ struct Store {
     buffer: RwLock<Buffer>,
     /// Held while rows are written to the tables.
     writing: Mutex<()>,
+    /// Held while tables are merged. Taken before `writing`.
+    merging: Mutex<()>,
+    /// The last merge found no room on the disk.
+    cannot_merge: AtomicBool,
     /// Held by whoever replaces the version, so that a later one never gives way to an earlier one.
     publishing: Mutex<()>,
     signals: Arc<Signals>,
@@ -334,6 +342,8 @@ impl Tables {
             options: options.clone(),
             buffer: RwLock::new(Buffer::new(spaces, next, version)),
             writing: Mutex::default(),
+            merging: Mutex::default(),
+            cannot_merge: AtomicBool::default(),
             publishing: Mutex::default(),
             signals: Arc::default(),
             progress: Mutex::default(),
@@ -573,6 +583,9 @@ impl Store {
 
     /// Writes what is in memory to the disk.
     fn flush(&self) {
+        if self.read().failed.is_some() {
+            return;
+        }
         let Some(leaving) = self.write().leave() else { return self.tell() };
         while let Err(error) = self.write_down(&leaving) {
             let passes = error.passes();
@@ -584,6 +597,8 @@ impl Store {
                 }
             }
             self.tell();
+            // Whoever merges removes what this attempt has left.
+            self.signals.order(|orders| orders.merge = true);
             if !passes || !self.signals.pause() {
                 return;
             }
@@ -595,10 +610,18 @@ impl Store {
 
     fn write_down(&self, leaving: &Leaving) -> Result<(), Error> {
         let _alone = lock(&self.writing);
+        if let Some(error) = &self.read().failed {
+            return Err(error.clone());
+        }
         let place = self.place();
         if place.tree.newest_runs() >= LEVEL_0_RUNS_MAX {
             // Only a merge makes room for more.
-            return Err(Error::Busy { action: "write" });
+            let action = "write";
+            return Err(if self.cannot_merge.load(Relaxed) {
+                Error::Full { action }
+            } else {
+                Error::Busy { action }
+            });
         }
         let mut own: BTreeMap<Vec<u8>, Option<Vec<u8>>> =
             leaving.ended.iter().map(|&group| (own::group_key(group), None)).collect();
@@ -651,11 +674,22 @@ impl Store {
 
     /// Merges tables until there is no need any more, by whichever rule says so.
     fn merge(&self, merge: fn(&Tree) -> Result<bool, Error>) {
+        let _alone = lock(&self.merging);
+        let remove_leftovers = || {
+            let _no_flush = lock(&self.writing);
+            self.place().tree.remove_leftovers();
+        };
+        let mut intervals = 1;
         loop {
+            remove_leftovers();
             let place = self.place();
             // A reader may notice the same damage while tables are merged.
             let is_known = place.generation.damaged.load(Relaxed);
             let merged = if is_known { self.rebuild().map(|()| true) } else { merge(&place.tree) };
+            let is_full = matches!(merged, Err(Error::Full { .. }));
+            if !self.cannot_merge.swap(is_full, Relaxed) && is_full {
+                tracing::warn!("no room to merge tables of the graph store; next: enlarge the disk");
+            }
             match merged {
                 Ok(false) => return,
                 Ok(true) => {
@@ -663,12 +697,17 @@ impl Store {
                     self.publish(&place, |buffer, version| buffer.version = version);
                     self.counters.merges.fetch_add(1, Relaxed);
                     self.tell();
+                    intervals = 1;
                 }
                 Err(Error::Damaged { .. }) if !is_known => place.generation.damaged.store(true, Relaxed),
                 Err(error) if error.passes() => {
-                    if !self.signals.pause() {
-                        return;
+                    for _ in 0..intervals {
+                        remove_leftovers();
+                        if !self.signals.pause() {
+                            return;
+                        }
                     }
+                    intervals = RETRY_INTERVALS_MAX.min(2 * intervals);
                 }
                 Err(error) => {
                     tracing::error!("tables of the graph store cannot be merged any more: {error}");

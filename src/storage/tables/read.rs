@@ -76,8 +76,10 @@ impl TablesView {
             return Ok(());
         }
         let first = GroupKey::of(stretch.start);
-        let groups = match stretch.end.map(GroupKey::of) {
-            Some(last) => self.groups.range(first..=last),
+        let groups = match stretch.end.map(|end| (GroupKey::of(end), end)) {
+            // Nothing of that group is asked for, so it does not matter whether it is lost.
+            Some((behind, end)) if behind.strip(end).is_empty() => self.groups.range(first..behind),
+            Some((last, _)) => self.groups.range(first..=last),
             None => self.groups.range(first..),
         };
         let mut scan = |(&name, group): (&GroupKey, &Group)| {

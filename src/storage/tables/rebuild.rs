@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
+    fs, io,
     iter::once,
     path::Path,
     sync::{Arc, PoisonError},
@@ -12,7 +12,6 @@ use super::{
     Error, GroupKey, Place, Space, Store, TablesOptions,
     generation::{self, Generation, Generations},
     lock, own,
-    read::patiently,
     tree::Tree,
 };
 
@@ -28,11 +27,14 @@ fn write(
     options: &TablesOptions,
     write: impl FnOnce(&Tree) -> Result<(BTreeMap<GroupKey, Space>, Space), Error>,
 ) -> Result<Generation, Error> {
-    let tree = Tree::open(&generations.begin(number).map_err(failed)?, options)?;
-    let (groups, next) = write(&tree)?;
-    let groups = groups.into_iter().map(|(group, space)| own::group(group, space));
-    tree.write(once(own::header(next)).chain(groups).map(|(key, value)| (key, Some(value))))?;
-    drop(tree);
+    let directory = generations.begin(number).map_err(failed)?;
+    let written = Tree::open(&directory, options).and_then(|tree| {
+        let (groups, next) = write(&tree)?;
+        let groups = groups.into_iter().map(|(group, space)| own::group(group, space));
+        tree.write(once(own::header(next)).chain(groups).map(|(key, value)| (key, Some(value))))
+    });
+    // It may have taken all the room that there was.
+    written.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
     generations.finish(number).map_err(failed)
 }
 
@@ -70,18 +72,34 @@ pub(crate) fn import<V: AsRef<[u8]>, E: From<Error>>(
             (space.key(group.strip(key.as_ref())), Some(value.as_ref().to_vec()))
         }))?;
         if problem.is_some() {
-            // What was written is removed when the directory is opened next.
             return Err(Error::Io { action: "read", cause: "the rows ended too early".to_owned() });
         }
         Ok((groups, next))
     });
     match problem {
         Some(error) => Err(error),
-        None => Ok(written.map(drop)?),
+        None => Ok(written.and_then(|_| generations.sync().map_err(failed))?),
     }
 }
 
 impl Store {
+    /// Opens a generation that has its name. The next start would take it, so nothing may be written to the old one any
+    /// more: the store waits for it, or fails.
+    fn open_written(&self, generation: &Arc<Generation>) -> Result<Place, Error> {
+        loop {
+            let synced = self.generations.sync().map_err(failed);
+            match synced.and_then(|()| Place::open(generation, &self.options)) {
+                Ok(place) => return Ok(place),
+                Err(error) if error.passes() && self.signals.pause() => {}
+                Err(error) => {
+                    let error = Error::Io { action: "open new tables", cause: error.to_string() };
+                    self.write().failed = Some(error.clone());
+                    return Err(error);
+                }
+            }
+        }
+    }
+
     /// Writes all groups that can be read whole to tables of their own, in the place of those that are there. The others
     /// are lost.
     pub(super) fn rebuild(&self) -> Result<(), Error> {
@@ -102,7 +120,10 @@ impl Store {
                 version.range(start, Some(end)).map(move |row| (group, row))
             });
             let rows = rows.map_while(|(group, row)| match row {
-                _ if lost.contains(&group) => Some(None),
+                _ if old.tree.is_stopped() => {
+                    problem = Some(Error::Busy { action: "go on" });
+                    None
+                }
                 Ok((key, value)) => Some(Some((key, Some(value)))),
                 Err(Error::Damaged { .. }) => {
                     lost.insert(group);
@@ -124,7 +145,7 @@ impl Store {
                 next,
             ))
         })?);
-        let place = Arc::new(patiently(|| Place::open(&generation, &self.options))?);
+        let place = Arc::new(self.open_written(&generation)?);
         place.tree.keep_only(named.values().copied().collect());
         *self.place.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&place);
         old.generation.retire();

@@ -7,7 +7,7 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
+    fmt, io,
     ops::Bound,
     path::Path,
     sync::{
@@ -30,7 +30,10 @@ use lsm_tree::{
     table::filter::standard_bloom,
 };
 
-use super::{Error, Space, TablesOptions, generation::Generation, sieve::Newest};
+use super::{
+    Error, Space, TablesOptions, generation::Generation, leftovers::Leftovers, manifest::Current,
+    sieve::Newest,
+};
 
 /// Tables of the first level that start a merge. Few merges write less; a read looks into all of these tables, but their
 /// filters tell it nearly always which one to open.
@@ -48,6 +51,10 @@ pub(super) struct Tree {
     tidying: Arc<Leveled>,
     living: Arc<Living>,
     newest: Newest,
+    leftovers: Leftovers,
+    current: Current,
+    /// Rises with each manifest.
+    visible: SequenceNumberCounter,
 }
 
 impl fmt::Debug for Tree {
@@ -69,6 +76,8 @@ impl Tree {
     /// # Errors
     /// Where it cannot be used or is damaged.
     pub(super) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
+        let current = Current::new(directory);
+        let is_old = current.check().map_err(|error| Error::of_io("open", &error))?;
         let sequence = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
         let living = Arc::new(Living::default());
@@ -84,7 +93,13 @@ impl Tree {
             .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
             .with_compaction_filter_factory(Some(Arc::clone(&living) as Arc<dyn Factory>))
             .open()
-            .map_err(failed("open"))?;
+            .map_err(|error| match error {
+                // It looked for the end of a table before the beginning of its file.
+                lsm_tree::Error::Io(cause) if is_old && cause.kind() == io::ErrorKind::InvalidInput => {
+                    Error::Damaged { action: "open", cause: format!("a table is cut: {cause}") }
+                }
+                error => failed("open")(error),
+            })?;
         // What is written next must be newer than all there is.
         let next = tables.get_highest_persisted_seqno().map_or(0, |highest| highest + 1);
         sequence.set(next);
@@ -93,13 +108,33 @@ impl Tree {
             |runs| Arc::new(Leveled::default().with_l0_threshold(runs).with_table_target_size(TABLE_BYTES));
         // Six bits for each of the smallest rows that there are.
         let newest = Newest::new(usize::try_from(options.write_buffer_bytes / 128).unwrap_or(usize::MAX));
-        Ok(Self { tables, merging: merge_from(LEVEL_0_TABLES), tidying: merge_from(2), living, newest })
+        let (merging, tidying) = (merge_from(LEVEL_0_TABLES), merge_from(2));
+        Ok(Self {
+            tables,
+            merging,
+            tidying,
+            living,
+            newest,
+            leftovers: Leftovers::new(directory),
+            current,
+            visible,
+        })
+    }
+
+    /// Takes back a change of the manifest that failed half-way.
+    fn settle(&self) -> io::Result<()> {
+        let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
+        let (seen, manifest) = (self.visible.get(), tree.current_version().id());
+        let _nobody_else = tree.get_version_history_lock();
+        // Otherwise another one has just been written whole.
+        if self.visible.get() == seen { self.current.settle(manifest) } else { Ok(()) }
     }
 
     /// What is on disk now, in this generation.
     pub(super) fn version(&self, generation: &Arc<Generation>) -> Version {
         let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
         let tables = tree.current_version();
+        self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
         let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect();
         let sifted = self.newest.sift(&newest);
         let runs = tables.iter_levels().flat_map(|level| level.iter());
@@ -142,7 +177,9 @@ impl Tree {
             }
             .map_err(failed("write"))?;
         }
-        ingestion.finish().map_err(failed("write"))?;
+        self.settle().map_err(|error| Error::of_io("write", &error))?;
+        // At once, because a merge may be about to end. What fails there is tried again before the next change.
+        ingestion.finish().map_err(failed("write")).inspect_err(|_| drop(self.settle()))?;
         // Merges only take tables away from there.
         part.became(self.newest_tables().difference(&before).copied());
         Ok(())
@@ -179,15 +216,31 @@ impl Tree {
     }
 
     fn merge_by(&self, strategy: &Arc<Leveled>) -> Result<bool, Error> {
+        self.settle().map_err(|error| Error::of_io("merge", &error))?;
         let before = self.tables.current_version().id();
         // Old rows are of use to nobody: versions hold tables, not sequence numbers.
-        self.tables.compact(Arc::clone(strategy) as _, SeqNo::MAX).map_err(failed("merge"))?;
-        Ok(self.tables.current_version().id() != before)
+        match self.tables.compact(Arc::clone(strategy) as _, SeqNo::MAX) {
+            Ok(()) => Ok(self.tables.current_version().id() != before),
+            Err(_) if self.is_stopped() => Ok(false),
+            Err(error) => Err(failed("merge")(error)),
+        }
     }
 
-    /// Ends a merge that is under way.
+    /// Removes what flushes and merges left that failed. None may be under way.
+    pub(super) fn remove_leftovers(&self) {
+        self.leftovers.spare(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+        if let Err(error) = self.settle().and_then(|()| self.leftovers.remove()) {
+            tracing::debug!("unfinished tables of the graph store stay for now: {error}");
+        }
+    }
+
+    /// Ends a merge that is under way, and all later ones. The tables stay as they were.
     pub(super) fn stop_merging(&self) {
         self.living.stop.store(true, Relaxed);
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.living.stop.load(Relaxed)
     }
 
     /// Runs of tables that a read has to look into before the sorted levels.
@@ -202,7 +255,8 @@ impl Tree {
 }
 
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
-type RowsOnDisk = Box<dyn DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>>>;
+type RowOnDisk = lsm_tree::Result<InternalValue>;
+type RowsOnDisk = Box<dyn DoubleEndedIterator<Item = RowOnDisk>>;
 type Find = dyn Fn(&[u8]) -> lsm_tree::Result<Option<UserValue>> + Send + Sync;
 type Range = dyn Fn(Bounds) -> RowsOnDisk + Send + Sync;
 
@@ -231,7 +285,7 @@ impl Version {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// The rows from `start`, which is included, to `end`, which is not.
+    /// The rows from `start`, which is included, to `end`, which is not. Nothing follows an error.
     pub(super) fn range(
         &self,
         start: Vec<u8>,
@@ -239,7 +293,8 @@ impl Version {
     ) -> impl DoubleEndedIterator<Item = Result<(UserKey, UserValue), Error>> {
         let end = end.map_or(Bound::Unbounded, Bound::Excluded);
         let rows = (self.range)((Bound::Included(start), end));
-        rows.map(|row| match row {
+        // The library would go on behind a block that it cannot read, or try an index again for ever.
+        UntilFailure(Some(rows)).map(|row| match row {
             Ok(row) => Ok((row.key.user_key, row.value)),
             Err(error) => Err(failed("read")(error)).inspect_err(|error| self.note(error)),
         })
@@ -252,11 +307,34 @@ impl Version {
     }
 }
 
-/// Whose rows merges keep.
+/// Rows, up to the first that cannot be read.
+struct UntilFailure(Option<RowsOnDisk>);
+
+impl UntilFailure {
+    fn read(&mut self, next: fn(&mut RowsOnDisk) -> Option<RowOnDisk>) -> Option<RowOnDisk> {
+        Some(next(self.0.as_mut()?)?.inspect_err(|_| self.0 = None))
+    }
+}
+
+impl Iterator for UntilFailure {
+    type Item = RowOnDisk;
+
+    fn next(&mut self) -> Option<RowOnDisk> {
+        self.read(Iterator::next)
+    }
+}
+
+impl DoubleEndedIterator for UntilFailure {
+    fn next_back(&mut self) -> Option<RowOnDisk> {
+        self.read(DoubleEndedIterator::next_back)
+    }
+}
+
+/// Whose rows merges keep, and whether they go on.
 #[derive(Debug, Default)]
 struct Living {
     spaces: Mutex<BTreeSet<Space>>,
-    stop: AtomicBool,
+    stop: Arc<AtomicBool>,
 }
 
 impl Factory for Living {
@@ -266,7 +344,7 @@ impl Factory for Living {
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         let spaces = self.spaces.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Box::new(Filter { spaces, last: None })
+        Box::new(Filter { spaces, last: None, stop: Arc::clone(&self.stop) })
     }
 }
 
@@ -274,10 +352,14 @@ struct Filter {
     spaces: BTreeSet<Space>,
     /// The space of the last row, and whether it lives.
     last: Option<(Space, bool)>,
+    stop: Arc<AtomicBool>,
 }
 
 impl CompactionFilter for Filter {
     fn filter_item(&mut self, row: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        if self.stop.load(Relaxed) {
+            return Err(io::Error::other("the store is closed").into());
+        }
         let space = Space::of(row.key());
         let lives = match self.last {
             Some((last, lives)) if last == space => lives,
