@@ -1,5 +1,7 @@
 //! The power fails while a graph store flushes its files. Whatever reached the disk, the store opens again, and holds every
 //! group as it was behind one of the commits, all of them at the same one: whoever has a log applies the rest.
+//!
+//! The same disk also shows what a store does where it has no room.
 
 mod disk;
 
