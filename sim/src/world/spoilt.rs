@@ -2,7 +2,7 @@
 //! each other, and nobody is replaced.
 
 use kotoba_db_cluster::{
-    raft::{GroupId, Index, Input, Position, Replica},
+    raft::{GroupId, Index, Input, Position, Replica, RoleKind},
     storage::wal::{
         EntryKind, Place,
         codec::{RECORD_HEADER_BYTES, RecordHeader, RecordKind, Seal},
@@ -146,8 +146,12 @@ impl<M: StateMachine> World<M> {
         let lacks = |(group, replica): (GroupId, &Replica)| {
             replica.lacking().next().is_some() && counts(group, replica.id())
         };
-        // What is on its way to the disk may be lost with it.
-        let is_written = |(group, _): &(GroupId, Position)| process.oldest_write(*group).is_none();
+        // What is on its way to the disk may be lost with it, and what it refused is not there.
+        let is_written = |(group, _): &(GroupId, Position)| {
+            let has_failed =
+                process.node.replica(*group).is_some_and(|it| it.role().role == RoleKind::Faulted);
+            process.oldest_write(*group).is_none() && !has_failed
+        };
         if !process.node.groups().any(lacks) && host.spoilt.iter().all(is_written) {
             let whole = process.node.groups().all(|(_, replica)| replica.lacking().next().is_none());
             let host = &mut self.hosts[at];
