@@ -22,12 +22,12 @@ mod rows;
 mod shared_map;
 mod sieve;
 mod tree;
+mod workers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, io,
     iter::once,
-    mem::take,
     path::Path,
     sync::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
@@ -44,12 +44,12 @@ use self::{
     generation::{Generation, Generations},
     row::Value,
     tree::{LEVEL_0_RUNS_MAX, Tree},
+    workers::{Signals, Workers},
 };
 pub(crate) use self::{
     read::{Stretch, TablesView},
     rebuild::{exists, import},
 };
-use crate::runtime::thread;
 
 /// How long a disk without room, or a system without file descriptors, is left alone before the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -291,23 +291,6 @@ impl Place {
     }
 }
 
-/// What the threads are to do.
-#[derive(Debug, Default)]
-struct Signals {
-    orders: Mutex<Orders>,
-    ordered: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct Orders {
-    flush: bool,
-    merge: bool,
-    merging: bool,
-    stop: bool,
-    /// Threads that run.
-    working: u32,
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // What stands behind these locks is whole between any two statements.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -481,7 +464,7 @@ impl Tables {
     pub(crate) fn wait_for_merges(&self) {
         let signals = &self.store.signals;
         let orders = lock(&signals.orders);
-        let merging = |orders: &mut Orders| orders.merge || orders.merging;
+        let merging = |orders: &mut workers::Orders| orders.merge || orders.merging;
         let _unused = signals.ordered.wait_while(orders, merging).unwrap_or_else(PoisonError::into_inner);
     }
 
@@ -518,35 +501,6 @@ impl Tables {
         let buffer = self.store.read();
         let group = buffer.groups.get(&key).map(|group| (key, group.clone()));
         TablesView::new(group.into_iter(), &buffer.version)
-    }
-}
-
-impl Signals {
-    fn order(&self, change: impl FnOnce(&mut Orders)) {
-        change(&mut lock(&self.orders));
-        self.ordered.notify_all();
-    }
-
-    /// Waits for an order that `take` takes. Returns false where the threads are to end.
-    fn wait_for_order(&self, take: impl Fn(&mut Orders) -> bool) -> bool {
-        let orders = lock(&self.orders);
-        let none = |orders: &mut Orders| !orders.stop && !take(orders);
-        !self.ordered.wait_while(orders, none).unwrap_or_else(PoisonError::into_inner).stop
-    }
-
-    /// Returns false as soon as somebody orders a merge, and true where nobody does for some time.
-    fn merges_nothing(&self) -> bool {
-        let orders = lock(&self.orders);
-        let none = |orders: &mut Orders| !orders.stop && !orders.merge;
-        let waited = self.ordered.wait_timeout_while(orders, QUIET_INTERVAL, none);
-        waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
-    }
-
-    /// Lets time pass. Returns false where the threads are to end.
-    fn pause(&self) -> bool {
-        let orders = lock(&self.orders);
-        let waited = self.ordered.wait_timeout_while(orders, RETRY_INTERVAL, |orders| !orders.stop);
-        !waited.unwrap_or_else(PoisonError::into_inner).0.stop
     }
 }
 
@@ -716,84 +670,6 @@ impl Store {
                     return;
                 }
             }
-        }
-    }
-}
-
-/// The threads of a store. Dropping this ends them.
-#[derive(Debug)]
-struct Workers(Arc<Store>);
-
-impl Workers {
-    fn start(store: &Arc<Store>) -> io::Result<Self> {
-        let workers = Self(Arc::clone(store));
-        workers.begin("store-flush", |store| {
-            while store.signals.wait_for_order(|orders| take(&mut orders.flush)) {
-                store.flush();
-            }
-        })?;
-        workers.begin("store-merge", |store| {
-            let begin = |orders: &mut Orders| {
-                orders.merging = take(&mut orders.merge);
-                orders.merging
-            };
-            while store.signals.wait_for_order(begin) {
-                store.merge(Tree::merge);
-                store.signals.order(|orders| orders.merging = false);
-                if store.is_quiet() {
-                    store.merge(Tree::tidy);
-                }
-            }
-        })?;
-        Ok(workers)
-    }
-
-    fn begin(&self, name: &'static str, work: fn(&Store)) -> io::Result<()> {
-        let signals = Arc::clone(&self.0.signals);
-        signals.order(|orders| orders.working += 1);
-        let working = Working(signals);
-        let store = Arc::clone(&self.0);
-        let body = async move {
-            {
-                // Whoever waits for the end of the thread may open the same files again.
-                let store = store;
-                let _failing = Failing(&store);
-                work(&store);
-            }
-            drop(working);
-        };
-        thread::spawn(name, body).map(drop)
-    }
-}
-
-impl Drop for Workers {
-    fn drop(&mut self) {
-        let signals = &self.0.signals;
-        signals.order(|orders| orders.stop = true);
-        self.0.place().tree.stop_merging();
-        let orders = lock(&signals.orders);
-        let _unused = signals.ordered.wait_while(orders, |orders| orders.working > 0);
-    }
-}
-
-/// A thread of a store.
-struct Working(Arc<Signals>);
-
-impl Drop for Working {
-    fn drop(&mut self) {
-        self.0.order(|orders| orders.working -= 1);
-    }
-}
-
-/// Tells those who wait for a thread that it panicked.
-struct Failing<'s>(&'s Store);
-
-impl Drop for Failing<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let cause = "one of its threads panicked".to_owned();
-            self.0.write().failed = Some(Error::Io { action: "write", cause });
-            self.0.tell();
         }
     }
 }
