@@ -5,7 +5,10 @@
 use std::{
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use kotoba_db_cluster::{
@@ -80,6 +83,38 @@ async fn statements_see_what_was_committed_on_any_node() {
     rows(&a, "MATCH (n:Person {name: 'Ann'}) DETACH DELETE n").await;
     assert_eq!(number(&b, "MATCH (n)-[r]-(m) RETURN count(r)").await, 0);
     assert_eq!(number(&b, "MATCH (n) RETURN count(n)").await, 1);
+}
+
+/// These readers come when the cluster has the feature level of transactions, and its partitions do not have it yet.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_transactions_of_a_cluster_do_not_see_later_writes() {
+    let cluster = Cluster::of(3).await;
+    let (written, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let writing = (0..9).map(async |writer| {
+        while !is_over.load(Relaxed) {
+            let id = kotoba_db_cluster::Value::String(written.fetch_add(1, Relaxed).to_string());
+            let properties = [("id".to_owned(), id), ("on".to_owned(), kotoba_db_cluster::Value::Bool(true))];
+            let create = Operation::CreateNode { properties: properties.into() };
+            cluster.node(writer).execute_operation(create).await.expect("it is written");
+        }
+    });
+    let reading = async {
+        let (mut open, count) = (Vec::new(), "MATCH (n {on: true}) RETURN count(n)");
+        for reader in 0..6 {
+            let mut transaction = cluster.node(reader).begin().await.expect("it begins");
+            let before = transaction.run(count, Parameters::new()).await.expect("it reads");
+            open.push((transaction, before.rows));
+        }
+        let enough = written.load(Relaxed) + 50;
+        while written.load(Relaxed) < enough {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        is_over.store(true, Relaxed);
+        for (mut transaction, before) in open {
+            assert_eq!(transaction.run(count, Parameters::new()).await.expect("it reads").rows, before);
+        }
+    };
+    tokio::join!(futures_util::future::join_all(writing), reading);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,7 +6,6 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::{
-    level::FeatureLevel,
     node::handle::{Admission, ProposalResult, ReadUntil, RequestError, Responder},
     raft::{GroupId, Index, ReadMode, Refusal, Replica, Term},
     txn::{AtOnce, Calm, Gate, Reach, Timestamp},
@@ -68,15 +67,16 @@ impl<V: Send + 'static> Driver<V> {
     /// The state of a partition has come further, or somebody waits at its gate.
     pub(super) fn look_at_gate(&mut self, group: GroupId) {
         let Some(state) = self.groups.get_mut(&group) else { return };
-        let (applied, clock) = (state.applied, state.clock);
+        let (applied, clock, has_clock) = (state.applied, state.clock, state.has_clock());
         let Some(led) = &mut state.led else { return };
         led.gate.on_applied(applied, clock);
+        let opens = has_clock && !led.waiting.is_empty() && led.gate.takes_readers(applied);
         if led.gate.needs_number() && !led.is_asked {
             led.is_asked = true;
             // A node that stops needs none.
             let _ = self.shared.numbers_wanted.send((group, led.term));
         }
-        if !led.waiting.is_empty() && led.gate.takes_readers(applied) {
+        if opens {
             for (number, reader) in std::mem::take(&mut led.waiting) {
                 self.let_in(group, number, reader);
             }
@@ -124,8 +124,7 @@ impl<V: Send + 'static> Driver<V> {
     ) -> Option<Admission> {
         let replica = self.node.replica(group)?;
         let state = self.groups.get_mut(&group);
-        let state =
-            state.filter(|state| state.fault().is_none() && state.level >= FeatureLevel::TRANSACTIONS)?;
+        let state = state.filter(|state| state.fault().is_none() && state.has_clock())?;
         let (gate, last) = (&mut state.led.as_mut()?.gate, replica.last().index);
         let is_applied = state.applied >= last;
         let is_sure = calm.is_some_and(|calm| gate.is_vouched_for(number, calm))
@@ -151,18 +150,11 @@ impl<V: Send + 'static> Driver<V> {
             let fault = RequestError::Faulted(fault.clone());
             return refuse(reader, fault);
         }
-        let is_able = state.level >= FeatureLevel::TRANSACTIONS;
-        let applied = state.applied;
         let Some(led) = &mut state.led else {
             return refuse(reader, RequestError::Refused(Refusal::NotLeader(None)));
         };
-        if is_able && led.gate.takes_readers(applied) {
-            return self.let_in(group, number, reader);
-        }
         led.waiting.push((number, reader));
-        if is_able {
-            self.look_at_gate(group);
-        }
+        self.look_at_gate(group);
     }
 
     fn let_in(&mut self, group: GroupId, number: Timestamp, reader: Entry) {
@@ -189,8 +181,10 @@ impl<V: Send + 'static> Driver<V> {
         // Also those that were not read: one may be the home of a lock that was met.
         let mut partitions =
             self.meta.map.groups.iter().map(|placed| placed.group).filter(|group| *group != GroupId::META);
-        let leads_all = partitions
-            .all(|group| self.node.replica(group).is_some_and(is_only_voter) && self.gate(group).is_some());
+        let leads_all = partitions.all(|group| {
+            self.node.replica(group).is_some_and(is_only_voter)
+                && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())
+        });
         let gate = self.gate(home).filter(|gate| leads_all && gate.takes_writes());
         let number = gate.and_then(|gate| at_once.number(*self.shared.growth(), self.shared.known(), gate));
         let Some(number) = number else {

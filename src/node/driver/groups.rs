@@ -142,6 +142,12 @@ impl GroupState {
         taken
     }
 
+    /// Whether entries that are proposed now can raise the clock. Partitions get the cluster's feature level a little after it,
+    /// and until then such an entry is malformed: a gate would take a number for written down that is not.
+    pub(super) fn has_clock(&self) -> bool {
+        self.level >= FeatureLevel::TRANSACTIONS
+    }
+
     /// This node no longer leads: what was proposed may or may not be committed by another.
     pub(super) fn leadership_lost(&mut self) {
         if let Some(led) = self.led.take() {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Bound};
 use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{Driver, payloads::Payload};
+use super::{Driver, groups::GroupState, payloads::Payload};
 use crate::{
     graph::transaction::advance_bytes,
     limits::{APPEND_BYTES_MAX, APPEND_ENTRIES_MAX, BACKLOG_MAX},
@@ -116,6 +116,10 @@ impl<V: Send + 'static> Driver<V> {
         }
         let Some(gathered) = self.proposals.gathered.remove(&group) else { return };
         if let Some(number) = self.gate(group).and_then(Gate::before_write) {
+            debug_assert!(
+                self.groups.get(&group).is_some_and(GroupState::has_clock),
+                "{group} would pass over its gate's number"
+            );
             let (entries, responders) = (vec![advance_bytes(number)], vec![Responder::Nobody]);
             let bytes = entries[0].len() as u64;
             self.propose(group, Gathered { entries, responders, bytes, changes: Reach::All }, Some(number));
