@@ -306,9 +306,10 @@ async fn one_node_commits_without_locks_while_nothing_that_was_read_may_have_cha
         transaction.commit().await.unwrap();
         entries.push(appended(&node) - before);
     }
-    // One that raises the clock, and its own. With locks it is twice that, and the node's own entries may come between.
+    // Its own, and one that raises the clock unless both nodes lie in one partition. With locks there are four, and the node's
+    // own entries may come between.
     entries.sort_unstable();
-    assert_eq!(entries[4], 2, "{entries:?}");
+    assert!(matches!(entries[4], 1 | 2), "{entries:?}");
     let mut transaction = node.begin().await.unwrap();
     transaction.run("MATCH (n:P {id: 9}) DELETE n", Parameters::new()).await.unwrap();
     let before = appended(&node);
