@@ -387,9 +387,11 @@ pub fn by_keys(
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
     let is_wanted = |node: &Entity| matches!(&node.detail, Detail::Node { key: Some(key) } if !node.deleted && wanted.contains(key));
-    if level_of(view, group)? < FeatureLevel::CATALOGUE
-        || page.after.as_ref().is_some_and(|after| rows::table_of(after) != Some(rows::KEYED))
-    {
+    let is_by_index = match &page.after {
+        Some(after) => rows::table_of(after) == Some(rows::KEYED),
+        None => level_of(view, group)? >= FeatureLevel::CATALOGUE,
+    };
+    if !is_by_index {
         // A replica that does not know the question may go on, or has begun.
         return living_where(view, group, page, Some(Kind::Node), &[], is_wanted, &mut BTreeMap::new());
     }

@@ -210,6 +210,21 @@ fn keys_are_found_page_by_page_also_in_a_store_from_before_their_index() {
     assert_eq!(found, [a.min(b), a.max(b)]);
 }
 
+#[test]
+fn a_replica_below_the_level_goes_on_with_the_keys_that_another_has_begun() {
+    let keys = ["a", "b", "c"];
+    let [ahead, behind] = [Partition::current(), Partition::new()].map(|Partition { mut bench, .. }| {
+        for key in keys {
+            bench.ok(GraphOperation::CreateNode { block: first(key).1.block.into() });
+        }
+        bench.store
+    });
+    let wanted = keys.map(str::to_owned).into();
+    let begun = by_keys(&ahead, GROUP, &wanted, &Page::first(1)).unwrap();
+    let rest = by_keys(&behind, GROUP, &wanted, &Page { after: begun.resume, ..Page::first(9) }).unwrap();
+    assert_eq!((begun.items.len(), rest.items.len()), (1, 2));
+}
+
 #[cfg(feature = "node")]
 #[test]
 fn a_search_uses_the_index_as_long_as_that_has_all() {
