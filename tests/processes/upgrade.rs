@@ -11,10 +11,11 @@ use std::{
 };
 
 use kotoba_db_cluster::client::v1;
+use kotoba_db_cluster_proto::v1::transaction_service_client::TransactionServiceClient;
 
 use crate::{
     command::run,
-    harness::{Cluster, PATIENCE, eventually, rows},
+    harness::{Cluster, PATIENCE, channel, eventually, rows},
     load::Load,
     program,
 };
@@ -65,6 +66,14 @@ impl Cluster {
         levels.dedup();
         Ok(levels)
     }
+
+    async fn until_level(&self, level: u32) {
+        eventually("raised feature level", PATIENCE, async || match self.levels().await? {
+            levels if levels == [level] => Ok(()),
+            levels => Err(format!("there are {levels:?}")),
+        })
+        .await;
+    }
 }
 
 /// What a file of ours says of its format, which is all that an older version has to understand.
@@ -89,11 +98,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     cluster.check_digests().await;
 
     cluster.restart(2, &load, Cluster::launch).await;
-    eventually("raised feature level", PATIENCE, async || match cluster.levels().await?.as_slice() {
-        [6] => Ok(()),
-        levels => Err(format!("there are {levels:?}")),
-    })
-    .await;
+    cluster.until_level(6).await;
     load.until_more(None, SOME).await;
     for node in 0..3 {
         assert_eq!(cluster.format(node), Some(6), "the older version must not open this directory");
@@ -120,5 +125,40 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
 
     let ledgers = load.stop().await;
     cluster.check_all(&ledgers).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
+    let mut cluster = Cluster::prepare(3, 1);
+    let mut held = cluster.command_line(0);
+    held.push("--max-feature-level=1".to_owned());
+    cluster.launch_with(0, &held);
+    (1..3).for_each(|node| cluster.launch(node));
+    cluster.until_serving().await;
+    let number_of_backup = async |cluster: &Cluster, node: usize| {
+        let mut service = TransactionServiceClient::new(channel(&cluster.nodes[node].address));
+        let begun = service.begin_backup(v1::BeginBackupRequest {}).await;
+        begun.map(|begun| begun.into_inner().number).map_err(|status| status.to_string())
+    };
+
+    // For all it knows the others have gone on, and a backup without a number would hold parts of their transactions.
+    [0, 1].into_iter().for_each(|node| cluster.kill(node));
+    let refusal = number_of_backup(&cluster, 2).await.expect_err("it cannot know");
+    assert!(refusal.contains("whether the cluster has transactions"), "{refusal}");
+    cluster.kill(2);
+    cluster.launch_with(0, &held);
+    assert_eq!(eventually("answer", PATIENCE, async || number_of_backup(&cluster, 0).await).await, 0);
+
+    cluster.kill(0);
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.until_level(6).await;
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.launch(0);
+    let level = eventually("start", PATIENCE, async || match cluster.status_of(0).await?.feature_level {
+        0 => Err("it has not read its state yet".to_owned()),
+        level => Ok(level),
+    });
+    assert_eq!(level.await, 6);
     cluster.finish();
 }

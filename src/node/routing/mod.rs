@@ -25,6 +25,7 @@ use locations::{Locations, Targets};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Block, Cid, transaction::Concern},
+    level::FeatureLevel,
     net::{self, channels::Channels},
     node::{handle::NodeHandle, peers::Peers, state::local::LocalReads},
     placement::PartitionId,
@@ -49,6 +50,12 @@ pub(crate) struct Coordinator {
 }
 
 impl Coordinator {
+    /// Whether the cluster may have transactions although this node knows no such level: it does not hold the level down.
+    pub(crate) fn may_have_missed_transactions(&self) -> bool {
+        let needed = FeatureLevel::TRANSACTIONS;
+        self.handle.shared.level() < needed && self.peers.offered_level() >= needed
+    }
+
     /// A coordinator that gives each request `deadline`.
     pub(crate) fn new(
         handle: NodeHandle,

@@ -159,7 +159,8 @@ impl<S: GraphStore> Machine<S> {
             Kind::Graph(machine) => apply_graph(machine, &self.store, entries),
             Kind::Meta { state, applied, digest } => {
                 let mut batch = Batch::default();
-                let (before, registers) = (state.state().clone(), state.registers().version());
+                let (before, registers, level) =
+                    (state.state().clone(), state.registers().version(), state.level());
                 let skipped = entries.partition_point(|entry| entry.index <= applied.index);
                 for entry in &entries[skipped..] {
                     *applied = entry.position();
@@ -171,8 +172,12 @@ impl<S: GraphStore> Machine<S> {
                 }
                 *digest = commit_meta(&self.store, state, *applied)?;
                 batch.digest = *digest;
-                if *state.state() != before || state.registers().version() != registers {
-                    // Which replicas this node has must not be forgotten once they have voted, nor who may log on.
+                if *state.state() != before
+                    || state.registers().version() != registers
+                    || state.level() != level
+                {
+                    // Which replicas this node has must not be forgotten once they have voted, nor who may log on, nor which
+                    // rules hold.
                     self.store.persist()?;
                 }
                 if !batch.outcomes.is_empty() {

@@ -3,23 +3,23 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use kotoba_db_cluster_proto::v1;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::{Transactions, enter::ANSWER, reads::Ask};
+use super::{PAUSE, Transactions, enter::ANSWER, reads::Ask};
 use crate::{
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::look::{Filter, Question},
     level::FeatureLevel,
     node::handle::ReadUntil,
     raft::{GroupId, ReadMode},
+    runtime::left,
 };
 
 impl Transactions {
     /// Returns when everything below a new number is written, and nothing more will be.
     pub(crate) async fn begin_backup(self: &Arc<Self>) -> Result<v1::BeginBackupResponse, ClusterError> {
         let shared = &self.coordinator.handle.shared;
-        let latest = self.coordinator.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
-        let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));
+        let is_latest = self.hears_meta_group().await?;
         // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
         let is_unused = shared.numbers.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
         if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
@@ -36,5 +36,22 @@ impl Transactions {
             reader.ask(self.partitions().map(ask).collect()).await?;
         }
         Ok(v1::BeginBackupResponse { number: reader.number.0, registers })
+    }
+
+    /// Whether this node knows all that the meta group has decided. One that may have missed transactions must.
+    async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
+        let until = self.deadline();
+        loop {
+            let latest = self.coordinator.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
+            let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));
+            if is_latest || !self.coordinator.may_have_missed_transactions() {
+                return Ok(is_latest);
+            }
+            if timeout(left(until), sleep(PAUSE)).await.is_err() {
+                let what = "whether the cluster has transactions is not known here: the meta group has no leader that a \
+                            majority answers";
+                return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
+        }
     }
 }

@@ -207,6 +207,10 @@ impl Coordinator {
     pub(super) fn need(&self, write: &Write) -> Need {
         match self.after() {
             None if !write.extras.are_optional() => return Need::Level,
+            // Whoever has a number comes from a node that knows more.
+            None if write.extras.after > Timestamp::ZERO && self.may_have_missed_transactions() => {
+                return Need::Level;
+            }
             Some(known) if write.extras.after > known => return Need::Number,
             Some(_) | None => {}
         }

@@ -449,3 +449,11 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
         [[4, 5], [4, 15], [4, 25]]
     );
 }
+
+#[tokio::test]
+async fn a_clients_number_is_not_dropped_by_a_node_that_has_not_heard_of_transactions() {
+    let (coordinator, proposals) = coordinator(Duration::from_millis(200), Arc::default(), |_| applied());
+    let early = coordinator.execute(ClientRequest { after: 5, ..create(1) }).await;
+    assert_eq!(code(&early), Some(ErrorCode::Unavailable));
+    assert!(proposals.lock().expect("no holder of this lock panics").is_empty());
+}
