@@ -116,7 +116,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         let Some(gathered) = self.proposals.gathered.remove(&group) else { return };
         if let Some(number) = self.gate(group).and_then(Gate::before_write) {
-            debug_assert!(
+            assert!(
                 self.groups.get(&group).is_some_and(GroupState::has_clock),
                 "{group} would pass over its gate's number"
             );

@@ -124,11 +124,12 @@ impl Stage {
         let Run { profile, dice, certificates, .. } = &self.run;
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
+        // Before the tellers: their first reader is to meet writes while the feature level reaches the partitions.
+        let clients = Clients::start(&self.cluster, profile, &registers, certificates, dice);
         let mut tellers = match profile.transactions {
             true => Some(Tellers::start(&self.cluster, &self.run, (&observer, &client)).await?),
             false => None,
         };
-        let clients = Clients::start(&self.cluster, profile, &registers, certificates, dice);
         self.run.conditions.ask(|now| now.clone_from(&profile.shared));
         let operator = Operator { machine: observer.clone(), client: client.clone() };
         let chaos = Chaos {

@@ -32,6 +32,10 @@ pub(super) struct Bank {
 
 /// Opens the accounts.
 pub(super) async fn open(teller: &Teller) -> Verdict {
+    let early = teller.demand(ALL).await?;
+    if !early.is_empty() {
+        return Err(Violation::new(Check::RealTime, format!("accounts before any was opened: {early:?}")));
+    }
     let last = ACCOUNTS - 1;
     let create = format!(
         "UNWIND range(0, {last}) AS id CREATE (a:Account {{id: id, money: {MONEY}}}) RETURN elementId(a)"
