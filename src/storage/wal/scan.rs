@@ -61,6 +61,13 @@ impl<'a> SegmentImage<'a> {
         self.bytes.get(offset..).unwrap_or_default()
     }
 
+    /// Where something may begin, with its first bytes. The newest segment is mostly zeros, which are passed over at once.
+    fn places(&self, range: Range<u64>) -> impl Iterator<Item = (u64, &[u8])> {
+        let pieces = range.clone().step_by(SECTOR).zip(self.from(range.start).chunks(SECTOR));
+        let written = pieces.filter(|(_, piece)| **piece != [0; SECTOR]);
+        written.flat_map(move |(at, piece)| (at..range.end).step_by(ALIGNMENT).zip(piece.chunks(ALIGNMENT)))
+    }
+
     fn length(&self) -> u64 {
         self.bytes.len() as u64
     }
@@ -183,7 +190,7 @@ impl<'a> Scan<'a> {
         }
         let limit = self.sealed.map_or(u64::MAX, |end| end.offset).min(self.image.length());
         let first = offset + BATCH_HEADER_BYTES as u64;
-        let places = || (first..limit).step_by(ALIGNMENT).zip(self.image.from(first).chunks(ALIGNMENT));
+        let places = || self.image.places(first..limit);
         let later = places()
             .filter(|(_, bytes)| BatchHeader::may_stand(bytes))
             .find_map(|(at, _)| Some((at, self.batch_header(at).filter(|header| header.sequence > next)?)));
