@@ -19,6 +19,7 @@ mod read;
 mod rebuild;
 mod row;
 mod rows;
+mod sections;
 mod shared_map;
 mod sieve;
 mod tree;

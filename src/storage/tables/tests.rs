@@ -308,6 +308,29 @@ fn no_damage_to_the_list_of_tables_goes_unnoticed() {
     assert_eq!(open(), Ok(3), "the attempts have removed nothing");
 }
 
+/// Counts and lengths that are believed before their checksum is must not cost all memory.
+#[test]
+fn no_flipped_bit_at_the_end_of_a_table_ends_the_process() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = unmerged(directory.path()).1.path.clone();
+    let table = fs::read_dir(path.join("tables")).expect("there are tables").next();
+    let table = table.expect("there are three").expect("it can be read").path();
+    let sound = fs::read(&table).expect("it is there");
+    let list = sound.windows(4).rposition(|magic| magic == b"TOC!").expect("it has a list of sections");
+    // Nobody reads the last eight.
+    for (place, bit) in (list..sound.len() - 8).flat_map(|place| [(place, 1), (place, 128)]) {
+        let mut bytes = sound.clone();
+        bytes[place] ^= bit;
+        fs::write(&table, bytes).expect("there is room");
+        let opened = Tree::open(&path, &TablesOptions::default());
+        assert!(matches!(opened, Err(Error::Damaged { .. })), "{}, {bit}: {opened:?}", place - list);
+    }
+    fs::write(&table, sound).expect("there is room");
+    // The library passes over such names.
+    fs::create_dir(path.join("tables/._1")).expect("there is room");
+    assert_eq!(Tree::open(&path, &TablesOptions::default()).map(|tree| tree.newest_runs()), Ok(3));
+}
+
 #[test]
 fn a_group_that_has_begun_anew_is_not_lost_with_its_old_rows() {
     let directory = tempfile::tempdir().expect("a temporary directory");

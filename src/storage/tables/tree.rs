@@ -31,7 +31,7 @@ use lsm_tree::{
 };
 
 use super::{
-    Error, Space, TablesOptions, generation::Generation, leftovers::Leftovers, manifest::Current,
+    Error, Space, TablesOptions, generation::Generation, leftovers::Leftovers, manifest::Current, sections,
     sieve::Newest,
 };
 
@@ -78,6 +78,9 @@ impl Tree {
     pub(super) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
         let current = Current::new(directory);
         let is_old = current.check().map_err(|error| Error::of_io("open", &error))?;
+        if is_old {
+            sections::check(directory).map_err(|error| Error::of_io("open", &error))?;
+        }
         let sequence = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
         let living = Arc::new(Living::default());
