@@ -92,16 +92,15 @@ impl Cid {
 
 impl fmt::Display for Cid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut bytes, mut text) = ([0; Self::BYTES.next_multiple_of(5)], [b'b'; 1 + TEXT_CHARACTERS]);
+        let (mut bytes, mut text) = ([0; 40], [b'b'; 1 + 64]);
         bytes[..Self::BYTES].copy_from_slice(&self.to_bytes());
         // Five bytes are eight characters.
-        for (&[a, b, c, d, e], characters) in bytes.as_chunks().0.iter().zip(text[1..].chunks_mut(8)) {
+        for (&[a, b, c, d, e], characters) in bytes.as_chunks().0.iter().zip(text[1..].as_chunks_mut().0) {
             let number = u64::from_be_bytes([0, 0, 0, a, b, c, d, e]);
-            for (at, character) in characters.iter_mut().enumerate() {
-                *character = ALPHABET[(number >> (35 - 5 * at)) as usize & 31];
-            }
+            *characters =
+                [35, 30, 25, 20, 15, 10, 5, 0].map(|shift| ALPHABET[(number >> shift) as usize & 31]);
         }
-        f.pad(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
+        f.pad(std::str::from_utf8(&text[..=TEXT_CHARACTERS]).map_err(|_| fmt::Error)?)
     }
 }
 

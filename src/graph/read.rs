@@ -225,6 +225,34 @@ pub fn lives(
     Ok(ended.map_or(Ok(Generation::FIRST), |row| rows::parse_ended_row(&row))? == generation)
 }
 
+/// Lives from which on one pass over those that ended costs less than a look-up for each.
+#[cfg(any(feature = "node", test))]
+const MANY_LIVES: usize = 32;
+
+/// [`lives`] of several. Mostly few nodes have ever ended a life: then these are read, and nobody is looked up.
+#[cfg(any(feature = "node", test))]
+pub(crate) fn which_live(
+    view: &impl ReadView,
+    group: GroupId,
+    wanted: &[(Cid, u64)],
+) -> Result<Vec<bool>, StoreError> {
+    let one_by_one =
+        || wanted.iter().map(|&(node, life)| lives(view, group, node, Generation(life))).collect();
+    if wanted.len() < MANY_LIVES {
+        return one_by_one();
+    }
+    let (all, page) = (KeyRange::prefix(&rows::key(group, rows::ENDED, &[])), Page::first(wanted.len()));
+    let life = |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
+    let PageOf { items: ended, resume: None } = scan(view, &all, None, &mut Room::of(&page), |_| 0, life)?
+    else {
+        return one_by_one();
+    };
+    let now = |node| {
+        ended.binary_search_by_key(node, |&(node, _)| node).map_or(Generation::FIRST, |at| ended[at].1)
+    };
+    Ok(wanted.iter().map(|(node, life)| now(node) == Generation(*life)).collect())
+}
+
 /// All versions of an entity, oldest first; `None` where the group has none of this identity.
 ///
 /// # Errors

@@ -11,9 +11,10 @@ use crate::{
 };
 
 pub(crate) fn entity_to_wire(entity: Entity) -> v1::Entity {
+    let cid = entity.cid.to_string();
     let mut wire = v1::Entity {
-        cid: entity.cid.to_string(),
-        version: entity.version.to_string(),
+        version: if entity.version == entity.cid { cid.clone() } else { entity.version.to_string() },
+        cid,
         deleted: entity.deleted,
         properties: convert::properties_to_wire(entity.properties),
         generation: entity.generation,

@@ -4,7 +4,7 @@
 mod table;
 
 use std::{
-    collections::{HashMap, HashSet, VecDeque},
+    collections::{HashSet, VecDeque},
     io::{self, BufWriter, Write},
     mem::take,
     process::ExitCode,
@@ -19,6 +19,7 @@ use crate::{
     client::{Client, ReadFrom, v1},
     error::ClusterError,
     graph::{Kind, Marks, Properties, json::properties_to_text},
+    hashed,
     limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
     placement::PartitionId,
     wire::{convert::properties_from_wire, entities::marks_from_wire},
@@ -117,7 +118,7 @@ impl Scan {
 struct Names {
     taken: HashSet<String>,
     /// Of nodes that are not called by their CIDs.
-    by_cid: HashMap<String, String>,
+    by_cid: hashed::HashMap<String, String>,
 }
 
 impl Names {
@@ -190,7 +191,7 @@ impl Line {
         }
         member("{\"edge\":", &entity.label)?;
         member(",\"from\":", names.of(&entity.source))?;
-        member(&format!(",\"properties\":{properties},\"to\":"), names.of(&entity.target))?;
+        member(&[",\"properties\":", &properties, ",\"to\":"].concat(), names.of(&entity.target))?;
         out.write_all(b"}\n")
     }
 }

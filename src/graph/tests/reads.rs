@@ -234,6 +234,25 @@ fn a_search_looks_nothing_up_for_what_it_does_not_find() {
     assert_eq!(reads(&of_node), (1, 1, 1));
 }
 
+#[test]
+fn many_lives_are_not_looked_up_while_few_have_ended() {
+    let mut bench = Bench::at_level(FeatureLevel::CURRENT);
+    let nodes: Vec<Cid> = (0..100).map(|n| bench.ok(create_node(&n.to_string())).cid).collect();
+    let wanted: Vec<_> = nodes.iter().step_by(5).flat_map(|&node| [(node, 1), (node, 2)]).collect();
+    for (ended, &cid) in nodes.iter().enumerate() {
+        let view = Counted { store: bench.store.clone(), ..Counted::default() };
+        let goes_on =
+            |&(node, life)| living_generation(&bench.store, GROUP, node) == Ok(Some(Generation(life)));
+        let expected: Vec<_> = wanted.iter().map(goes_on).collect();
+        assert_eq!(read::which_live(&view, GROUP, &wanted).unwrap(), expected);
+        assert_eq!((view.scans.get(), view.gets.get()), (1, if ended <= wanted.len() { 0 } else { 40 }));
+        bench.ok(GraphOperation::DeleteNode { cid });
+        if ended % 2 == 0 {
+            bench.ok(create_node(&ended.to_string()));
+        }
+    }
+}
+
 /// What is deleted counts as examined and is not looked up: a page ends in time, however little it finds.
 #[test]
 fn many_deletions_give_empty_pages_that_go_on() {

@@ -15,6 +15,7 @@ pub(crate) mod terms;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    iter::repeat,
     sync::Arc,
     time::Duration,
 };
@@ -482,18 +483,23 @@ impl Reads {
 
     /// For each edge whether its target lives the life named. Whether its source does was looked at where the edge is.
     async fn targets_live(&self, ends: &[Ends], terms: Terms<'_>) -> Result<Vec<bool>, ClusterError> {
-        let mut wanted: BTreeMap<PartitionId, BTreeSet<(Cid, u64)>> = BTreeMap::new();
+        let meta = self.coordinator.routing.meta();
+        let mut wanted: BTreeMap<PartitionId, Vec<(Cid, u64)>> = BTreeMap::new();
         for ends in ends {
-            wanted.entry(self.home(&ends.target)).or_default().insert((ends.target, ends.target_generation));
+            let home = meta.map.partition_of(&ends.target.to_bytes());
+            wanted.entry(home).or_default().push((ends.target, ends.target_generation));
+        }
+        for lives in wanted.values_mut() {
+            lives.sort_unstable();
+            lives.dedup();
         }
         let here = wanted.iter().filter(|(partition, _)| self.coordinator.routing.is_here(partition.group()));
         let here =
             here.map(|(partition, lives)| (*partition, Some(lives.iter().map(|(cid, _)| *cid).collect())));
         self.freshen_all(here.collect(), terms).await?;
         let terms = terms.elsewhere();
-        let mut living: BTreeSet<(Cid, u64)> = BTreeSet::new();
+        let mut over: BTreeSet<(Cid, u64)> = BTreeSet::new();
         for (partition, lives) in wanted {
-            let lives: Vec<(Cid, u64)> = lives.into_iter().collect();
             let is_here = self.coordinator.routing.is_here(partition.group());
             let found = if is_here && terms.freshness == Freshness::Strong {
                 self.coordinator.reads.live(partition, &lives)?
@@ -509,9 +515,10 @@ impl Reads {
                 };
                 lives.iter().zip(found).map(|((_, life), found)| *life == found).collect()
             };
-            living.extend(lives.into_iter().zip(found).filter_map(|(life, lives)| lives.then_some(life)));
+            let found = found.into_iter().chain(repeat(false));
+            over.extend(lives.into_iter().zip(found).filter_map(|(life, lives)| (!lives).then_some(life)));
         }
-        Ok(ends.iter().map(|ends| living.contains(&(ends.target, ends.target_generation))).collect())
+        Ok(ends.iter().map(|ends| !over.contains(&(ends.target, ends.target_generation))).collect())
     }
 }
 

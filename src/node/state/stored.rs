@@ -8,7 +8,7 @@ use super::local::{Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, L
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
-        self, Cid, Generation, Kind,
+        self, Cid, Kind,
         look::{Filter, Identity, Look, Looked, Question},
         read::{self, Detail, EdgeEnds, EdgeRef, Page, PageOf, VersionRecord},
         sample, snapshot,
@@ -97,10 +97,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
-        self.directly(partition, |store| {
-            let lives = lives.iter();
-            lives.map(|(cid, life)| read::lives(store, partition.group(), *cid, Generation(*life))).collect()
-        })
+        self.directly(partition, |store| read::which_live(store, partition.group(), lives))
     }
 
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError> {
