@@ -336,7 +336,7 @@ impl Node {
         };
         self.stepping = Some(group);
         step(&mut entry.replica);
-        while let Some(output) = entry.replica.poll_output() {
+        for output in entry.replica.drain_outputs() {
             match output {
                 Output::Send(message) => match entry.routes.peer_of(message.to) {
                     None => self.counters.unknown_route += 1,

@@ -41,7 +41,7 @@ pub(super) struct Durability {
 struct Outstanding {
     /// The last entry it makes durable, where it still stands in the log: an entry overwritten
     /// while its write is under way is cut off here, so that its completion proves nothing.
-    reaches: Option<Index>,
+    reaches: Index,
     asked: Instant,
     done: bool,
 }
@@ -82,7 +82,9 @@ impl Durability {
     /// Nothing is lost before this entry's end, durable or not.
     #[inline]
     pub(super) fn whole_to(&self) -> Index {
-        self.lacking.as_ref().map_or(Index(u64::MAX), |lacking| lacking.whole_to())
+        let Some(lacking) = &self.lacking else { return Index(u64::MAX) };
+        core::hint::cold_path();
+        lacking.whole_to()
     }
 
     /// The disk has lost entries.
@@ -142,7 +144,7 @@ impl Durability {
         let kept = from.previous();
         self.durable = self.durable.min(kept);
         for write in self.outstanding.iter_mut().filter(|_| !mutant!(B21)) {
-            write.reaches = write.reaches.map(|reaches| reaches.min(kept));
+            write.reaches = write.reaches.min(kept);
         }
         if let Some(lacking) = &mut self.lacking {
             lacking.cut(from);
@@ -175,9 +177,14 @@ impl Durability {
         }
     }
 
+    #[inline(always)]
     fn ask(&mut self, reaches: Option<Index>, now: Instant) -> WriteToken {
         self.issued += 1;
-        self.outstanding.push_back(Outstanding { reaches, asked: now, done: false });
+        self.outstanding.push_back(Outstanding {
+            reaches: reaches.unwrap_or(Index::ZERO),
+            asked: now,
+            done: false,
+        });
         WriteToken { boot: self.boot, sequence: self.issued }
     }
 
@@ -200,9 +207,10 @@ impl Durability {
         if mutant!(M153) {
             self.outstanding.iter_mut().skip(at).take(2).for_each(|write| write.done = true);
         }
-        while let Some(write) = self.outstanding.pop_front_if(|write| write.done) {
+        while let Some(&Outstanding { reaches, done: true, .. }) = self.outstanding.front() {
+            self.outstanding.pop_front();
             self.settled += 1;
-            self.durable = self.durable.max(write.reaches.unwrap_or(Index::ZERO));
+            self.durable = self.durable.max(reaches);
         }
         assert!(self.issued - self.settled == self.outstanding.len() as u64, "writes are counted");
         if let Some(lacking) = &mut self.lacking {
@@ -214,6 +222,7 @@ impl Durability {
 
 impl Replica {
     /// Asks for entries to be added, which reach `last`.
+    #[inline(never)]
     pub(super) fn write_entries(
         &mut self,
         now: Now,
@@ -223,7 +232,7 @@ impl Replica {
     ) {
         let token = self.durability.ask(Some(last), now.monotonic);
         let plan = WritePlan { token, hard_state: None, install: None, truncate_from, append: Some(append) };
-        self.outputs.push_back(Output::Write(plan));
+        self.outputs.make(|| Output::Write(plan));
     }
 
     /// Asks for one atomic write, after every write asked for before.

@@ -27,6 +27,7 @@ impl Replica {
     }
 
     /// The leader extends the log.
+    #[inline(never)]
     pub(super) fn on_append(&mut self, now: Now, append: &Append, payload: Option<PayloadId>) {
         let round = self.confirmable(append.round);
         let following = self.following_mut();
@@ -111,6 +112,7 @@ impl Replica {
         self.log.term_at(matching) <= append.entries.runs.term_at(matching.next())
     }
 
+    #[inline(always)]
     fn extend(&mut self, now: Now, append: &Append, matching: Index, payload: PayloadId) {
         let first = matching.next();
         let truncate_from = (self.log.last().index >= first).then_some(first);
@@ -165,6 +167,7 @@ impl Replica {
     }
 
     /// Everything up to `index` is committed.
+    #[inline(always)]
     pub(super) fn learn_commit(&mut self, index: Index) {
         assert!(index <= self.log.last().index, "only what is held can be committed here");
         // What is lost here may come back as part of a state, and no state is taken that is behind the commit.
@@ -178,7 +181,7 @@ impl Replica {
     /// Lets the embedder apply what is committed and durable here. What others hold durably may be
     /// committed before our own write is done; applied then, a crash could leave a state machine
     /// that is ahead of its log.
-    #[inline]
+    #[inline(always)]
     pub(super) fn announce_commit(&mut self) {
         let ready = if mutant!(M20) { self.commit } else { self.commit.min(self.durability.durable()) };
         // What follows an installed snapshot is applied to its state, which is not there before.
@@ -187,7 +190,7 @@ impl Replica {
             if self.settings.witness {
                 self.forget_as_witness();
             } else {
-                self.outputs.push_back(Output::Commit(ready));
+                self.outputs.make(|| Output::Commit(ready));
             }
         }
     }
@@ -219,6 +222,7 @@ impl Replica {
         verified.min(durable)
     }
 
+    #[inline(always)]
     fn send_acknowledgement(&mut self) {
         let reached = self.acknowledgeable();
         let following = self.following_mut();
@@ -273,10 +277,11 @@ impl Replica {
 
     /// An answer in a term that may not be durable yet waits for it: whoever heard of the term
     /// from us must be able to rely on it after our crash.
+    #[inline(always)]
     pub(super) fn send_in_term(&mut self, to: ReplicaId, body: Body) {
         let message = self.message(to, body);
         if self.term_is_durable() || mutant!(M88) {
-            self.outputs.push_back(Output::Send(message));
+            self.outputs.make(|| Output::Send(message));
         } else {
             self.send_when_durable(message);
         }

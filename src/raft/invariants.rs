@@ -52,6 +52,7 @@ impl Replica {
         assert!(self.log.start().index >= before.start, "what is purged never comes back");
     }
 
+    #[inline(always)]
     pub(super) fn check_invariants(&self) {
         let (start, last) = (self.log.start(), self.log.last());
         assert!(start.index <= self.commit, "only committed entries are purged");
@@ -74,6 +75,7 @@ impl Replica {
     }
 
     /// What waits at a leader stays within [`Limits`](super::Limits).
+    #[inline(always)]
     fn check_leader(&self, leader: &Leader) {
         let (limits, last) = (&self.settings.limits, self.log.last().index);
         assert!(self.hard_state.vote == Some(self.settings.id), "a leader voted for itself");

@@ -35,6 +35,7 @@ impl Replica {
     }
 
     /// A client wants entries appended.
+    #[inline(never)]
     pub(super) fn propose(&mut self, now: Now, proposal: Proposal) {
         let Proposal { count, bytes, payload } = proposal;
         if let Err(reason) = self.check_proposal(&proposal) {
@@ -45,7 +46,7 @@ impl Replica {
         }
         let first = self.log.last().index.next();
         let last = self.append_own(now, u64::from(count), bytes, EntrySource::Payload(payload));
-        self.outputs.push_back(Output::Proposed { payload, first, last });
+        self.outputs.make(|| Output::Proposed { payload, first, last });
         self.replicate_to_all(now);
     }
 
@@ -189,6 +190,7 @@ impl Replica {
     }
 
     /// A follower answered something: it follows this leader.
+    #[inline(always)]
     pub(super) fn heard_from(&mut self, now: Now, from: ReplicaId, round: Round) {
         let Some(leader) = self.leader_mut() else { return };
         if round > leader.round {
@@ -205,6 +207,7 @@ impl Replica {
     }
 
     /// A follower answered an append.
+    #[inline(always)]
     pub(super) fn on_append_reply(&mut self, now: Now, from: ReplicaId, reply: AppendReply) {
         match reply.outcome {
             AppendOutcome::Accepted(index) => self.on_accepted(now, from, reply.round, index),
@@ -212,12 +215,13 @@ impl Replica {
         }
     }
 
+    #[inline(always)]
     fn on_accepted(&mut self, now: Now, from: ReplicaId, round: Round, index: Index) {
-        if index > self.log.last().index {
+        let (start, last) = (self.log.start().index, self.log.last().index);
+        if index > last {
             self.counters.hostile += 1;
             return;
         }
-        let start = self.log.start().index;
         let Some(leader) = self.leader_mut() else { return };
         let latest = leader.round;
         let Some(progress) = leader.progress_mut(from) else { return };
@@ -247,12 +251,16 @@ impl Replica {
                 }
             }
         }
+        let lacks = !matches!(progress.stage, Stage::Replicate { .. }) || progress.next <= last;
         self.advance_commit(now);
         self.tell_witnesses(now);
-        self.replicate_to(now, from);
+        if lacks {
+            self.replicate_to(now, from);
+        }
         self.offer_leadership(now);
     }
 
+    #[inline(never)]
     fn on_rejected(&mut self, now: Now, from: ReplicaId, round: Round, prev: Index, hint: Position) {
         let found = self.log.last_that_may_match(hint).index;
         let Some(leader) = self.leader_mut() else { return };
@@ -400,12 +408,14 @@ impl Replica {
             match (next <= start, progress.witness) {
                 (true, true) => return self.send_log_start(to),
                 (true, false) => return self.begin_snapshot(now, to),
-                (false, _) => self.send_append(at),
+                (false, _) if self.send_append(at) >= last => return,
+                (false, _) => {}
             }
         }
     }
 
-    fn send_append(&mut self, at: usize) {
+    /// Returns up to where entries were sent.
+    fn send_append(&mut self, at: usize) -> Index {
         let Role::Leader(leader) = &mut self.role else { unreachable!("only a leader sends appends") };
         let (told, round) = (leader.witnessed_to(), leader.round);
         let (to, progress) = &mut leader.followers[at];
@@ -425,10 +435,12 @@ impl Replica {
             }
             Stage::Snapshot(_) => unreachable!("a follower that gets a snapshot gets no entries"),
         }
-        let without_payloads = progress.witness;
+        let (without_payloads, sent) = (progress.witness, progress.next.previous());
         self.send_entries((to, without_payloads), round, Position::new(next.previous(), term), entries);
+        sent
     }
 
+    #[inline(always)]
     fn send_entries(
         &mut self,
         (to, without_payloads): (ReplicaId, bool),
@@ -444,11 +456,19 @@ impl Replica {
     }
 
     /// Commits what a majority holds durably, if it is of this term (Raft paper, section 5.4.2).
+    #[inline(always)]
     pub(super) fn advance_commit(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
-        if self.commit == self.log.last().index {
-            return;
+        // A majority of three or more has another one in it.
+        let is_ahead = |(_, progress): &(_, Progress)| progress.matched > self.commit;
+        let may_rise = leader.followers.iter().any(is_ahead) || self.configuration().voters.len() < 3;
+        if self.commit < self.log.last().index && may_rise {
+            self.commit_what_is_agreed(now);
         }
+    }
+
+    fn commit_what_is_agreed(&mut self, now: Now) {
+        let Role::Leader(leader) = &self.role else { return };
         let agreed = quorum::agreed(self.configuration(), |voter| self.held_by(leader, voter));
         let agreed = self.copied_of(leader, agreed);
         // Leader Completeness: an entry of an earlier term is committed only along with one of
@@ -471,6 +491,7 @@ impl Replica {
     }
 
     /// The last entry that a voter holds durably, as far as this leader knows.
+    #[inline(always)]
     pub(super) fn held_by(&self, leader: &Leader, voter: ReplicaId) -> Index {
         // A leader outside the configuration it appended has no seat, and counts for nothing.
         let seat = if mutant!(B23) && !self.configuration().is_voter(self.settings.id) {

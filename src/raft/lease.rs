@@ -193,7 +193,8 @@ impl Replica {
     /// A promise to an earlier leader ends with the first word of a later one: no majority could elect that one
     /// before the promises of a majority had run out, or their leader had given up what they are good for.
     pub(super) fn end_promise_to_earlier_leader(&mut self) {
-        self.bound = self.bound.filter(|bound| bound.term >= self.term() && !mutant!(M142));
+        let term = self.term();
+        self.bound.take_if(|bound| bound.term < term || mutant!(M142));
     }
 
     /// Waits until a promise has run out before standing for election. Returns whether there is one.

@@ -142,15 +142,20 @@ impl LogMeta {
     }
 
     /// Adds entries behind the last one.
+    #[inline(always)]
     pub(super) fn append(&mut self, range: &EntryRange) {
         assert_eq!(range.first, self.last().index.next(), "entries are appended without a gap");
-        let total = range.count();
         if let &[last] = range.runs.as_slice()
-            && total <= APPEND_ENTRIES_MAX
+            && range.count() <= APPEND_ENTRIES_MAX
         {
             return self.append_run(Run { last, bytes: range.bytes });
         }
-        let mut before = self.last().index;
+        self.append_runs(range);
+    }
+
+    #[inline(never)]
+    fn append_runs(&mut self, range: &EntryRange) {
+        let (total, mut before) = (range.count(), self.last().index);
         for &last in range.runs.as_slice() {
             let count = last.index.0 - before.0;
             // Where a range has several terms the share of each is not known: spread the bytes evenly.

@@ -71,6 +71,7 @@ fn log_lease(timing: &Timing) -> Option<LeaseTerms> {
 
 impl Replica {
     /// The log takes entries that end at `last`, created at or after `created`.
+    #[inline(always)]
     pub(super) fn note_age(&mut self, now: Now, last: Index, created: Option<NonZeroU64>) {
         let (commit, pause) = (self.commit, self.settings.timing.heartbeat / STAMPS_PER_BEAT);
         let Some(ages) = &mut self.ages else { return };

@@ -114,6 +114,7 @@ mod limits;
 mod log;
 mod log_lease;
 mod message;
+mod outputs;
 mod progress;
 mod quorum;
 mod read;

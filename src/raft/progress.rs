@@ -54,6 +54,7 @@ pub(super) struct Progress {
 
 /// How entries are sent to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[repr(u8)]
 pub(super) enum Stage {
     /// One message at a time, and the round in which the one whose answer is awaited was sent.
     Probe { waiting: Option<Round> },

@@ -37,8 +37,13 @@ pub(super) fn agreed<T: Ord + Copy + Default>(
     }
 }
 
+#[inline(always)]
 fn reached_by_majority<T: Ord + Copy + Default>(half: &[ReplicaId], value_of: impl Fn(ReplicaId) -> T) -> T {
     let (voters, needed) = (half.iter().copied(), majority(half.len()));
+    if let (&[a, b, c], 2) = (half, needed) {
+        let (a, b, c) = (value_of(a), value_of(b), value_of(c));
+        return a.min(b).max(a.max(b).min(c));
+    }
     if half.len() <= FEW {
         reached_by::<FEW, _>(voters, needed, value_of)
     } else {
@@ -67,6 +72,7 @@ pub(super) fn copied<T: Ord + Copy + Default>(
 }
 
 /// The greatest value that `needed` of these replicas, `MOST` at most, have reached.
+#[inline(never)]
 fn reached_by<const MOST: usize, T: Ord + Copy + Default>(
     replicas: impl Iterator<Item = ReplicaId>,
     needed: usize,

@@ -154,6 +154,7 @@ impl Replica {
 
     /// Follows the sender of a leader's message. Election Safety: where another replica leads this
     /// term, the message is a lie.
+    #[inline(always)]
     pub(super) fn accept_leader(&mut self, now: Now, from: ReplicaId) -> bool {
         let rival = match &self.role {
             Role::Leader(_) => true,

@@ -229,10 +229,14 @@ impl Replica {
 
     /// Another replica lacks entries. Returns whether that was what it said.
     pub(super) fn on_question_for_entries(&mut self, now: Now, from: ReplicaId, reply: &AppendReply) -> bool {
-        let Some(wanted) = reply.wanted() else { return false };
+        reply.wanted().map(|wanted| self.give_what_is_wanted(now, from, wanted)).is_some()
+    }
+
+    #[cold]
+    fn give_what_is_wanted(&mut self, now: Now, from: ReplicaId, wanted: Wanted) {
         self.wake(now);
         if self.damaged || self.settings.witness {
-            return true;
+            return;
         }
         if wanted.last.index > self.log.start().index {
             self.give_entries(from, wanted);
@@ -244,7 +248,6 @@ impl Replica {
         {
             self.give_part(from, built, 0);
         }
-        true
     }
 
     /// Gives the last of these entries, and those before it that are here as well.

@@ -1,6 +1,6 @@
 //! One replica: its state, and how inputs reach the file that handles them.
 
-use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
+use alloc::{boxed::Box, vec::Vec};
 use core::{fmt, time::Duration};
 
 use rand_chacha::{
@@ -17,6 +17,7 @@ use super::{
     log::LogMeta,
     log_lease::Ages,
     message::{Body, Message},
+    outputs::Outputs,
     read_remote::AskedReads,
     role::{Follower, Role},
     snapshot::{SnapshotMeta, Snapshots},
@@ -231,7 +232,7 @@ pub struct Replica {
     pub(super) draws: u64,
     /// Time-outs since there was a leader.
     pub(super) leaderless: u8,
-    pub(super) outputs: VecDeque<Output>,
+    pub(super) outputs: Outputs,
     pub(super) counters: Counters,
     reported: RoleReport,
 }
@@ -283,7 +284,7 @@ impl Replica {
             called_upon: false,
             draws: 0,
             leaderless: 0,
-            outputs: VecDeque::new(),
+            outputs: Outputs::default(),
             counters: Counters::default(),
             reported: RoleReport { role: RoleKind::Follower, term: restored.hard_state.term, leader: None },
             settings,
@@ -356,6 +357,13 @@ impl Replica {
     #[inline]
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
+    }
+
+    /// All that [`poll_output`](Self::poll_output) would give, in less time. What is left in the iterator is lost.
+    #[must_use = "what a replica wants done must be done"]
+    #[inline]
+    pub fn drain_outputs(&mut self) -> impl Iterator<Item = Output> {
+        self.outputs.drain()
     }
 
     /// When [`Input::Tick`] is due; `None` while nothing waits for time.
@@ -538,9 +546,10 @@ impl Replica {
     }
 
     /// Emits a message of the current term.
+    #[inline(always)]
     pub(super) fn send(&mut self, to: ReplicaId, body: Body) {
         let message = self.message(to, body);
-        self.outputs.push_back(Output::Send(message));
+        self.outputs.make(|| Output::Send(message));
     }
 
     /// A message of the current term.
@@ -559,6 +568,7 @@ impl Replica {
         RoleReport { role: self.role.kind(), term: self.term(), leader }
     }
 
+    #[inline(always)]
     fn report_role(&mut self) {
         let report = self.report();
         if self.reported != report {

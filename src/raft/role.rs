@@ -15,6 +15,7 @@ use super::{
 /// A replica's role with its data.
 #[allow(clippy::large_enum_variant, reason = "what a leader knows is asked for with every entry")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[repr(u8)]
 pub(super) enum Role {
     Follower(Follower),
     PreCandidate(Candidate),

@@ -79,6 +79,7 @@ impl Replica {
 
     /// Tells the one who was chosen to stand, once a round, as soon as it holds everything. Everything
     /// is committed by then, so that whoever proposed something here has an answer.
+    #[inline(always)]
     pub(super) fn offer_leadership(&mut self, now: Now) {
         let (last, commit) = (self.log.last(), self.commit);
         let Role::Leader(leader) = &mut self.role else { return };

@@ -51,6 +51,11 @@ impl Replica {
             *deadline = now.monotonic + following.patience;
             return;
         }
+        self.begin_to_follow(now, leader);
+    }
+
+    #[cold]
+    fn begin_to_follow(&mut self, now: Now, leader: ReplicaId) {
         self.leaderless = 0;
         let patience = self.election_timeout() + self.hesitation();
         let following = Following {

@@ -62,10 +62,15 @@ impl Replica {
     }
 
     /// Tells witnesses of what others hold by now.
+    #[inline(always)]
     pub(super) fn tell_witnesses(&mut self, now: Now) {
-        if self.configuration().witnesses.is_empty() {
-            return;
+        if !self.configuration().witnesses.is_empty() {
+            self.tell_what_is_copied(now);
         }
+    }
+
+    #[inline(never)]
+    fn tell_what_is_copied(&mut self, now: Now) {
         // Where witnesses only learn yet, what is committed is safe without them.
         let (durable, commit, last) = (self.durability.durable(), self.commit, self.log.last().index);
         let Role::Leader(leader) = &self.role else { return };

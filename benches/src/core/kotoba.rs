@@ -1,13 +1,13 @@
 //! The core of KotobaDB Cluster: it decides about ranges of entries; their payloads stay in the buffers they came in.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, iter::once_with, time::Duration};
 
 use kotoba_db_cluster::{
     limits::APPEND_BYTES_MAX,
     raft::{
         AppendPlan, Body, BootEpoch, Configuration, EntryRange, EntrySource, HardState, Index, Input, Limits,
         Now, Output, PayloadId, Position, Proposal, Replica, ReplicaId, Restored, RoleKind, Settings,
-        SnapshotMeta, Term, Timing,
+        SnapshotMeta, Term, Timing, WritePlan,
     },
 };
 
@@ -45,8 +45,8 @@ struct Arriving {
     cargo: Cargo,
 }
 
+/// The log and the state beside a replica.
 struct Member {
-    replica: Replica,
     log: VecDeque<Piece>,
     applied: Index,
     compacted: Index,
@@ -54,7 +54,7 @@ struct Member {
 }
 
 pub(crate) struct Kotoba {
-    members: Vec<Member>,
+    members: Vec<(Replica, Member)>,
     /// What is under way.
     leaving: Vec<Arriving>,
     /// What was under way when everything last arrived.
@@ -83,7 +83,7 @@ impl Kotoba {
                 witness: false,
             };
             let replica = Replica::recover(settings, restored, Now::default()).expect("a sound beginning");
-            Member { replica, log: VecDeque::new(), applied: START, compacted: START, sum: 0 }
+            (replica, Member { log: VecDeque::new(), applied: START, compacted: START, sum: 0 })
         };
         let mut group = Self {
             members: (1..=nodes).map(member).collect(),
@@ -98,7 +98,7 @@ impl Kotoba {
     }
 
     fn elect(&mut self) {
-        let leads = |member: &Member| member.replica.role().role == RoleKind::Leader;
+        let leads = |(replica, _): &(Replica, Member)| replica.role().role == RoleKind::Leader;
         while !self.members.iter().any(leads) {
             self.pass(Duration::from_millis(50));
         }
@@ -116,57 +116,72 @@ impl Kotoba {
     /// Hands an input to a replica and does what follows.
     fn handle(&mut self, at: usize, input: &Input, cargo: &mut Cargo) {
         let Self { members, leaving, now, nothing, .. } = self;
-        let member = &mut members[at];
-        member.replica.step(*now, input);
-        while let Some(output) = member.replica.poll_output() {
-            match output {
-                Output::Write(plan) => {
-                    if let Some(from) = plan.truncate_from {
-                        member.truncate(from);
+        let (replica, member) = &mut members[at];
+        replica.step(*now, input);
+        loop {
+            let mut written = None;
+            for output in replica.drain_outputs() {
+                match output {
+                    Output::Write(WritePlan { token, truncate_from, append, .. }) => {
+                        if let Some(from) = truncate_from {
+                            member.truncate(from);
+                        }
+                        if let Some(append) = &append {
+                            member.store(append, std::mem::take(cargo), nothing);
+                        }
+                        if let Some(token) = written.replace(token) {
+                            let input = Input::Persisted { token, result: Ok(()) };
+                            leaving.push(Arriving { to: at, input, cargo: Cargo::default() });
+                        }
                     }
-                    if let Some(append) = &plan.append {
-                        member.store(append, std::mem::take(cargo), nothing);
+                    Output::Send(message) => {
+                        let cargo = match &message.body {
+                            Body::Append(append) => member.gather(&append.entries),
+                            _ => Cargo::default(),
+                        };
+                        let to = usize::try_from(message.to.0 - 1).expect("a handful of replicas");
+                        let payload = (!matches!(cargo, Cargo::Nothing)).then_some(PayloadId(0));
+                        // Made where it lies: `push` would copy it there.
+                        leaving.extend(once_with(|| Arriving {
+                            to,
+                            input: Input::Message { message, payload },
+                            cargo,
+                        }));
                     }
-                    member.replica.written(*now, plan.token);
-                }
-                Output::Send(message) => {
-                    let cargo = match &message.body {
-                        Body::Append(append) => member.gather(&append.entries),
-                        _ => Cargo::default(),
-                    };
-                    let to = usize::try_from(message.to.0 - 1).expect("a handful of replicas");
-                    let payload = (!matches!(cargo, Cargo::Nothing)).then_some(PayloadId(0));
-                    leaving.push(Arriving { to, input: Input::Message { message, payload }, cargo });
-                }
-                Output::Commit(upto) => {
-                    member.apply(upto);
-                    if upto.0 - member.compacted.0 > KEPT_MAX {
-                        member.compacted = upto;
-                        let input = Input::Compact { index: upto, keep_bytes: 0, most_bytes: u64::MAX };
-                        leaving.push(Arriving { to: at, input, cargo: Cargo::default() });
+                    Output::Commit(upto) => {
+                        member.apply(upto);
+                        if upto.0 - member.compacted.0 > KEPT_MAX {
+                            member.compacted = upto;
+                            let input = Input::Compact { index: upto, keep_bytes: 0, most_bytes: u64::MAX };
+                            leaving.push(Arriving { to: at, input, cargo: Cargo::default() });
+                        }
                     }
-                }
-                Output::Purge(meta) => {
-                    while member.log.front().is_some_and(|piece| piece.end() <= meta.position.index.0 + 1) {
-                        member.log.pop_front();
+                    Output::Purge(meta) => {
+                        while member.log.front().is_some_and(|piece| piece.end() <= meta.position.index.0 + 1)
+                        {
+                            member.log.pop_front();
+                        }
                     }
+                    Output::Proposed { .. } | Output::RoleChanged(_) | Output::Members(_) => {}
+                    other => unreachable!("nobody asked for {other:?}"),
                 }
-                Output::Proposed { .. } | Output::RoleChanged(_) | Output::Members(_) => {}
-                other => unreachable!("nobody asked for {other:?}"),
             }
+            let Some(token) = written else { return };
+            replica.written(*now, token);
         }
     }
 
     /// Everything that is under way arrives.
     fn settle(&mut self) {
+        let mut arriving = std::mem::take(&mut self.arriving);
         while !self.leaving.is_empty() {
-            let mut arriving = std::mem::replace(&mut self.leaving, std::mem::take(&mut self.arriving));
+            std::mem::swap(&mut self.leaving, &mut arriving);
             for Arriving { to, input, cargo } in &mut arriving {
                 self.handle(*to, input, cargo);
             }
             arriving.clear();
-            self.arriving = arriving;
         }
+        self.arriving = arriving;
     }
 }
 
@@ -195,6 +210,7 @@ impl Member {
     }
 
     /// Stores the part of a piece from `first` on: messages may begin with what is here already.
+    #[inline(always)]
     fn store_from(&mut self, first: u64, piece: Piece) {
         // Proposals do not know yet where they will stand.
         let at = if piece.first == 0 { first } else { piece.first };
@@ -240,9 +256,10 @@ impl Member {
     fn apply(&mut self, upto: Index) {
         let next = self.applied.0 + 1;
         self.applied = upto;
-        if let Some(newest) = self.log.back().filter(|piece| (piece.first, piece.end()) == (next, upto.0 + 1))
-        {
-            self.sum += newest.payloads.sum();
+        // A follower hears of it with the next piece.
+        let mut newest = self.log.iter().rev().take(2);
+        if let Some(piece) = newest.find(|piece| (piece.first, piece.end()) == (next, upto.0 + 1)) {
+            self.sum += piece.payloads.sum();
             return;
         }
         let begins = self.piece_of(next);
@@ -263,7 +280,7 @@ impl Group for Kotoba {
         // A proposal has a limit, like a message.
         let parts =
             u32::try_from(payloads.bytes().div_ceil(APPEND_BYTES_MAX).max(1)).expect("a modest depth");
-        let most = payloads.len().div_ceil(parts);
+        let most = if parts == 1 { payloads.len() } else { payloads.len().div_ceil(parts) };
         for part in 0..parts {
             let payloads = payloads.part(part * most, payloads.len().min((part + 1) * most));
             let proposal = Proposal { count: payloads.len(), bytes: payloads.bytes(), payload: PayloadId(0) };
@@ -275,6 +292,6 @@ impl Group for Kotoba {
 
     fn finish(&mut self) -> Vec<u64> {
         self.pass(Timing::default().heartbeat);
-        self.members.iter().map(|member| member.sum).collect()
+        self.members.iter().map(|(_, member)| member.sum).collect()
     }
 }
