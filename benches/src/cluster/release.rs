@@ -16,8 +16,8 @@ use super::{
     servers::{Kotoba, Servers as _},
 };
 
-/// Longer than a store waits before it merges what an import has left.
-const REST: Duration = Duration::from_secs(5);
+/// Longer than a store waits before it merges what an import has left: up to two of its intervals of three seconds.
+const REST: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
