@@ -18,6 +18,8 @@ use super::{
 
 /// Longer than a store waits before it merges what an import has left: up to two of its intervals of three seconds.
 const REST: Duration = Duration::from_secs(8);
+/// Shorter than that wait: nobody merges because it is the other one's turn.
+const TURN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -75,8 +77,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
-        for (runs, program) in [(&mut theirs, &options.earlier), (&mut ours, &program)] {
-            let singles = write_singly(program, Duration::from_secs(options.seconds))?;
+        let programs = [options.earlier.as_path(), &program];
+        let singles = write_singly(programs, Duration::from_secs(options.seconds))?;
+        for ((runs, program), singles) in [&mut theirs, &mut ours].into_iter().zip(programs).zip(singles) {
             runs.push(measure(program, &graph, singles)?);
         }
     }
@@ -102,16 +105,28 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn write_singly(program: &Path, time: Duration) -> anyhow::Result<Singles> {
-    let cluster = Kotoba::start(program)?;
+/// Both clusters take their writes in short turns: a shared machine is not the same for two minutes.
+fn write_singly(programs: [&Path; 2], time: Duration) -> anyhow::Result<Vec<Singles>> {
+    let clusters = [Kotoba::start(programs[0])?, Kotoba::start(programs[1])?];
     sleep(REST);
-    let (cpu, state_cpu) = (cluster.cpu()?, cluster.state_cpu()?);
-    let figures = cluster.load(Load { op: Op::Put, stream: false, clients: 64, payload: 256 }, time)?;
-    ensure!(figures.errors == 0, "{} writes failed", figures.errors);
-    await_merges(&cluster)?;
-    let each = |used: Duration| used.as_secs_f64() * 1e6 / (figures.per_s * time.as_secs_f64());
-    let (cpu, state_cpu) = (each(cluster.cpu()? - cpu), each(cluster.state_cpu()? - state_cpu));
-    Ok(Singles { per_s: figures.per_s, cpu, state_cpu })
+    let used = |cluster: &Kotoba| anyhow::Ok((cluster.cpu()?, cluster.state_cpu()?));
+    let before = [used(&clusters[0])?, used(&clusters[1])?];
+    let (turns, mut writes) = (time.as_secs().div_ceil(TURN.as_secs()).max(1), [0.0; 2]);
+    for _ in 0..turns {
+        for (cluster, writes) in clusters.iter().zip(&mut writes) {
+            let figures =
+                cluster.load(Load { op: Op::Put, stream: false, clients: 64, payload: 256 }, TURN)?;
+            ensure!(figures.errors == 0, "{} writes failed", figures.errors);
+            *writes += figures.per_s * TURN.as_secs_f64();
+        }
+    }
+    clusters.iter().try_for_each(await_merges)?;
+    let sides = clusters.iter().zip(before).zip(writes).map(|((cluster, before), writes)| {
+        let (after, each) = (used(cluster)?, |used: Duration| used.as_secs_f64() * 1e6 / writes);
+        let per_s = writes / (turns * TURN.as_secs()) as f64;
+        Ok(Singles { per_s, cpu: each(after.0 - before.0), state_cpu: each(after.1 - before.1) })
+    });
+    sides.collect()
 }
 
 fn measure(program: &Path, graph: &Path, singles: Singles) -> anyhow::Result<Run> {
