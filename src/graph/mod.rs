@@ -49,7 +49,7 @@ mod value;
 pub(crate) mod watch;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use self::{
     block::{Block, EdgeBlock, Generation, Kind, Marks, NodeBlock, VersionBlock},

@@ -204,6 +204,7 @@ impl<S: GraphStore> Watched<S> {
         }
         let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
         drop(held);
+        applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
         let holders = holders_of(&view, group, concern)?;
         if holders.is_none() {
             lock(&post).unlocked_at = still_at;

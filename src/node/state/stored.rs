@@ -46,7 +46,7 @@ impl<S: GraphStore> StoredReads<S> {
 }
 
 impl<S: GraphStore> StoredReads<S> {
-    /// Reads rows that must be of one moment.
+    /// Reads rows of one moment. Also a single row needs that: a snapshot may be installed while it is looked for.
     fn at_once<T>(
         &self,
         partition: PartitionId,
@@ -54,16 +54,6 @@ impl<S: GraphStore> StoredReads<S> {
     ) -> Result<T, ClusterError> {
         let view = self.0.group_view(partition.group());
         read(&view).and_then(|found| whole(&view, partition).map(|()| found)).map_err(failed(partition))
-    }
-
-    /// Reads rows of which each is the whole truth: a view would cost more than they do. The state is looked
-    /// for afterwards, because what ends a replica removes the sign of it first.
-    fn directly<T>(
-        &self,
-        partition: PartitionId,
-        read: impl FnOnce(&Watched<S>) -> Result<T, StoreError>,
-    ) -> Result<T, ClusterError> {
-        read(&self.0).and_then(|found| whole(&self.0, partition).map(|()| found)).map_err(failed(partition))
     }
 }
 
@@ -80,9 +70,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError> {
-        // A node is one row.
-        self.directly(partition, |store| {
-            let living = |cid: &Cid| read::living_generation(store, partition.group(), *cid);
+        self.at_once(partition, |view| {
+            let living = |cid: &Cid| read::living_generation(view, partition.group(), *cid);
             cids.iter().map(|cid| Ok(living(cid)?.map_or(0, |generation| generation.0))).collect()
         })
     }
@@ -97,15 +86,15 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
-        self.directly(partition, |store| read::which_live(store, partition.group(), lives))
+        self.at_once(partition, |view| read::which_live(view, partition.group(), lives))
     }
 
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError> {
-        self.directly(partition, |store| read::contains(store, partition.group(), *cid))
+        self.at_once(partition, |view| read::contains(view, partition.group(), *cid))
     }
 
     fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError> {
-        self.directly(partition, |store| read::block(store, partition.group(), *cid))
+        self.at_once(partition, |view| read::block(view, partition.group(), *cid))
     }
 
     fn history(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Vec<Version>>, ClusterError> {
@@ -271,5 +260,86 @@ fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
             StoreError::NoState(_) => ErrorCode::Unavailable,
         };
         ClusterError::new(code, format!("partition {} cannot be read on this node: {error}", partition.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    };
+
+    use super::*;
+    use crate::{
+        graph::{
+            GraphOperation,
+            tests::{Bench, GROUP, create_node},
+        },
+        storage::graph_store::{Batch, KeyRange, MemoryStore, MemoryView, Order, Visitor},
+    };
+
+    /// A store that is between two states at one look into it: a snapshot is installed just then.
+    #[derive(Clone)]
+    struct Interrupted {
+        store: MemoryStore,
+        looks: Arc<AtomicUsize>,
+        at: usize,
+    }
+
+    impl ReadView for Interrupted {
+        fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+            self.view().get(key)
+        }
+
+        fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+            self.view().scan(range, order, visit)
+        }
+    }
+
+    impl GraphStore for Interrupted {
+        type View = MemoryView;
+
+        fn view(&self) -> MemoryView {
+            if self.looks.fetch_add(1, Relaxed) == self.at {
+                MemoryStore::new().view()
+            } else {
+                self.store.view()
+            }
+        }
+
+        fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+            self.store.commit(batch)
+        }
+
+        fn persist(&self) -> Result<(), StoreError> {
+            self.store.persist()
+        }
+    }
+
+    #[test]
+    fn a_read_that_meets_the_install_of_a_snapshot_is_right_or_refused() {
+        let (mut bench, partition) = (Bench::new(), PartitionId::of_group(GROUP).unwrap());
+        let [living, deleted] = ["living", "deleted"].map(|name| bench.ok(create_node(name)).cid);
+        bench.ok(GraphOperation::DeleteNode { cid: deleted });
+        type Read<'r> = &'r dyn Fn(&dyn LocalReads) -> Result<bool, ClusterError>;
+        let reads: [(&str, Read<'_>); 7] = [
+            ("holders", &|reads| Ok(reads.holders(partition, Concern::Everything)?.is_empty())),
+            ("entity", &|reads| Ok(reads.entity(partition, &living)?.is_some())),
+            ("generations", &|reads| Ok(reads.generations(partition, &[living])? == [1])),
+            ("holds", &|reads| reads.holds(partition, &living)),
+            ("block", &|reads| Ok(reads.block(partition, &living)?.is_some())),
+            ("one life", &|reads| Ok(reads.live(partition, &[(deleted, 1)])? == [false])),
+            ("many lives", &|reads| Ok(reads.live(partition, &[(deleted, 1); 100])? == [false; 100])),
+        ];
+        for (name, read) in reads {
+            let answers = (0..8).map(|at| {
+                let store = Interrupted { store: bench.store.clone(), looks: Arc::default(), at };
+                read(&StoredReads::new(Watched::new(store))).map_err(|error| error.code())
+            });
+            let mut answers: Vec<_> = answers.collect();
+            answers.dedup();
+            assert_eq!(answers, [Err(ErrorCode::Unavailable), Ok(true)], "{name}");
+        }
     }
 }
