@@ -266,6 +266,19 @@ fn a_store_that_closes_does_not_wait_for_a_merge() {
 }
 
 #[test]
+fn a_store_that_closes_does_not_wait_until_damaged_tables_are_written_anew() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let open = || Tables::open(directory.path(), &TablesOptions::default()).expect("it is sound");
+    let (tables, all) = (open(), numbered(0..300));
+    flush(&tables, &all, &Map::new());
+    tables.store.place().tree.stop_merging();
+    assert_eq!(tables.store.rebuild(), Err(Error::Busy { action: "go on" }));
+    drop(tables);
+    assert!(!directory.path().join("2").exists() && !directory.path().join("2.new").exists());
+    assert_eq!(whole_groups(&open(), &all), 4);
+}
+
+#[test]
 fn only_tables_that_nobody_can_need_are_left_over() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (tree, generation) = unmerged(directory.path());
