@@ -408,8 +408,10 @@ impl Replica {
             match (next <= start, progress.witness) {
                 (true, true) => return self.send_log_start(to),
                 (true, false) => return self.begin_snapshot(now, to),
-                (false, _) if self.send_append(at) >= last => return,
                 (false, _) => {}
+            }
+            if self.send_append(at) >= last {
+                return;
             }
         }
     }
