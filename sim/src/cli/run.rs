@@ -77,11 +77,13 @@ struct Failure {
 
 /// Situations, and how many seeds meet each for certain. A run without one proves less than it seems to.
 fn expected(subject: &Subject, engine: Engine) -> Vec<(&'static str, u64)> {
-    match engine {
+    let mut expected = match engine {
         Engine::World => subject.machine().expected(),
         Engine::Madsim if subject.has_transactions() => [&EXPECTED[..], EXPECTED_OF_TRANSACTIONS].concat(),
         Engine::Madsim => EXPECTED.to_vec(),
-    }
+    };
+    expected.extend(subject.upgrade.then_some(("levels-raised-among-faults", 10)));
+    expected
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {

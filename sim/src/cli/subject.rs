@@ -38,6 +38,10 @@ pub(super) struct Subject {
     #[arg(long, conflicts_with = "benchmark")]
     #[serde(skip_serializing_if = "is_not_said")]
     pub(super) one_node: bool,
+    /// With --engine madsim: nodes begin at a lower feature level, and are upgraded one by one among the faults.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "is_not_said")]
+    pub(super) upgrade: bool,
     /// Share of replication messages to drop beside all other faults, from 0 to 1 (`ReplicationConfig::failure_rate`).
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,15 +65,15 @@ impl Subject {
     /// The engine. Says no where it has no use for something that was given: `others` are options of
     /// the world that the command has beside these, each with whether it was.
     pub(super) fn engine(&self, others: &[(&str, bool)]) -> Result<Engine, CommandError> {
-        program::allows(&[
-            ("--machine", self.machine.is_some()),
-            ("--engine", self.engine.is_some()),
-            ("--one-node", self.one_node),
-            ("--mutant", self.mutant.is_some()),
-        ])?;
-        if self.one_node && self.engine != Some(Engine::Madsim) {
-            let what = "only the whole program runs with --one-node; next: add --engine madsim";
-            return Err(CommandError::Usage(what.to_owned()));
+        let whole = [("--one-node", self.one_node), ("--upgrade", self.upgrade)];
+        program::allows(&[("--machine", self.machine.is_some()), ("--engine", self.engine.is_some())])?;
+        program::allows(&whole)?;
+        program::allows(&[("--mutant", self.mutant.is_some())])?;
+        if let Some((option, _)) = whole.iter().find(|(_, is_given)| *is_given)
+            && self.engine != Some(Engine::Madsim)
+        {
+            let what = format!("only the whole program runs with {option}; next: add --engine madsim");
+            return Err(CommandError::Usage(what));
         }
         let own = [
             ("a --machine other than transactions", self.machine.is_some() && !self.has_transactions()),
@@ -122,6 +126,7 @@ impl Subject {
             benchmark: scaled.benchmark,
             short: scaled.short,
             one_node: self.one_node || file.one_node,
+            upgrade: self.upgrade || file.upgrade,
             failure_rate: self.failure_rate.or(file.failure_rate),
             clocks: self.clocks.or(file.clocks),
             mutant: self.mutant.clone(),
@@ -142,6 +147,7 @@ impl Subject {
             (" --benchmark", flag(self.benchmark)),
             (" --short", flag(self.short)),
             (" --one-node", flag(self.one_node)),
+            (" --upgrade", flag(self.upgrade)),
             (" --failure-rate ", self.failure_rate.map(|rate| rate.to_string())),
             (
                 " --clocks ",

@@ -165,6 +165,12 @@ impl Engine {
         self
     }
 
+    /// The same with a rolling upgrade among the faults.
+    pub(crate) fn with_upgrade(mut self) -> Self {
+        self.options.push("--upgrade".to_owned());
+        self
+    }
+
     /// The same in three regions, in place of drawn faults.
     pub(crate) fn in_regions(mut self) -> Self {
         self.options.push("--regions".to_owned());

@@ -9,8 +9,8 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    ClusterConfig, KotobaCluster, NodeId, RaftTuning, ReplicationConfig, Tuning, error::ClusterError,
-    storage::graph_store::RedbStore,
+    ClusterConfig, FeatureLevel, KotobaCluster, NodeId, RaftTuning, ReplicationConfig, Tuning,
+    error::ClusterError, storage::graph_store::RedbStore,
 };
 use madsim::{plugin::simulator, runtime::Handle, task::NodeId as MachineId, time::TimeHandle};
 
@@ -44,6 +44,7 @@ pub(super) struct Cluster {
     /// What else happened.
     events: Mutex<Counts>,
     troubles: Troubles,
+    upgraded: Upgraded,
     /// In runs with transactions.
     pub(super) stores: Stores,
     ears: Ears,
@@ -55,6 +56,9 @@ type Counts = BTreeMap<&'static str, u64>;
 
 /// Starts that failed: where and why.
 type Troubles = Arc<Mutex<Vec<String>>>;
+
+/// The numbers of the nodes that start as today's program.
+type Upgraded = Arc<Mutex<BTreeSet<u8>>>;
 
 /// A node's machine.
 #[derive(Clone, Debug)]
@@ -94,7 +98,7 @@ impl Cluster {
         (ears, overseer): (Ears, Overseer),
         certificates: &Certificates,
     ) -> Arc<Self> {
-        let (troubles, stores) = (Troubles::default(), Stores::default());
+        let (troubles, upgraded, stores) = (Troubles::default(), Upgraded::default(), Stores::default());
         let addresses: Vec<SocketAddr> = (1..=profile.nodes()).map(address).collect();
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
@@ -104,6 +108,7 @@ impl Cluster {
                 peers: addresses.iter().filter(|other| **other != address).map(ToString::to_string).collect(),
                 profile: profile.clone(),
                 troubles: Arc::clone(&troubles),
+                upgraded: Arc::clone(&upgraded),
                 stores: stores.clone(),
             };
             let machine =
@@ -121,6 +126,7 @@ impl Cluster {
             faults: Mutex::default(),
             events: Mutex::default(),
             troubles,
+            upgraded,
             stores,
             ears,
             overseer,
@@ -191,6 +197,12 @@ impl Cluster {
     pub(super) fn wipe(&self, machine: &Machine) {
         simulator::<Disks>().wipe(machine.id, Path::new(DATA));
         self.overseer.wiped(machine.id);
+    }
+
+    /// From its next start on a node can do the highest feature level.
+    pub(super) fn upgrade(&self, machine: &Machine) {
+        self.note("nodes-upgraded", &machine.name());
+        lock(&self.upgraded).insert(machine.number);
     }
 
     /// Whether a node ever lost everything it had.
@@ -348,6 +360,7 @@ struct Plan {
     peers: Vec<String>,
     profile: Profile,
     troubles: Troubles,
+    upgraded: Upgraded,
     stores: Stores,
 }
 
@@ -370,7 +383,9 @@ async fn live(plan: Plan) {
 async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), ClusterError> {
     let partition_count = usize::try_from(plan.profile.shared.groups).expect("few");
     let failure_rate = plan.profile.shared.network.failure_rate();
+    let is_upgraded = lock(&plan.upgraded).contains(&plan.number);
     let mut builder = KotobaCluster::builder(NodeId(format!("n{}", plan.number)))
+        .max_feature_level(if is_upgraded { FeatureLevel::CURRENT } else { plan.profile.first_level })
         .config(ClusterConfig { partition_count, ..ClusterConfig::default() })
         .replication(ReplicationConfig { failure_rate, ..ReplicationConfig::default() })
         .tuning(tuning(&plan.profile, plan.number))

@@ -8,7 +8,7 @@ use std::{
 
 use clap::Parser;
 
-use super::run::{Settings, run_on};
+use super::run::{Nodes, Settings, run_on};
 use crate::{
     choice::Schedule,
     profile::{FailureRate, Scale, Setup},
@@ -34,6 +34,9 @@ struct Arguments {
     /// A cluster of one node.
     #[arg(long, conflicts_with_all = ["regions", "benchmark"])]
     one_node: bool,
+    /// Nodes begin at a lower feature level, and are upgraded among the faults.
+    #[arg(long, conflicts_with = "regions")]
+    upgrade: bool,
     /// The share of messages that replicate something and are lost.
     #[arg(long, default_value = "0")]
     failure_rate: FailureRate,
@@ -58,6 +61,7 @@ pub fn main() -> ExitCode {
         transactions,
         regions,
         one_node,
+        upgrade,
         failure_rate,
         history,
         scheduled,
@@ -83,7 +87,7 @@ pub fn main() -> ExitCode {
     };
     let setup = Setup { scale, failure_rate, ..Setup::default() };
     let settings = Settings { seed, setup, transactions, regions, schedule, history };
-    let mut outcome = run_on(one_node.then_some(1), &settings);
+    let mut outcome = run_on(Nodes { only_one: one_node, to_be_upgraded: upgrade }, &settings);
     if !tell_choices {
         outcome.choices = Schedule::default();
     }

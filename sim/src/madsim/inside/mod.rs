@@ -18,6 +18,7 @@ mod registers;
 mod run;
 mod scenario;
 mod transactions;
+mod upgrade;
 mod verdict;
 mod wire;
 

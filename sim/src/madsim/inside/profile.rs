@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use kotoba_db_cluster::FeatureLevel;
 use madsim::rand::{GlobalRng, Rng as _};
 
 use crate::{
@@ -29,6 +30,7 @@ use crate::{
 /// An operation takes the processor a hundred times as long as in the world, so there are fewer.
 const CLIENTS_MAX: u32 = 6;
 const THINK_MIN: Duration = Duration::from_millis(100);
+const TRANSACTIONS_LEVEL: u32 = 3;
 
 /// What a run is like.
 #[derive(Clone, Debug)]
@@ -45,6 +47,8 @@ pub(super) struct Profile {
     pub(super) transactions: bool,
     /// Whether the nodes stand in three regions.
     pub(super) regions: bool,
+    /// The feature level that nodes can do until they are upgraded.
+    pub(super) first_level: FeatureLevel,
 }
 
 impl Profile {
@@ -59,7 +63,15 @@ impl Profile {
         let tls = pick(&[0, 0, 1]) == 1;
         let persist_interval = Duration::from_millis(pick(&[2_000, 500, 10_000]));
         let snapshot_bytes_per_second = pick(&[0, 0, 1 << 20]);
-        Self { shared, tls, persist_interval, snapshot_bytes_per_second, transactions: false, regions: false }
+        Self {
+            shared,
+            tls,
+            persist_interval,
+            snapshot_bytes_per_second,
+            transactions: false,
+            regions: false,
+            first_level: FeatureLevel::CURRENT,
+        }
     }
 
     /// Five nodes in three regions, where nothing breaks by chance.
@@ -74,6 +86,11 @@ impl Profile {
         self.shared.groups = (self.shared.groups + 1).min(4);
         self.shared.clients = self.shared.clients.min(2);
         Self { transactions: true, ..self }
+    }
+
+    /// Whether the first feature level has transactions.
+    pub(super) fn begins_with_transactions(&self) -> bool {
+        self.first_level.number() >= TRANSACTIONS_LEVEL
     }
 
     /// How many nodes there are.

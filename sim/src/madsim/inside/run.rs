@@ -21,6 +21,7 @@ use super::{
     overseer::Overseer,
     profile::{Conditions, Profile},
     scenario::{OBSERVER, Report, Run, scenario},
+    upgrade,
     wire::Wires,
 };
 use crate::{
@@ -55,11 +56,18 @@ static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// Runs a seed. Once only in a process: what a run leaves behind would change the next one.
 #[must_use]
 pub fn run(settings: &Settings) -> Outcome {
-    run_on(None, settings)
+    run_on(Nodes::default(), settings)
 }
 
-/// The same on so many nodes, in place of those that are drawn.
-pub(super) fn run_on(nodes: Option<u32>, settings: &Settings) -> Outcome {
+/// How the nodes differ from those that are drawn.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Nodes {
+    pub(super) only_one: bool,
+    pub(super) to_be_upgraded: bool,
+}
+
+/// The same on other nodes.
+pub(super) fn run_on(nodes: Nodes, settings: &Settings) -> Outcome {
     let seed = settings.seed;
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -91,7 +99,7 @@ fn cpu_seconds() -> f64 {
     seconds
 }
 
-fn simulate(settings: Settings, nodes: Option<u32>, certificates: Certificates) -> (Outcome, Report) {
+fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Outcome, Report) {
     let Settings { seed, setup, transactions, regions, schedule, history } = settings;
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
@@ -100,7 +108,12 @@ fn simulate(settings: Settings, nodes: Option<u32>, certificates: Certificates) 
     let (recorder, notes) = Recorder::new(source);
     let mut choices = Chooser::new(recorder);
     let mut profile = Profile::draw(&mut choices, setup);
-    profile.shared.hosts = nodes.unwrap_or(profile.shared.hosts);
+    if nodes.only_one {
+        profile.shared.hosts = 1;
+    }
+    if nodes.to_be_upgraded {
+        profile.first_level = upgrade::draw_level(&mut choices);
+    }
     let profile = if transactions { profile.with_transactions() } else { profile };
     let profile = if regions { Profile::of_regions() } else { profile };
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fs::File, io::BufWriter, path::PathBuf, sync::Arc, time::Duration};
 
-use kotoba_db_cluster::client::{Client, ClientOptions};
+use kotoba_db_cluster::{
+    FeatureLevel,
+    client::{Client, ClientOptions},
+};
 use madsim::{
     plugin::simulator,
     runtime::{Handle, NodeHandle},
@@ -24,6 +27,7 @@ use super::{
     regions,
     registers::Ask,
     transactions::Tellers,
+    upgrade,
     verdict::{self, Judged},
     wire::Wires,
 };
@@ -145,7 +149,15 @@ impl Stage {
                 .copied()
                 .collect(),
         };
+        let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
+        if is_upgraded {
+            upgrade::begin(&self.cluster, dice, profile.shared.chaos);
+            observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
+        }
         chaos.run().await;
+        if upgrade::has_risen(&self.cluster) {
+            self.cluster.note("levels-raised-among-faults", "");
+        }
         self.run_core(&clients, tellers.as_ref()).await?;
         let client = self.heal(&observer, client, &clients).await?;
         operator.restore(&self.cluster).await?;
@@ -157,6 +169,9 @@ impl Stage {
         let cluster = Arc::clone(&self.cluster);
         let disks_lost = self.cluster.has_lost_disks();
         let judging = observer.spawn(async move {
+            if is_upgraded {
+                upgrade::ends(&client).await?;
+            }
             verdict::delivers(&client).await?;
             if let Some(tellers) = tellers {
                 cluster.count(tellers.judge(&cluster).await?);
@@ -207,6 +222,9 @@ impl Stage {
         cluster.mend();
         clients.insist();
         tellers.into_iter().for_each(Tellers::insist);
+        // A core cannot raise the feature level without the others.
+        let tellers =
+            tellers.filter(|_| self.run.profile.begins_with_transactions() || upgrade::has_risen(cluster));
         let commits = || tellers.map_or(Ok(()), Tellers::are_served);
         let end = TimeHandle::current().elapsed() + liveness::PATIENCE;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {

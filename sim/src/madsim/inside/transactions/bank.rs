@@ -30,6 +30,12 @@ pub(super) struct Bank {
     stamps: BTreeSet<Stamp>,
 }
 
+impl Bank {
+    pub(super) fn is_open(&self) -> bool {
+        !self.cids.is_empty()
+    }
+}
+
 /// Opens the accounts.
 pub(super) async fn open(teller: &Teller) -> Verdict {
     let early = teller.demand(ALL).await?;
@@ -43,6 +49,19 @@ pub(super) async fn open(teller: &Teller) -> Verdict {
     let created = teller.demand(&create).await?;
     teller.book().bank.cids = created.iter().map(|row| text(&row[0])).collect();
     Ok(())
+}
+
+/// Tries the same, beside other tellers, and whatever has become of earlier attempts.
+pub(super) async fn open_among_faults(teller: &Teller) {
+    match teller.run(&merge_accounts()).await {
+        Ok(accounts) => teller.book().bank.cids = accounts.iter().map(|row| text(&row[0])).collect(),
+        Err(error) => teller.failed(&error),
+    }
+}
+
+fn merge_accounts() -> String {
+    let (last, first) = (ACCOUNTS - 1, format!("ON CREATE SET a.money = {MONEY}"));
+    format!("UNWIND range(0, {last}) AS id MERGE (a:Account {{id: id}}) {first} RETURN elementId(a)")
 }
 
 pub(super) async fn work(teller: &Teller) {
@@ -130,6 +149,9 @@ async fn in_halves(teller: &Teller) -> Result<Rows, ClusterError> {
 
 /// The last audit.
 pub(super) async fn judge(auditor: &Teller) -> Verdict {
+    if !auditor.book().bank.is_open() {
+        auditor.demand(&merge_accounts()).await?;
+    }
     let stamps = auditor.book().bank.stamps.clone();
     check(&auditor.demand(ALL).await?, stamps)
 }

@@ -95,7 +95,7 @@ pub(super) struct Tellers {
 }
 
 impl Tellers {
-    /// Opens accounts, and starts them.
+    /// Opens accounts, where the cluster has transactions already, and starts them.
     ///
     /// # Errors
     /// Where a cluster without faults opens none.
@@ -107,10 +107,12 @@ impl Tellers {
         let auditor =
             Teller { number: OBSERVER, client: client.clone(), dice: run.dice.clone(), book: Arc::default() };
         let opening = auditor.clone();
-        observer
-            .spawn(async move { bank::open(&opening).await })
-            .await
-            .expect("nobody kills the observer")?;
+        if run.profile.begins_with_transactions() {
+            observer
+                .spawn(async move { bank::open(&opening).await })
+                .await
+                .expect("nobody kills the observer")?;
+        }
         let mut addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address.to_string()).collect();
         let start = |number: u8| {
             // Each has another node coordinate.
@@ -188,6 +190,10 @@ async fn work(teller: Teller) {
         sleep(Duration::from_nanos(beat * nanos(BEAT) - now()) + late).await;
         // The calm answer is to do nothing, so that shrinking takes transactions out.
         if teller.below(8) == 0 && teller.book().insisting.is_none() {
+            continue;
+        }
+        if !teller.book().bank.is_open() {
+            bank::open_among_faults(&teller).await;
             continue;
         }
         match beat % 8 {

@@ -1,0 +1,90 @@
+//! A rolling upgrade among the faults: all nodes begin as a program of a lower feature level, and each is started again as
+//! today's. The level rises when all of them meet, and reaches nodes and partitions whenever the faults let it.
+
+use std::{sync::Arc, time::Duration};
+
+use kotoba_db_cluster::{FeatureLevel, client::Client};
+use madsim::time::{TimeHandle, sleep};
+
+use super::{cluster::Cluster, dice::Dice, disk::End};
+use crate::{
+    check::{Check, Verdict, Violation},
+    choice::{Chooser, Topic},
+    history::nanos,
+};
+
+const RAISED: &str = "levels-raised";
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(200);
+const MENDED_AFTER: Duration = Duration::from_millis(500);
+
+/// The level that a cluster begins with. Every other time it is that of release 0.1.
+pub(super) fn draw_level(choices: &mut Chooser) -> FeatureLevel {
+    let mut levels: Vec<u64> = (2..FeatureLevel::CURRENT.number()).map(u64::from).collect();
+    levels.splice(..0, vec![1; levels.len()]);
+    FeatureLevel::common(u32::try_from(choices.one_of(Topic::Profile, 2, &levels)).expect("a small number"))
+}
+
+/// Upgrades every node at some time in the first third of the faults. In the second one they are mended soon, or all nodes
+/// would hardly ever meet.
+pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, faults: Duration) {
+    for machine in cluster.nodes() {
+        let wait = Duration::from_nanos(dice.below(Topic::Members, machine.number.into(), nanos(faults / 3)));
+        let (cluster, machine) = (Arc::clone(cluster), machine.clone());
+        madsim::task::spawn(async move {
+            sleep(wait).await;
+            cluster.upgrade(&machine);
+            // One that is down is started by whoever ended it.
+            cluster.resume(&machine);
+            if cluster.is_up(&machine) {
+                cluster.kill(&machine, End::Killed);
+                cluster.restart(&machine);
+            }
+        });
+    }
+    let cluster = Arc::clone(cluster);
+    madsim::task::spawn(async move {
+        sleep(faults / 3).await;
+        for _ in 0..nanos(faults / 3) / nanos(MENDED_AFTER) {
+            cluster.mend();
+            sleep(MENDED_AFTER).await;
+        }
+    });
+}
+
+/// Takes note when the level has risen. For the observer's machine.
+pub(super) async fn watch(cluster: Arc<Cluster>, client: Client) {
+    while !client
+        .status_now()
+        .await
+        .is_ok_and(|status| status.feature_level == FeatureLevel::CURRENT.number())
+    {
+        sleep(POLL).await;
+    }
+    cluster.note(RAISED, "");
+}
+
+/// Whether that was seen.
+pub(super) fn has_risen(cluster: &Cluster) -> bool {
+    cluster.count_of(RAISED) > 0
+}
+
+/// Waits until a healed cluster has today's level, and every replica has.
+pub(super) async fn ends(client: &Client) -> Verdict {
+    let end = TimeHandle::current().elapsed() + PATIENCE;
+    loop {
+        let lowest = client.status_now().await.map(|status| {
+            let replicas = status.nodes.iter().flat_map(|node| &node.partitions);
+            replicas.map(|replica| replica.feature_level).fold(status.feature_level, u32::min)
+        });
+        if lowest == Ok(FeatureLevel::CURRENT.number()) {
+            return Ok(());
+        }
+        if TimeHandle::current().elapsed() >= end {
+            let what =
+                format!("{PATIENCE:?} after everything was healed the lowest feature level is {lowest:?}");
+            return Err(Violation::new(Check::Liveness, what));
+        }
+        sleep(POLL).await;
+    }
+}
