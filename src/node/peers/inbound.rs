@@ -196,6 +196,7 @@ async fn hand_on(
             None => refuse(&forwards, &replier),
         }
     }
+    count(&peers.0.counters.messages_received, (messages.len() + beats.len() + beat_replies.len()) as u64);
     let (frame, mut errors) = frame_from_wire(life, messages, &beats, &beat_replies);
     let (reports, malformed): (Vec<_>, Vec<_>) =
         group_members.iter().map(members_from_wire).partition(Result::is_ok);

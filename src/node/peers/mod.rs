@@ -161,6 +161,8 @@ pub(crate) struct PeerCounters {
     pub(crate) messages_dropped: u64,
     /// Messages that arrived and were not well formed.
     pub(crate) messages_malformed: u64,
+    /// Messages of replicas that arrived in frames, heartbeats and their answers included.
+    pub(crate) messages_received: u64,
     /// Frames that arrived.
     pub(crate) frames_received: u64,
     /// Connections that came about.
@@ -173,6 +175,7 @@ pub(crate) struct PeerCounters {
 struct Counters {
     messages_dropped: AtomicU64,
     messages_malformed: AtomicU64,
+    messages_received: AtomicU64,
     frames_received: AtomicU64,
     connections: AtomicU64,
     refusals: AtomicU64,
@@ -313,12 +316,19 @@ impl Peers {
 
     /// What was counted so far.
     pub(crate) fn counters(&self) -> PeerCounters {
-        let Counters { messages_dropped, messages_malformed, frames_received, connections, refusals } =
-            &self.0.counters;
+        let Counters {
+            messages_dropped,
+            messages_malformed,
+            messages_received,
+            frames_received,
+            connections,
+            refusals,
+        } = &self.0.counters;
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         PeerCounters {
             messages_dropped: load(messages_dropped),
             messages_malformed: load(messages_malformed),
+            messages_received: load(messages_received),
             frames_received: load(frames_received),
             connections: load(connections),
             refusals: load(refusals),

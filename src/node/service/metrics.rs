@@ -23,7 +23,7 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    node::handle::status::GroupStatus,
+    node::{handle::status::GroupStatus, peers::PeerCounters},
     placement::{MetaState, PartitionId},
     raft::{GroupId, PeerId, RoleKind},
     runtime::{fs, process, tasks},
@@ -45,7 +45,7 @@ struct Sight {
     log_bytes: u64,
     log_segments: u64,
     store: StoreFigures,
-    messages_dropped: u64,
+    peers: PeerCounters,
 }
 
 impl Sight {
@@ -64,7 +64,7 @@ impl Sight {
             log_segments: shared.log.newest_segment.load(Relaxed) - shared.log.oldest_segment.load(Relaxed)
                 + 1,
             store: shared.metrics.store.figures(),
-            messages_dropped: coordinator.peers.counters().messages_dropped,
+            peers: coordinator.peers.counters(),
         })
     }
 
@@ -170,7 +170,11 @@ impl Collector for Sight {
             others.map(|peer| (vec![("node", self.node(peer))], u64::from(self.connected.contains(&peer))));
         figures.family(Gauge, "peer_connected", "1 while there is a stream to the node", connected)?;
         let dropped = "Messages that found no connection or no room; what still matters is repeated";
-        figures.counter("peer_messages_dropped", dropped, self.messages_dropped)?;
+        figures.counter("peer_messages_dropped", dropped, self.peers.messages_dropped)?;
+        let received = "Messages from replicas on other nodes, heartbeats included";
+        figures.counter("peer_messages_received", received, self.peers.messages_received)?;
+        let frames = "Frames from other nodes; each has all that was ready to be sent";
+        figures.counter("peer_frames_received", frames, self.peers.frames_received)?;
 
         figures.counter("wal_written_bytes", "Bytes written to the log", self.log_bytes)?;
         figures.gauge("wal_segments", "Files that the log consists of", self.log_segments)?;
