@@ -37,7 +37,7 @@ async fn main() -> ExitCode {
     let minutes = std::env::args().nth(1).map_or(MINUTES, |text| text.parse().expect("a number of minutes"));
     let cluster = Cluster::start(PARTITIONS).await;
     let mut before = terms(&cluster).await;
-    let mut elections = 0;
+    let (mut elections, mut rates) = (0, Vec::new());
     for minute in 1..=minutes {
         let row = one_minute(&cluster).await;
         let after = terms(&cluster).await;
@@ -46,10 +46,14 @@ async fn main() -> ExitCode {
             "minute {minute:2}: {} writes a second, {} errors, {new} elections",
             row["ops_per_s"], row["errors"]
         );
+        rates.push(row["ops_per_s"].as_f64().expect("a rate"));
         elections += new;
         before = after;
     }
     println!("{minutes} minutes of full load: {elections} elections in {} groups", PARTITIONS + 1);
+    if let [_, second, .., last] = rates[..] {
+        println!("the last minute had {:.2} times the writes of the second", last / second);
+    }
     cluster.finish();
     if elections == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -15,6 +15,15 @@ from pathlib import Path
 from servers import kotoba
 
 ALLOCATING = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"]
+# The first that is found in a function's line of `perf report` counts. What is inlined counts for its caller.
+OWNERS = {
+    "kernel": r"\[k\]",
+    "our code": r"kotoba_db_cluster::",
+    "gRPC, HTTP/2, protobuf, tokio": r"\b(h2|hyper|http|tonic|tower|axum|prost|tokio|mio|slab|kotoba_db_cluster_proto)\w*::",
+    "hashes and tables": r"blake3|crc32|xxhash|lsm_tree|lz4|byteview|quick_cache",
+    "allocating and copying": r" _?mi_|__rust_|memmove|memcpy|memset|bytes::",
+    "other libraries": r"",
+}
 
 
 def fields(*files):
@@ -62,6 +71,18 @@ def traced(column, event, processes, bench):
     return sums
 
 
+def shares(processes, bench):
+    """Whose functions take the processor time, in per cent."""
+    with tempfile.TemporaryDirectory() as directory:
+        pids, samples = ",".join(str(process.pid) for process in processes), f"{directory}/samples"
+        bench(["perf", "record", "--quiet", "-F", "1000", "-o", samples, "-p", pids, "--"])
+        report = subprocess.check_output(["perf", "report", "--quiet", "--stdio", "-i", samples, "--fields=sample,sym"], text=True)
+    sums = collections.Counter()
+    for count, function in re.findall(r"^\s*(\d+)(.*)", report, re.MULTILINE):
+        sums[next(owner for owner, pattern in OWNERS.items() if re.search(pattern, function))] += int(count)
+    return {owner: 100 * count / sums.total() for owner, count in sums.most_common()}
+
+
 @contextlib.contextmanager
 def probed(program):
     """The events of `perf` for each column."""
@@ -90,6 +111,7 @@ def measure(options, partitions, events):
         costs = collections.Counter({key: count / writes for key, count in (counted(server.processes) - before).items()})
         heard = received(options.port) - heard
         peak = max(int(fields(Path(f"/proc/{process.pid}/status"))["VmHWM"].split()[0]) for process in server.processes)
+        owners = shares(server.processes, bench) if options.perf else {}
         for column, event in events.items():
             costs += traced(column, event, server.processes, bench)
     columns, names = (list(dict.fromkeys(part)) for part in zip(*costs))
@@ -98,6 +120,8 @@ def measure(options, partitions, events):
     print(f"\n{partitions} partitions: {measured['ops_per_s']:,.0f} writes a second, {measured['errors']} errors, {peak >> 10} MiB at most")
     for what, count in heard.items():
         print(f"{what} between nodes: {count / writes:.2f}")
+    for owner, share in owners.items():
+        print(f"{owner}: {share:.0f} % of the processor time")
     print(f"| thread | {' | '.join(columns)} |\n|---|{'--:|' * len(columns)}")
     for name, row in rows.items():
         if max(row) >= 0.5:
@@ -112,7 +136,7 @@ parser.add_argument("--mode", choices=["unary", "stream"], default="unary")
 parser.add_argument("--value-bytes", type=int, default=256)
 parser.add_argument("--seconds", type=int, default=15)
 parser.add_argument("--port", type=int, default=22400)
-parser.add_argument("--perf", action="store_true", help="count system calls and allocations too; needs perf, as root")
+parser.add_argument("--perf", action="store_true", help="count system calls and allocations too, and say whose code takes the time; needs perf, as root")
 options = parser.parse_args()
 with probed(options.program) if options.perf else contextlib.nullcontext({}) as events:
     for partitions in options.partitions:
