@@ -88,8 +88,7 @@ pub fn encode_frame(PeerFrame { messages, life, members }: &PeerFrame) -> v1::Pe
                     kind: *kind,
                     payload: payload.clone(),
                 };
-                let entries: Vec<_> = entries.iter().map(entry).collect();
-                frame.messages.push(wire::append_to_wire(*group, message, &entries));
+                frame.messages.push(wire::append_to_wire(*group, message, entries.iter().map(entry)));
             }
             Body::SnapshotChunk(_) => {
                 let data = chunk.clone().expect("a chunk has bytes");

@@ -235,7 +235,7 @@ impl NodeBlock {
     /// # Errors
     /// Where a property has none.
     pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
-        let mut writer = Writer::with_capacity(256);
+        let mut writer = Writer::with_capacity(512);
         writer.map(2 + usize::from(self.key.is_some()) + marks.count());
         if let Some(key) = &self.key {
             writer.text("key");

@@ -68,6 +68,55 @@ pub struct Execute {
     pub operation: GraphOperation,
 }
 
+/// A [`Command`] that still lies in its entry.
+pub(super) enum Decoded<'e> {
+    Execute(Asked<'e>),
+    Verify(VerifyId),
+}
+
+/// An [`Execute`], likewise.
+pub(super) struct Asked<'e> {
+    pub(super) client_id: &'e str,
+    pub(super) request_id: RequestId,
+    pub(super) acked_below: RequestId,
+    pub(super) operation: Wanted<'e>,
+    encoded: &'e [u8],
+}
+
+impl Asked<'_> {
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        fingerprint(self.encoded)
+    }
+}
+
+/// An operation. The block of a new node is stored as it came, so it is not copied out of its entry first.
+pub(super) enum Wanted<'e> {
+    Node(&'e [u8]),
+    Other(GraphOperation),
+}
+
+impl<'e> Wanted<'e> {
+    fn decode_from(input: &mut Input<'e>) -> Result<Self, CommandError> {
+        match input.byte()? {
+            CREATE_NODE => {
+                let block = input.bytes()?;
+                if NodeBlock::check(block)?.is_some_and(|key| key.len() > LABEL_BYTES_MAX) {
+                    return Err(CommandError::Limit);
+                }
+                Ok(Self::Node(block))
+            }
+            kind => GraphOperation::decode_from(kind, input).map(Self::Other),
+        }
+    }
+
+    pub(super) fn into_owned(self) -> GraphOperation {
+        match self {
+            Self::Node(block) => GraphOperation::CreateNode { block: Bytes::copy_from_slice(block) },
+            Self::Other(operation) => operation,
+        }
+    }
+}
+
 /// Sixteen bytes of BLAKE3 of an operation: tells a repeat from another operation under the same id.
 pub(crate) type Fingerprint = [u8; 16];
 
@@ -125,12 +174,8 @@ impl Command {
                 out.extend_from_slice(&id.0.to_le_bytes());
                 out.into()
             }
-            Self::Execute(execute) => {
-                let Execute { client_id, request_id, acked_below, operation } = execute;
-                let body_bytes = operation.encoded_len();
-                let mut out = session_bytes(KIND_OPERATION, client_id, *request_id, *acked_below, body_bytes);
-                operation.encode_into(&mut out);
-                out.into()
+            Self::Execute(Execute { client_id, request_id, acked_below, operation }) => {
+                operation.entry(client_id, *request_id, *acked_below)
             }
         }
     }
@@ -140,10 +185,18 @@ impl Command {
     /// # Errors
     /// Where the bytes are not exactly what [`Command::encode`] writes for an allowed command.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
-        Self::decode_with_fingerprint(bytes).map(|(command, _)| command)
+        Ok(match Decoded::of(bytes)? {
+            Decoded::Verify(id) => Self::Verify(id),
+            Decoded::Execute(Asked { client_id, request_id, acked_below, operation, .. }) => {
+                let (client_id, operation) = (client_id.to_owned(), operation.into_owned());
+                Self::Execute(Execute { client_id, request_id, acked_below, operation })
+            }
+        })
     }
+}
 
-    pub(crate) fn decode_with_fingerprint(bytes: &[u8]) -> Result<(Self, Fingerprint), CommandError> {
+impl<'e> Decoded<'e> {
+    pub(super) fn of(bytes: &'e [u8]) -> Result<Self, CommandError> {
         let mut input = Input { rest: bytes };
         let version = input.byte()?;
         if version != VERSION {
@@ -153,19 +206,19 @@ impl Command {
             KIND_VERIFY => {
                 let id = VerifyId(input.number()?);
                 input.end()?;
-                Ok((Self::Verify(id), Fingerprint::default()))
+                Ok(Self::Verify(id))
             }
             KIND_OPERATION => {
-                let client_id = input.text(CLIENT_ID_BYTES_MAX)?.to_owned();
+                let client_id = input.text(CLIENT_ID_BYTES_MAX)?;
                 let request_id = RequestId(input.number()?);
                 let acked_below = RequestId(input.number()?);
                 if input.rest.len() > OPERATION_BYTES_MAX {
                     return Err(CommandError::Limit);
                 }
-                let print = fingerprint(input.rest);
-                let operation = GraphOperation::decode_from(&mut input)?;
+                let encoded = input.rest;
+                let operation = Wanted::decode_from(&mut input)?;
                 input.end()?;
-                Ok((Self::Execute(Execute { client_id, request_id, acked_below, operation }), print))
+                Ok(Self::Execute(Asked { client_id, request_id, acked_below, operation, encoded }))
             }
             other => Err(CommandError::Kind(other)),
         }
@@ -223,6 +276,13 @@ fn fingerprint(operation: &[u8]) -> Fingerprint {
 }
 
 impl GraphOperation {
+    /// The bytes of its [`Command`] under a session.
+    pub(crate) fn entry(&self, client_id: &str, request_id: RequestId, acked_below: RequestId) -> Bytes {
+        let mut out = session_bytes(KIND_OPERATION, client_id, request_id, acked_below, self.encoded_len());
+        self.encode_into(&mut out);
+        out.into()
+    }
+
     /// Bytes of the encoded operation.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
@@ -265,16 +325,8 @@ impl GraphOperation {
         }
     }
 
-    fn decode_from(input: &mut Input<'_>) -> Result<Self, CommandError> {
-        match input.byte()? {
-            CREATE_NODE => {
-                let block = input.bytes()?;
-                let key = NodeBlock::check(block)?;
-                if key.is_some_and(|key| key.len() > LABEL_BYTES_MAX) {
-                    return Err(CommandError::Limit);
-                }
-                Ok(Self::CreateNode { block: Bytes::copy_from_slice(block) })
-            }
+    fn decode_from(kind: u8, input: &mut Input<'_>) -> Result<Self, CommandError> {
+        match kind {
             UPDATE_NODE => Ok(Self::UpdateNode { cid: input.cid()?, changes: input.changes()? }),
             DELETE_NODE => Ok(Self::DeleteNode { cid: input.cid()? }),
             UPDATE_EDGE => Ok(Self::UpdateEdge {

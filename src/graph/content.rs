@@ -186,7 +186,7 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
 struct Expected {
     sum: u128,
     /// Rows that a later version of the entity may replace.
-    open: BTreeMap<Vec<u8>, Bytes>,
+    open: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Expected {
@@ -198,12 +198,12 @@ impl Expected {
 }
 
 impl Rows for Expected {
-    fn add(&mut self, key: Vec<u8>, row: Bytes) {
-        self.sum = self.sum.wrapping_add(row_sum(&key, &row));
+    fn add(&mut self, key: &[u8], row: &[&[u8]]) {
+        self.sum = self.sum.wrapping_add(row_sum(key, &row.concat()));
     }
 
-    fn set(&mut self, key: Vec<u8>, row: Bytes, _: bool) {
-        self.open.insert(key, row);
+    fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
+        self.open.insert(key.to_vec(), row.concat());
     }
 }
 

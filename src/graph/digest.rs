@@ -102,14 +102,14 @@ pub fn commit_rows<S: GraphStore>(
     changes: Batch,
 ) -> Result<Applied, StoreError> {
     let before = applied(store, group)?.map_or(0, |applied| applied.digest);
-    let mut overlay = Overlay::new(store, counts);
+    let mut overlay = Overlay::new(store, counts, changes.len());
     for (key, value) in changes {
         assert!(key.starts_with(&group_prefix(group)) && counts(&key), "a row of this group's own state");
         match value {
-            Some(value) => overlay.replace(key, value)?,
+            Some(value) => overlay.replace(&key, &value)?,
             None => {
-                let before = overlay.get(key.clone())?.map_or(Before::Absent, Before::Value);
-                overlay.remove(key, before);
+                let before = Before::of(overlay.get(&key)?);
+                overlay.remove(&key, before);
             }
         }
     }

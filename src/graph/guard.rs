@@ -76,8 +76,8 @@ impl Operation {
         (&self.client_id, self.request_id)
     }
 
-    fn request(&self) -> Request {
-        Request::new(self.client_id.clone(), RequestId(self.request_id), RequestId(0), self.print)
+    fn request(&self) -> Request<'_> {
+        Request::new(&self.client_id, RequestId(self.request_id), RequestId(0), self.print)
     }
 }
 
@@ -134,7 +134,7 @@ impl<S: ReadView> Applying<'_, S> {
         if guard.version > self.defined.guard.version {
             *self.defined = Defined { guard, since: self.index.0 };
             let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
-            self.overlay.replace(rows::key(self.group, GUARD, &[]), row.into())?;
+            self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
         }
         // Such a transaction was not checked, and may commit at a number that is drawn much later.
         for (_, row) in

@@ -4,17 +4,15 @@
 //! |---|---|
 //! | `2c` keyed | XXH3 of the key (u64), identity |
 
-use bytes::Bytes;
-
 use crate::{
     graph::{
         Cid, NodeBlock,
         cursor::Cursor,
         layout,
-        rows::{self, Head, KEYED, NODE},
+        rows::{self, Head, KEY_PREFIX, KEYED, NODE},
     },
     raft::GroupId,
-    storage::graph_store::{Batch, GraphStore, KeyRange, StoreError},
+    storage::graph_store::{Batch, GraphStore, KeyRange, Known, StoreError},
 };
 
 /// Nodes that get their rows in one batch.
@@ -25,8 +23,8 @@ pub(super) fn prefix(group: GroupId, key: &str) -> Vec<u8> {
     rows::key(group, KEYED, &[&hash(key)])
 }
 
-pub(super) fn row_key(group: GroupId, key: &str, node: Cid) -> Vec<u8> {
-    rows::key(group, KEYED, &[&hash(key), node.digest()])
+pub(super) fn row_key(group: GroupId, key: &str, node: Cid) -> [u8; KEY_PREFIX + 40] {
+    rows::fixed_key(group, KEYED, &[&hash(key), node.digest()])
 }
 
 fn hash(key: &str) -> [u8; 8] {
@@ -50,7 +48,7 @@ pub(super) fn fill<S: GraphStore>(store: &S, group: GroupId) -> Result<(), Store
                 None => NodeBlock::key_of(block).map_err(|_| StoreError::Damaged("a node's first block"))?,
             };
             if let Some(key) = key {
-                batch.put(row_key(group, key, rows::parse_node_key(&place)?), Bytes::new());
+                batch.write(&row_key(group, key, rows::parse_node_key(&place)?), &[], Known::Nothing);
             }
         }
         store.commit(batch)?;

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     graph::{
-        command::{Command, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
+        command::{Decoded, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
         digest::{counts, row_sum},
         guard::{Defined, Terms},
         keys,
@@ -41,6 +41,19 @@ pub enum Effect {
     /// It was a marker: the state is now the one to compare. Nothing behind it has been applied yet.
     Verify(VerifyId),
     /// It had no payload, or raised the feature level.
+    Nothing,
+}
+
+/// Rows that most entries touch: those of an edge, its outcome, and an earlier outcome that goes.
+const ROWS_PER_ENTRY: usize = 5;
+/// Entries for whose rows a batch makes room at its beginning.
+const ENTRIES_EXPECTED_MAX: usize = 256;
+
+/// An [`Effect`] with all that its proposer is told.
+pub(crate) enum Told {
+    Operation(Outcome, Report),
+    Transaction(Answer),
+    Verify(VerifyId),
     Nothing,
 }
 
@@ -196,57 +209,85 @@ impl GraphMachine {
         store: &S,
         entries: &[(Index, Term, &[u8])],
     ) -> Result<Vec<(Index, Effect)>, StoreError> {
-        let mut position = self.applied.position;
-        let mut effects = Vec::with_capacity(entries.len());
+        let (mut effects, mut reports, mut answers) =
+            (Vec::with_capacity(entries.len()), Vec::new(), Vec::new());
         self.reports.clear();
+        self.apply_each(store, entries.iter().copied(), |index, told| {
+            let effect = match told {
+                Told::Operation(outcome, report) => {
+                    reports.push(report);
+                    Effect::Operation(outcome)
+                }
+                Told::Transaction(answer) => {
+                    answers.push((index, answer));
+                    Effect::Nothing
+                }
+                Told::Verify(id) => Effect::Verify(id),
+                Told::Nothing => Effect::Nothing,
+            };
+            effects.push((index, effect));
+        })?;
+        self.reports = reports;
+        self.answers.extend(answers);
+        Ok(effects)
+    }
+
+    /// The same without lists: `tell` hears of each entry. What it has heard is void where the store fails.
+    pub(crate) fn apply_each<'e, S: GraphStore>(
+        &mut self,
+        store: &S,
+        entries: impl ExactSizeIterator<Item = (Index, Term, &'e [u8])>,
+        mut tell: impl FnMut(Index, Told),
+    ) -> Result<(), StoreError> {
+        if entries.len() == 0 {
+            return Ok(());
+        }
+        let mut position = self.applied.position;
+        let room = 1 + ROWS_PER_ENTRY * entries.len().min(ENTRIES_EXPECTED_MAX);
         let mut applying = Applying {
             defined: &mut self.defined,
-            reports: &mut self.reports,
             group: self.group,
             level: self.level,
             clock: self.clock,
             locked: &mut self.locked,
             index: position.index,
-            answers: Vec::new(),
             living: &self.living,
-            overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key)),
+            overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), room),
             sums: Sums::new(self.level == FeatureLevel::FIRST),
         };
-        for &(index, term, payload) in entries {
+        for (index, term, payload) in entries {
             // State Machine Safety: each index is applied once, in order.
             assert!(index > position.index, "entry {index} is not behind the applied {position}");
             position = Position::new(index, term);
-            let effect = applying.entry(&mut self.sessions, index, payload)?;
-            let verify = matches!(effect, Effect::Verify(_));
-            effects.push((index, effect));
+            let told = applying.entry(&mut self.sessions, index, payload)?;
+            let verify = matches!(told, Told::Verify(_));
+            tell(index, told);
             if verify {
                 break;
             }
         }
-        if effects.is_empty() {
-            return Ok(effects);
-        }
         self.sessions.save(&mut applying.overlay);
-        let (level, clock, answers, mut sums) =
-            (applying.level, applying.clock, applying.answers, applying.sums);
+        let (level, clock, mut sums) = (applying.level, applying.clock, applying.sums);
         let (mut batch, plain) = applying.overlay.finish();
         sums.add(plain);
         let sums = Sums {
             content: self.content.wrapping_add(sums.content),
             released: sums.released.map(|released| self.applied.digest.wrapping_add(released)),
         };
-        let (layout, digest) = layout::row(level, sums);
-        if self.level == FeatureLevel::FIRST {
+        let digest = if self.level == FeatureLevel::FIRST {
+            let (layout, digest) = layout::row(level, sums);
             batch.put(layout::key(self.group), layout);
-        }
+            digest
+        } else {
+            sums.content
+        };
         let applied = Applied { position, digest };
         let stored = if mutant!(M61) { &self.applied } else { &applied };
-        batch.put(Applied::key(self.group), stored.encode());
+        stored.write(self.group, &mut batch);
         store.commit(batch)?;
         (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);
-        self.answers.extend(answers);
         self.sessions.trim();
-        Ok(effects)
+        Ok(())
     }
 }
 
@@ -270,13 +311,10 @@ pub(super) struct Applying<'s, S> {
     pub(super) group: GroupId,
     pub(super) level: FeatureLevel,
     pub(super) defined: &'s mut Defined,
-    reports: &'s mut Vec<Report>,
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
-    /// What came of entries of transactions.
-    answers: Vec<(Index, Answer)>,
     pub(super) living: &'s Living,
     pub(super) overlay: Overlay<'s, S>,
     /// What the entities that changed add to the digests.
@@ -284,47 +322,37 @@ pub(super) struct Applying<'s, S> {
 }
 
 impl<S: ReadView> Applying<'_, S> {
-    fn entry(&mut self, sessions: &mut Sessions, index: Index, payload: &[u8]) -> Result<Effect, StoreError> {
+    fn entry(&mut self, sessions: &mut Sessions, index: Index, payload: &[u8]) -> Result<Told, StoreError> {
         if payload.is_empty() {
-            return Ok(Effect::Nothing);
+            return Ok(Told::Nothing);
         }
         self.index = index;
-        let effect = match self.command(sessions, payload)? {
-            Some(effect) => effect,
-            None => {
-                self.reports.push(Report::default());
-                Effect::Operation(Err(GraphError::Malformed))
-            }
-        };
+        let told = self.command(sessions, payload)?;
         sessions.sweep(&mut self.overlay, index)?;
-        Ok(effect)
+        Ok(told)
     }
 
-    /// Nothing: it is none at this level.
-    fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<Option<Effect>, StoreError> {
+    fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<Told, StoreError> {
         let (extras, command): (Extras, _) = self.prefix(KIND_EXTRAS, payload);
-        match Command::decode_with_fingerprint(command) {
-            Ok((Command::Verify(id), _)) => return Ok(Some(Effect::Verify(id))),
-            Ok((Command::Execute(execute), print)) if extras.check(&execute.operation).is_ok() => {
-                let (outcome, report) = self.operate(sessions, execute, print, &extras)?;
-                self.reports.push(report);
-                return Ok(Some(Effect::Operation(outcome)));
+        match Decoded::of(command) {
+            Ok(Decoded::Verify(id)) => return Ok(Told::Verify(id)),
+            Ok(Decoded::Execute(asked)) => {
+                let (outcome, report) = self.operate(sessions, asked, &extras)?;
+                return Ok(Told::Operation(outcome, report));
             }
-            Ok(_) | Err(_) => {}
+            Err(_) => {}
         }
         if let Some(level) = level::of_entry(payload) {
-            return self.raise(level).map(Some);
+            return self.raise(level);
         }
         if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
-            let outcome = self.define(guard)?;
-            self.answers.push((self.index, Ok(outcome)));
-            return Ok(Some(Effect::Nothing));
+            return Ok(Told::Transaction(Ok(self.define(guard)?)));
         }
         let (terms, entry) = self.prefix(KIND_TERMS, payload);
-        let decoded = transaction::decode(self.group, entry).filter(|_| self.has_transactions());
-        let Some((request, entry)) = decoded else { return Ok(None) };
-        self.transaction(sessions, request.as_ref(), &terms, entry)?;
-        Ok(Some(Effect::Nothing))
+        match transaction::decode(self.group, entry).filter(|_| self.has_transactions()) {
+            Some((request, entry)) => self.transaction(sessions, request.as_ref(), &terms, entry),
+            None => Ok(Told::Operation(Err(GraphError::Malformed), Report::default())),
+        }
     }
 
     /// What stands before an entry, if it does and the level allows it, and the rest.
@@ -334,12 +362,12 @@ impl<S: ReadView> Applying<'_, S> {
     }
 
     /// Levels never go down, and leaders may enter the same one twice.
-    fn raise(&mut self, level: FeatureLevel) -> Result<Effect, StoreError> {
+    fn raise(&mut self, level: FeatureLevel) -> Result<Told, StoreError> {
         if level > self.level {
             self.level = level;
-            self.overlay.replace(level::key(self.group), level::row(level))?;
+            self.overlay.replace(&level::key(self.group), &level::row(level))?;
         }
-        Ok(Effect::Nothing)
+        Ok(Told::Nothing)
     }
 
     pub(super) fn has_transactions(&self) -> bool {
@@ -349,12 +377,14 @@ impl<S: ReadView> Applying<'_, S> {
     fn transaction(
         &mut self,
         sessions: &mut Sessions,
-        request: Option<&Request>,
+        request: Option<&Request<'_>>,
         terms: &Terms,
         entry: transaction::Entry,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Told, StoreError> {
         let index = self.index;
-        let Some(request) = request else { return txn::apply(self, self.group, entry).map(|_| ()) };
+        let Some(request) = request else {
+            return txn::apply(self, self.group, entry).map(|_| Told::Nothing);
+        };
         let answer = match sessions.admit(&mut self.overlay, request, index)? {
             Admission::Answer(Ok(outcome)) => {
                 Ok(transaction::parse_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))?)
@@ -369,7 +399,6 @@ impl<S: ReadView> Applying<'_, S> {
                 Ok(outcome)
             }
         };
-        self.answers.push((index, answer));
-        Ok(())
+        Ok(Told::Transaction(answer))
     }
 }

@@ -67,4 +67,4 @@ pub use self::{
     value::{Properties, Value, ValueError, canonical_properties},
 };
 #[cfg(feature = "node")]
-pub(crate) use self::{layout::is_of_old_release, living::LivingNodes, transaction::clock_of};
+pub(crate) use self::{layout::is_of_old_release, living::LivingNodes, machine::Told, transaction::clock_of};

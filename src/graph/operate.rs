@@ -10,7 +10,7 @@ use crate::{
     graph::{
         Change, Cid, Generation, Kind, Properties,
         block::{Block, EdgeBlock, Marks, VersionBlock},
-        command::{Execute, Fingerprint},
+        command::{Asked, Wanted},
         guard::{self, Deferred},
         machine::Applying,
         operation::{Changes, GraphOperation},
@@ -84,12 +84,18 @@ impl<S: ReadView> Applying<'_, S> {
     pub(super) fn operate(
         &mut self,
         sessions: &mut Sessions,
-        execute: Execute,
-        print: Fingerprint,
+        asked: Asked<'_>,
         extras: &Extras,
     ) -> Result<(Outcome, Report), StoreError> {
-        let Execute { client_id, request_id, acked_below, operation } = execute;
-        let (index, print) = (self.index, extras.fingerprint(print));
+        let (index, print) = (self.index, extras.fingerprint(asked.fingerprint()));
+        let Asked { client_id, request_id, acked_below, mut operation, .. } = asked;
+        if !extras.marks.is_empty() {
+            let marked = operation.into_owned();
+            if extras.check(&marked).is_err() {
+                return Ok((Err(GraphError::Malformed), Report::default()));
+            }
+            operation = Wanted::Other(marked);
+        }
         let request = sessions.request(client_id, request_id, acked_below, print);
         match sessions.admit(&mut self.overlay, &request, index)? {
             Admission::Answer(Ok(outcome)) => {
@@ -102,14 +108,18 @@ impl<S: ReadView> Applying<'_, S> {
             self.set_clock(extras.after)?;
         }
         let mut report = Report { number: self.clock, ..Report::default() };
-        let outcome = match self.operation(operation, extras)? {
+        let done = match operation {
+            Wanted::Node(block) => self.create_node(block),
+            Wanted::Other(operation) => self.operation(operation, extras),
+        };
+        let outcome = match done? {
             Ok(Done { cid, version, change, guarded: None }) => {
                 report.change = Some(change);
                 Ok(Receipt { cid, version, index })
             }
             Ok(_) if extras.breaks_constraint => Err(GraphError::Constraint),
             Ok(Done { cid, version, change, guarded: Some(block) }) => {
-                let (client_id, request_id) = (request.client_id, request_id.0);
+                let (client_id, request_id) = (client_id.to_owned(), request_id.0);
                 let (identity, version) = (*cid.digest(), *version.digest());
                 let operation = guard::Operation { client_id, request_id, print, identity, version, change };
                 let deferred = Deferred { operation, block: block.into() };
@@ -140,7 +150,7 @@ impl<S: ReadView> Applying<'_, S> {
 
     fn operation(&mut self, operation: GraphOperation, extras: &Extras) -> Refusable<Done> {
         match operation {
-            GraphOperation::CreateNode { block } => self.create_node(extras.mark(&block)),
+            GraphOperation::CreateNode { block } => self.create_node(&extras.mark(&block)),
             GraphOperation::UpdateNode { cid, changes } => self.update(cid, Expected::Node, changes, extras),
             GraphOperation::UpdateEdge { cid, changes, target_generation } => {
                 self.update(cid, Expected::Edge { target_generation }, changes, extras)
@@ -163,16 +173,16 @@ impl<S: ReadView> Applying<'_, S> {
         }
     }
 
-    fn create_node(&mut self, block: Bytes) -> Refusable<Done> {
-        let cid = Cid::of(&block);
+    fn create_node(&mut self, block: &[u8]) -> Refusable<Done> {
+        let cid = Cid::of(block);
         permit!(self.is_node_free(cid));
         let created = Done::new(cid, cid, Change::Created);
         match self.node(cid)? {
-            None if self.defined.guard.stops(None, &block)? => {
-                Ok(Ok(Done { guarded: Some(block), ..created }))
+            None if self.defined.guard.stops(None, block)? => {
+                Ok(Ok(Done { guarded: Some(Bytes::copy_from_slice(block)), ..created }))
             }
             None => {
-                Stored::begin_node(
+                Stored::write_node(
                     self.group,
                     cid,
                     block,
@@ -183,8 +193,8 @@ impl<S: ReadView> Applying<'_, S> {
                 self.living.add(cid);
                 Ok(Ok(created))
             }
-            Some(node) if !node.head.deleted => Done::found(&node, &block),
-            Some(node) => self.append(node, Some(content(&block)?)),
+            Some(node) if !node.head.deleted => Done::found(&node, block),
+            Some(node) => self.append(node, Some(content(block)?)),
         }
     }
 
@@ -252,7 +262,7 @@ impl<S: ReadView> Applying<'_, S> {
     }
 
     fn edge(&mut self, identity: Cid) -> Result<Option<Stored>, StoreError> {
-        Stored::edge(self.group, identity, |key| self.overlay.get(key.to_vec()))
+        Stored::edge(self.group, identity, |key| self.overlay.get(key))
     }
 
     /// An entity that may be changed.

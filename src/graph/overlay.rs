@@ -4,15 +4,17 @@
 //! digest falls out at the end, once per row however often it changed.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::BTreeMap,
     ops::{Bound, ControlFlow},
 };
 
 use bytes::Bytes;
+use hashbrown::HashTable;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     graph::{digest::row_sum, stored::Rows},
-    storage::graph_store::{Batch, KeyRange, Order, ReadView, StoreError},
+    storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError},
 };
 
 /// What is known of a row before the batch.
@@ -27,6 +29,10 @@ pub(crate) enum Before {
 }
 
 impl Before {
+    pub(crate) fn of(value: Option<Bytes>) -> Self {
+        value.map_or(Self::Absent, Self::Value)
+    }
+
     fn sum(&self, key: &[u8]) -> u128 {
         match self {
             Self::Absent => 0,
@@ -36,17 +42,21 @@ impl Before {
     }
 }
 
+/// A row that was touched.
 struct Slot {
+    hash: u64,
     before: Before,
-    /// `None` in a slot that was only read: the store has the value.
     now: Now,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Now {
+    /// It was only read.
     Unchanged,
-    /// The value, and what it adds to the digest where that is known already.
-    Set(Bytes, Option<u128>),
-    Removed,
+    /// The batch has what became of it.
+    Changed,
+    /// The same, and it adds this to the digest.
+    Summed(u128),
 }
 
 /// A store and the changes that a batch makes to it.
@@ -54,102 +64,117 @@ pub(crate) struct Overlay<'s, S> {
     store: &'s S,
     /// Which rows the digest is of.
     counts: fn(&[u8]) -> bool,
-    slots: BTreeMap<Vec<u8>, Slot>,
+    /// One change for each slot, at the same place.
+    batch: Batch,
+    slots: Vec<Slot>,
+    places: HashTable<usize>,
+    /// The places that there were at the last scan. Most batches have none.
+    ordered: BTreeMap<Vec<u8>, usize>,
 }
 
 impl<'s, S: ReadView> Overlay<'s, S> {
-    pub(crate) fn new(store: &'s S, counts: fn(&[u8]) -> bool) -> Self {
-        Self { store, counts, slots: BTreeMap::new() }
+    /// With room for so many rows.
+    pub(crate) fn new(store: &'s S, counts: fn(&[u8]) -> bool, rows: usize) -> Self {
+        let (batch, slots) = (Batch::with_capacity(rows), Vec::with_capacity(rows));
+        Self { store, counts, batch, slots, places: HashTable::with_capacity(rows), ordered: BTreeMap::new() }
+    }
+
+    /// Where a row is, or else the hash of its key.
+    fn find(&self, key: &[u8]) -> Result<usize, u64> {
+        let hash = xxh3_64(key);
+        self.places.find(hash, |&at| self.batch.change(at).key == key).copied().ok_or(hash)
+    }
+
+    fn touch(&mut self, key: &[u8], hash: u64, before: Before) -> usize {
+        let known = if matches!(before, Before::Absent) { Known::Absent } else { Known::Nothing };
+        let at = self.batch.push(key, known);
+        self.slots.push(Slot { hash, before, now: Now::Unchanged });
+        self.places.insert_unique(hash, at, |&at| self.slots[at].hash);
+        at
+    }
+
+    /// Where a row is, after the store was asked for it if need be.
+    fn load(&mut self, key: &[u8]) -> Result<usize, StoreError> {
+        self.find(key).or_else(|hash| Ok(self.touch(key, hash, Before::of(self.store.get(key)?))))
     }
 
     /// Reads a row as the batch sees it.
-    pub(crate) fn get(&mut self, key: Vec<u8>) -> Result<Option<Bytes>, StoreError> {
-        match self.slots.entry(key) {
-            Entry::Occupied(slot) if mutant!(M60) => self.store.get(slot.key()),
-            Entry::Occupied(slot) => {
-                let slot = slot.get();
-                match (&slot.now, &slot.before) {
-                    (Now::Set(value, _), _) | (Now::Unchanged, Before::Value(value)) => {
-                        Ok(Some(value.clone()))
-                    }
-                    (Now::Removed, _) | (Now::Unchanged, Before::Absent) => Ok(None),
-                    (Now::Unchanged, Before::Sum(_)) => unreachable!("a slot with a sum was written"),
-                }
-            }
-            Entry::Vacant(vacant) => {
-                let value = self.store.get(vacant.key())?;
-                let before = value.clone().map_or(Before::Absent, Before::Value);
-                vacant.insert(Slot { before, now: Now::Unchanged });
-                Ok(value)
-            }
-        }
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let at = self.load(key)?;
+        Ok(match (self.slots[at].now, &self.slots[at].before) {
+            (Now::Changed | Now::Summed(_), _) if mutant!(M60) => self.store.get(key)?,
+            (Now::Changed | Now::Summed(_), _) => self.batch.change(at).to_value(),
+            (Now::Unchanged, Before::Value(value)) => Some(value.clone()),
+            (Now::Unchanged, Before::Absent) => None,
+            (Now::Unchanged, Before::Sum(_)) => unreachable!("a slot with a sum was written"),
+        })
     }
 
     /// The same, but the store's answer is not remembered: for a row that is hardly read twice, and whose writer says what
     /// was there.
     pub(crate) fn peek(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        if self.slots.contains_key(key) { self.get(key.to_vec()) } else { self.store.get(key) }
+        if self.find(key).is_ok() { self.get(key) } else { self.store.get(key) }
     }
 
-    /// Sets a row. `before` says what the store holds; it counts only where the batch has not touched the
-    /// row yet.
-    pub(crate) fn put(&mut self, key: Vec<u8>, value: Bytes, before: Before) {
-        self.change(key, Now::Set(value, None), before);
-    }
-
-    /// Like [`Overlay::put`], where what the new row adds to the digest is known.
-    pub(crate) fn put_summed(&mut self, key: Vec<u8>, value: Bytes, sum: u128, before: Before) {
-        self.change(key, Now::Set(value, Some(sum)), before);
+    /// Sets a row, and returns what it adds to the digest.
+    pub(crate) fn put(&mut self, key: &[u8], value: &[&[u8]], before: Before) -> u128 {
+        let at = self.change(key, Some(value), before);
+        let sum = row_sum(key, self.batch.change(at).value.expect("it was just set"));
+        self.slots[at].now = Now::Summed(sum);
+        sum
     }
 
     /// Sets a row of which nothing is known but that the store may hold it.
-    pub(crate) fn replace(&mut self, key: Vec<u8>, value: Bytes) -> Result<(), StoreError> {
-        let before = match self.slots.contains_key(&key) {
-            true => Before::Absent,
-            false => self.store.get(&key)?.map_or(Before::Absent, Before::Value),
-        };
-        self.put(key, value, before);
+    pub(crate) fn replace(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        let at = self.load(key)?;
+        self.rewrite(at, Some(&[value]));
         Ok(())
     }
 
     /// Removes a row.
-    pub(crate) fn remove(&mut self, key: Vec<u8>, before: Before) {
-        self.change(key, Now::Removed, before);
+    pub(crate) fn remove(&mut self, key: &[u8], before: Before) {
+        self.change(key, None, before);
     }
 
-    fn change(&mut self, key: Vec<u8>, now: Now, before: Before) {
-        match self.slots.entry(key) {
-            Entry::Occupied(mut slot) => slot.get_mut().now = now,
-            Entry::Vacant(vacant) => {
-                vacant.insert(Slot { before, now });
-            }
-        }
+    /// `before` says what the store holds; it counts only where the batch has not touched the row yet.
+    fn change(&mut self, key: &[u8], value: Option<&[&[u8]]>, before: Before) -> usize {
+        let at = self.find(key).unwrap_or_else(|hash| self.touch(key, hash, before));
+        self.rewrite(at, value);
+        at
+    }
+
+    fn rewrite(&mut self, at: usize, value: Option<&[&[u8]]>) {
+        self.batch.rewrite(at, value);
+        self.slots[at].now = Now::Changed;
     }
 
     /// Up to `limit` rows of a range as the batch sees them.
-    pub(crate) fn scan(&self, range: &KeyRange, limit: usize) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
+    pub(crate) fn scan(
+        &mut self,
+        range: &KeyRange,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
+        let new = self.ordered.len()..self.slots.len();
+        self.ordered.extend(new.map(|at| (self.batch.change(at).key.to_vec(), at)));
         let end = range.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let changed = self.slots.range::<Vec<u8>, _>((Bound::Included(&range.start), end));
-        let mut changed = changed
-            .filter_map(|(key, slot)| match &slot.now {
-                Now::Unchanged => None,
-                Now::Set(value, _) => Some((key, Some(value))),
-                Now::Removed => Some((key, None)),
-            })
+        let touched = self.ordered.range::<Vec<u8>, _>((Bound::Included(&range.start), end));
+        let mut changed = touched
+            .filter(|&(_, &at)| self.slots[at].now != Now::Unchanged)
+            .map(|(key, &at)| (key, self.batch.change(at).to_value()))
             .peekable();
         let mut rows: Vec<(Vec<u8>, Bytes)> = Vec::new();
         self.store.scan(range, Order::Ascending, &mut |key, value| {
             while let Some((ours, now)) = changed.next_if(|(ours, _)| ours.as_slice() < key) {
-                rows.extend(now.map(|value| (ours.clone(), value.clone())));
+                rows.extend(now.map(|value| (ours.clone(), value)));
             }
             match changed.next_if(|(ours, _)| ours.as_slice() == key) {
-                Some((_, now)) => rows.extend(now.map(|value| (key.to_vec(), value.clone()))),
+                Some((_, now)) => rows.extend(now.map(|value| (key.to_vec(), value))),
                 None => rows.push((key.to_vec(), Bytes::copy_from_slice(value))),
             }
             if rows.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         if rows.len() < limit {
-            rows.extend(changed.filter_map(|(key, now)| now.map(|value| (key.clone(), value.clone()))));
+            rows.extend(changed.filter_map(|(key, now)| now.map(|value| (key.clone(), value))));
         }
         rows.truncate(limit);
         Ok(rows)
@@ -157,47 +182,84 @@ impl<'s, S: ReadView> Overlay<'s, S> {
 
     /// The changes as a batch for the store, and what they add to the digest.
     pub(crate) fn finish(self) -> (Batch, u128) {
-        let mut batch = Batch::with_capacity(self.slots.len() + 2);
-        let mut delta = 0_u128;
-        for (key, slot) in self.slots {
-            let (counted, before) = ((self.counts)(&key), slot.before);
-            let mut count = |after: u128| {
-                if counted {
-                    delta = delta.wrapping_sub(before.sum(&key)).wrapping_add(after);
-                }
-            };
-            match slot.now {
-                Now::Unchanged => {}
-                Now::Set(value, sum) => {
-                    if counted {
-                        count(sum.unwrap_or_else(|| row_sum(&key, &value)));
-                    }
-                    match before {
-                        Before::Absent => batch.insert(key, value),
-                        Before::Value(_) | Before::Sum(_) => batch.put(key, value),
-                    }
-                }
-                Now::Removed => {
-                    if !mutant!(M59) {
-                        count(0);
-                    }
-                    if !matches!(before, Before::Absent) {
-                        batch.remove(key);
-                    }
-                }
+        let Self { counts, mut batch, slots, .. } = self;
+        let (mut slots, mut delta) = (slots.iter(), 0_u128);
+        batch.retain(|change| {
+            let Slot { before, now, .. } = slots.next().expect("one for each change");
+            if *now == Now::Unchanged {
+                return false;
             }
-        }
+            if counts(change.key) && (change.value.is_some() || !mutant!(M59)) {
+                let after = match now {
+                    Now::Summed(sum) => *sum,
+                    _ => change.value.map_or(0, |value| row_sum(change.key, value)),
+                };
+                delta = delta.wrapping_sub(before.sum(change.key)).wrapping_add(after);
+            }
+            change.value.is_some() || change.before != Known::Absent
+        });
         (batch, delta)
     }
 }
 
 /// Rows that the digest does not count: what the store held there does not matter.
 impl<S: ReadView> Rows for Overlay<'_, S> {
-    fn add(&mut self, key: Vec<u8>, row: Bytes) {
-        self.put(key, row, Before::Absent);
+    fn add(&mut self, key: &[u8], row: &[&[u8]]) {
+        self.change(key, Some(row), Before::Absent);
     }
 
-    fn set(&mut self, key: Vec<u8>, row: Bytes, is_new: bool) {
-        self.put(key, row, if is_new { Before::Absent } else { Before::Sum(0) });
+    fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool) {
+        self.change(key, Some(row), if is_new { Before::Absent } else { Before::Sum(0) });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+    use crate::storage::graph_store::{GraphStore as _, MemoryStore};
+
+    proptest! {
+        /// With values that lie in the batch and larger ones, and scans between the changes.
+        #[test]
+        fn it_is_an_ordered_map_whose_digest_is_that_of_its_rows(
+            batches in vec(vec((0_u8..6, 0_u8..24, 0_usize..700), 0..60), 1..5),
+        ) {
+            let (store, mut twin, mut digest) = (MemoryStore::new(), BTreeMap::new(), 0_u128);
+            for steps in batches {
+                let mut overlay = Overlay::new(&store, |_| true, 0);
+                for (step, id, length) in steps {
+                    let (key, value) = (vec![0, 0, 0, 1, id], Bytes::from(vec![id ^ step; length]));
+                    let before = Before::of(twin.get(&key).cloned());
+                    match step {
+                        0 => prop_assert_eq!(overlay.get(&key)?, twin.get(&key).cloned()),
+                        1 => prop_assert_eq!(overlay.peek(&key)?, twin.get(&key).cloned()),
+                        2 => {
+                            overlay.put(&key, &[&value[..length / 2], &value[length / 2..]], before);
+                            twin.insert(key, value);
+                        }
+                        3 => {
+                            overlay.replace(&key, &value)?;
+                            twin.insert(key, value);
+                        }
+                        4 => {
+                            overlay.remove(&key, before);
+                            twin.remove(&key);
+                        }
+                        _ => {
+                            let rows: Vec<_> = twin.clone().split_off(&key).into_iter().take(length % 9).collect();
+                            prop_assert_eq!(overlay.scan(&KeyRange { start: key, end: None }, length % 9)?, rows);
+                        }
+                    }
+                }
+                let (batch, delta) = overlay.finish();
+                store.commit(batch)?;
+                digest = digest.wrapping_add(delta);
+                prop_assert_eq!(digest, twin.iter().map(|(key, row)| row_sum(key, row)).fold(0, u128::wrapping_add));
+                let stored = Overlay::new(&store, |_| true, 0).scan(&KeyRange::prefix(&[]), usize::MAX)?;
+                prop_assert_eq!(stored, Vec::from_iter(twin.clone()));
+            }
+        }
     }
 }

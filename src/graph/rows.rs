@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes};
 use crate::{
     graph::{Cid, Generation, Kind},
     raft::{GroupId, Index, Position, Term},
-    storage::graph_store::{ReadView, StoreError},
+    storage::graph_store::{Batch, Known, ReadView, StoreError},
     txn::Timestamp,
 };
 
@@ -72,6 +72,24 @@ pub(crate) fn key(group: GroupId, table: u8, parts: &[&[u8]]) -> Vec<u8> {
     key
 }
 
+/// Like [`key`], for the tables whose keys all have one length.
+#[inline]
+pub(crate) fn fixed_key<const N: usize>(group: GroupId, table: u8, parts: &[&[u8]]) -> [u8; N] {
+    let mut key = [0; N];
+    let mut rest = &mut key[..];
+    rest.put_u32(group.0);
+    rest.put_u8(table);
+    parts.iter().for_each(|part| rest.put_slice(part));
+    assert!(rest.is_empty(), "the parts fill the key");
+    key
+}
+
+/// The key of a row by a CID alone.
+#[inline]
+pub(crate) fn cid_key(group: GroupId, table: u8, cid: Cid) -> [u8; KEY_PREFIX + 32] {
+    fixed_key(group, table, &[cid.digest()])
+}
+
 /// The table of a row.
 pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
     key.get(KEY_PREFIX - 1).copied()
@@ -90,11 +108,11 @@ pub fn group_prefix(group: GroupId) -> [u8; 4] {
 
 /// What a label adds to an edge's key: its length first, so that no label is a prefix of another.
 pub(crate) fn label_part(label: &str) -> Vec<u8> {
-    let length = u16::try_from(label.len()).expect("labels are bounded");
-    let mut part = Vec::with_capacity(2 + label.len());
-    part.extend_from_slice(&length.to_be_bytes());
-    part.extend_from_slice(label.as_bytes());
-    part
+    [&label_length(label), label.as_bytes()].concat()
+}
+
+fn label_length(label: &str) -> [u8; 2] {
+    u16::try_from(label.len()).expect("labels are bounded").to_be_bytes()
 }
 
 /// The row that says up to where a group's state has come.
@@ -118,12 +136,22 @@ impl Applied {
     /// Its value.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(33);
-        out.push(Self::FORMAT);
-        out.extend_from_slice(&self.position.index.0.to_le_bytes());
-        out.extend_from_slice(&self.position.term.0.to_le_bytes());
-        out.extend_from_slice(&self.digest.to_le_bytes());
-        out.into()
+        Bytes::copy_from_slice(&self.row())
+    }
+
+    /// Adds it to a batch.
+    pub(crate) fn write(&self, group: GroupId, batch: &mut Batch) {
+        batch.write(&fixed_key::<KEY_PREFIX>(group, APPLIED, &[]), &[&self.row()], Known::Nothing);
+    }
+
+    fn row(&self) -> [u8; 33] {
+        let mut row = [0; 33];
+        let mut out = &mut row[..];
+        out.put_u8(Self::FORMAT);
+        out.put_u64_le(self.position.index.0);
+        out.put_u64_le(self.position.term.0);
+        out.put_u128_le(self.digest);
+        row
     }
 
     /// Reads it back.
@@ -162,7 +190,7 @@ pub(crate) struct FarEnd {
 }
 
 impl FarEnd {
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+    pub(crate) fn put(&self, out: &mut impl BufMut) {
         out.put_slice(self.node.digest());
         out.put_u64_le(self.source_generation.0);
         out.put_u64_le(self.target_generation.0);
@@ -196,6 +224,9 @@ pub(crate) struct Head {
     /// The key in the first block of a node that has later ones.
     pub(crate) key: Option<String>,
 }
+
+/// A head with everything, up to the text of its key.
+pub(crate) const HEAD_BYTES_MAX: usize = 17 + 48 + 40 + 4;
 
 const DELETED: u8 = 1;
 const HAS_TARGET: u8 = 2;
@@ -236,15 +267,10 @@ impl Head {
         (!self.deleted).then_some(self.generation)
     }
 
-    /// The row with its block.
-    pub(crate) fn encode(&self, block: &[u8]) -> Bytes {
+    /// The row with its block, in parts.
+    pub(crate) fn row<'r>(&'r self, block: &'r [u8], room: &'r mut [u8; HEAD_BYTES_MAX]) -> [&'r [u8]; 3] {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        // With room to spare it would take a second allocation to be shared.
-        let bytes = self.number.map_or(9, |_| 17)
-            + self.target.map_or(0, |_| 48)
-            + self.version.map_or(0, |_| 40)
-            + self.key.as_ref().map_or(0, |key| 4 + key.len());
-        let mut out = Vec::with_capacity(bytes + block.len());
+        let mut out = &mut room[..];
         out.put_u8(
             flag(self.deleted, DELETED)
                 | flag(self.target.is_some(), HAS_TARGET)
@@ -265,10 +291,9 @@ impl Head {
         }
         if let Some(key) = &self.key {
             out.put_u32_le(u32::try_from(key.len()).expect("keys are bounded"));
-            out.put_slice(key.as_bytes());
         }
-        out.put_slice(block);
-        out.into()
+        let bytes = HEAD_BYTES_MAX - out.len();
+        [&room[..bytes], self.key.as_deref().unwrap_or_default().as_bytes(), block]
     }
 
     /// What a row says, and its block.
@@ -311,11 +336,11 @@ pub(crate) fn node_key(group: GroupId, node: Cid) -> Vec<u8> {
 }
 
 pub(crate) fn out_key(group: GroupId, source: Cid, label: &str, edge: Cid) -> Vec<u8> {
-    key(group, OUT, &[source.digest(), &label_part(label), edge.digest()])
+    key(group, OUT, &[source.digest(), &label_length(label), label.as_bytes(), edge.digest()])
 }
 
 pub(crate) fn in_key(group: GroupId, target: Cid, label: &str, edge: Cid) -> Vec<u8> {
-    key(group, IN, &[target.digest(), &label_part(label), edge.digest()])
+    key(group, IN, &[target.digest(), &label_length(label), label.as_bytes(), edge.digest()])
 }
 
 /// The near node, the label and the edge of a key by node, label and edge.
@@ -337,11 +362,12 @@ pub(crate) fn parse_node_key(key: &[u8]) -> Result<Cid, StoreError> {
 }
 
 /// A row [`IN`]: the edge's source, and whether the edge is deleted.
-pub(crate) fn in_row(source: &FarEnd, deleted: bool) -> Bytes {
-    let mut out = Vec::with_capacity(49);
+pub(crate) fn in_row(source: &FarEnd, deleted: bool) -> [u8; 49] {
+    let mut row = [0; 49];
+    let mut out = &mut row[..];
     source.put(&mut out);
-    out.push(u8::from(deleted));
-    out.into()
+    out.put_u8(deleted.into());
+    row
 }
 
 pub(crate) fn parse_in_row(row: &[u8]) -> Result<(FarEnd, bool), StoreError> {
@@ -356,8 +382,8 @@ pub(crate) fn edge_key(group: GroupId, edge: Cid) -> Vec<u8> {
     key(group, EDGE, &[edge.digest()])
 }
 
-pub(crate) fn edge_row(source: Cid, label: &str) -> Bytes {
-    [source.digest().as_slice(), label.as_bytes()].concat().into()
+pub(crate) fn edge_row<'r>(source: &'r Cid, label: &'r str) -> [&'r [u8]; 2] {
+    [source.digest(), label.as_bytes()]
 }
 
 /// The key of an edge's row in [`OUT`], by what its row in [`EDGE`] says.
@@ -389,12 +415,6 @@ pub(crate) fn put_history_row(out: &mut Vec<u8>, number: Option<Timestamp>, bloc
         }
     }
     out.extend_from_slice(block);
-}
-
-pub(crate) fn history_row(number: Option<Timestamp>, block: &[u8]) -> Bytes {
-    let mut row = Vec::with_capacity(9 + block.len());
-    put_history_row(&mut row, number, block);
-    row.into()
 }
 
 /// The number that a version has of its own, and its block.

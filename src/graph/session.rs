@@ -49,12 +49,13 @@ const SWEEP_OUTCOMES: usize = 256;
 const CACHED_IDS_MAX: usize = 64 << 10;
 
 /// Sixteen bytes of BLAKE3 of the client's id: keys of one length, whatever a client calls itself.
-type ClientKey = [u8; 16];
+/// Read as big-endian, so that they sort like their rows.
+type ClientKey = u128;
 
 fn client_key(client_id: &str) -> ClientKey {
-    let mut key = ClientKey::default();
-    key.copy_from_slice(&blake3::hash(client_id.as_bytes()).as_bytes()[..16]);
-    key
+    u128::from_be_bytes(
+        *blake3::hash(client_id.as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes"),
+    )
 }
 
 /// Figures of all sessions of a group, in one row.
@@ -80,7 +81,7 @@ impl Counters {
         let mut out = Vec::with_capacity(32);
         out.extend_from_slice(&self.sessions.to_le_bytes());
         out.extend_from_slice(&self.swept_at.to_le_bytes());
-        out.extend_from_slice(&self.cursor);
+        out.extend_from_slice(&self.cursor.to_be_bytes());
         out.into()
     }
 
@@ -91,7 +92,7 @@ impl Counters {
             Some(Self {
                 sessions: u64::from_le_bytes(*sessions),
                 swept_at: u64::from_le_bytes(*swept_at),
-                cursor: cursor.try_into().ok()?,
+                cursor: u128::from_be_bytes(cursor.try_into().ok()?),
             })
         };
         parse().ok_or(StoreError::Damaged("a group's counters"))
@@ -109,13 +110,10 @@ struct SessionRow {
 }
 
 impl SessionRow {
-    fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(20 + self.client_id.len());
-        out.extend_from_slice(&self.open_from.to_le_bytes());
-        out.extend_from_slice(&self.last_used.0.to_le_bytes());
-        out.extend_from_slice(&self.outcomes.to_le_bytes());
-        out.extend_from_slice(self.client_id.as_bytes());
-        out.into()
+    /// Shows it in parts.
+    fn encode<T>(&self, take: impl FnOnce(&[&[u8]]) -> T) -> T {
+        let (open_from, last_used) = (self.open_from.to_le_bytes(), self.last_used.0.to_le_bytes());
+        take(&[&open_from, &last_used, &self.outcomes.to_le_bytes(), self.client_id.as_bytes()])
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
@@ -137,7 +135,8 @@ impl SessionRow {
 /// The row of a session that has lost some outcomes.
 pub(super) fn row_without(row: &[u8], lost: u32) -> Result<Bytes, StoreError> {
     let row = SessionRow::decode(row)?;
-    Ok(SessionRow { outcomes: row.outcomes.saturating_sub(lost), ..row }.encode())
+    Ok(SessionRow { outcomes: row.outcomes.saturating_sub(lost), ..row }
+        .encode(|parts| parts.concat().into()))
 }
 
 /// A remembered request: its id and what its outcome's row adds to the digest.
@@ -161,22 +160,22 @@ struct Session {
 }
 
 /// A request without its operation.
-pub(crate) struct Request {
+pub(crate) struct Request<'r> {
     client: ClientKey,
-    pub(super) client_id: String,
+    client_id: &'r str,
     request_id: RequestId,
     acked_below: RequestId,
     print: Fingerprint,
 }
 
-impl Request {
+impl<'r> Request<'r> {
     pub(crate) fn new(
-        client_id: String,
+        client_id: &'r str,
         request_id: RequestId,
         acked_below: RequestId,
         print: Fingerprint,
     ) -> Self {
-        Self { client: client_key(&client_id), client_id, request_id, acked_below, print }
+        Self { client: client_key(client_id), client_id, request_id, acked_below, print }
     }
 }
 
@@ -224,16 +223,16 @@ impl Sessions {
     }
 
     /// Like [`Request::new`], without hashing the name of one client again and again.
-    pub(crate) fn request(
+    pub(crate) fn request<'r>(
         &mut self,
-        client_id: String,
+        client_id: &'r str,
         request_id: RequestId,
         acked_below: RequestId,
         print: Fingerprint,
-    ) -> Request {
+    ) -> Request<'r> {
         if self.last.0 != client_id {
-            self.last.0.clone_from(&client_id);
-            self.last.1 = client_key(&client_id);
+            client_id.clone_into(&mut self.last.0);
+            self.last.1 = client_key(client_id);
         }
         Request { client: self.last.1, client_id, request_id, acked_below, print }
     }
@@ -255,7 +254,7 @@ impl Sessions {
     pub(crate) fn admit<S: ReadView>(
         &mut self,
         overlay: &mut Overlay<'_, S>,
-        request: &Request,
+        request: &Request<'_>,
         index: Index,
     ) -> Result<Admission, StoreError> {
         let client = request.client;
@@ -263,7 +262,7 @@ impl Sessions {
             if self.counters.sessions >= CLIENTS_MAX {
                 return Ok(Admission::Answer(Err(GraphError::TooManyClients)));
             }
-            self.create(overlay, client, &request.client_id)?;
+            self.create(overlay, client, request.client_id)?;
         }
         let group = self.group;
         let session = self.session(client);
@@ -278,7 +277,7 @@ impl Sessions {
             return Ok(Admission::New);
         }
         if remembered {
-            let row = overlay.get(outcome_key(group, client, id))?;
+            let row = overlay.get(&outcome_key(group, client, id))?;
             return recall(row, &request.print).map(Admission::Answer);
         }
         Ok(Admission::Answer(Err(GraphError::SessionExpired)))
@@ -288,7 +287,7 @@ impl Sessions {
     pub(crate) fn remember<S: ReadView>(
         &mut self,
         overlay: &mut Overlay<'_, S>,
-        request: &Request,
+        request: &Request<'_>,
         index: Index,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
@@ -372,12 +371,12 @@ impl Sessions {
         }
         self.save(overlay);
         let range = KeyRange::prefix(&key(self.group, SESSION, &[]));
-        let range = range.after(&key(self.group, SESSION, &[&cursor]));
+        let range = range.after(&session_key(self.group, cursor));
         let rows = overlay.scan(&range, SWEEP_SESSIONS as usize)?;
         let session = |(key, row): (Vec<u8>, Bytes)| {
             let row = SessionRow::decode(&row)?;
             let client = key[KEY_PREFIX..].try_into().map_err(|_| StoreError::Damaged("a session's key"))?;
-            Ok((client, Glance { last_used: row.last_used, is_stub: row.outcomes == 0 }))
+            Ok((u128::from_be_bytes(client), Glance { last_used: row.last_used, is_stub: row.outcomes == 0 }))
         };
         rows.into_iter().map(session).collect()
     }
@@ -413,7 +412,7 @@ impl Sessions {
         }
         let saved = self.cache.remove(&client).and_then(|session| session.saved);
         self.changed.retain(|changed| *changed != client);
-        overlay.remove(key(self.group, SESSION, &[&client]), saved.map_or(Before::Absent, Before::Sum));
+        overlay.remove(&session_key(self.group, client), saved.map_or(Before::Absent, Before::Sum));
         self.counters.sessions -= 1;
         Ok(())
     }
@@ -427,14 +426,14 @@ impl Sessions {
         if self.cache.contains_key(&client) {
             return Ok(true);
         }
-        let row_key = key(self.group, SESSION, &[&client]);
-        let row = overlay.get(row_key.clone())?;
+        let row_key = session_key(self.group, client);
+        let row = overlay.get(&row_key)?;
         let Some(row) = row.filter(|_| !mutant!(M55)) else {
             return Ok(false);
         };
         let saved = Some(row_sum(&row_key, &row));
         let row = SessionRow::decode(&row)?;
-        let range = KeyRange::prefix(&key(self.group, OUTCOME, &[&client]));
+        let range = KeyRange::prefix(&key(self.group, OUTCOME, &[&client.to_be_bytes()]));
         // One more than there may be, so that a disagreement shows.
         let outcomes = overlay.scan(&range, row.outcomes as usize + 1)?;
         if outcomes.len() != row.outcomes as usize {
@@ -467,7 +466,7 @@ impl Sessions {
     }
 
     fn store_counters<S: ReadView>(&self, overlay: &mut Overlay<'_, S>) -> Result<(), StoreError> {
-        overlay.replace(Counters::key(self.group), self.counters.encode())
+        overlay.replace(&Counters::key(self.group), &self.counters.encode())
     }
 
     fn session(&mut self, client: ClientKey) -> &mut Session {
@@ -489,18 +488,16 @@ impl Session {
         &mut self,
         group: GroupId,
         overlay: &mut Overlay<'_, S>,
-        request: &Request,
+        request: &Request<'_>,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         let id = request.request_id.0;
         let at = self.position(id).expect_err("a request is executed only while it is not remembered");
         let key = outcome_key(group, self.client, id);
-        let mut value = Vec::with_capacity(16 + 13 + 73);
-        value.extend_from_slice(&request.print);
-        encode(&mut value);
-        let sum = row_sum(&key, &value);
+        let mut outcome = Vec::with_capacity(13 + 73);
+        encode(&mut outcome);
+        let sum = overlay.put(&key, &[&request.print, &outcome], Before::Absent);
         self.window.insert(at, Remembered { id, sum });
-        overlay.put_summed(key, value.into(), sum, Before::Absent);
     }
 
     fn forget_below<S: ReadView>(&mut self, group: GroupId, overlay: &mut Overlay<'_, S>, bound: RequestId) {
@@ -520,22 +517,24 @@ impl Session {
     fn forget_smallest<S: ReadView>(&mut self, group: GroupId, overlay: &mut Overlay<'_, S>) {
         if let Some(Remembered { id, sum }) = self.window.pop_front() {
             self.close_below(id.saturating_add(1));
-            overlay.remove(outcome_key(group, self.client, id), Before::Sum(sum));
+            overlay.remove(&outcome_key(group, self.client, id), Before::Sum(sum));
         }
     }
 
     fn save<S: ReadView>(&mut self, group: GroupId, overlay: &mut Overlay<'_, S>) {
         self.row.outcomes = u32::try_from(self.window.len()).expect("a window is bounded");
-        let (key, value) = (key(group, SESSION, &[&self.client]), self.row.encode());
-        let sum = row_sum(&key, &value);
         let before = self.saved.map_or(Before::Absent, Before::Sum);
-        overlay.put_summed(key, value, sum, before);
+        let sum = self.row.encode(|row| overlay.put(&session_key(group, self.client), row, before));
         (self.saved, self.changed) = (Some(sum), false);
     }
 }
 
-fn outcome_key(group: GroupId, client: ClientKey, id: u64) -> Vec<u8> {
-    rows::key(group, OUTCOME, &[&client, &id.to_be_bytes()])
+fn session_key(group: GroupId, client: ClientKey) -> [u8; KEY_PREFIX + 16] {
+    rows::fixed_key(group, SESSION, &[&client.to_be_bytes()])
+}
+
+fn outcome_key(group: GroupId, client: ClientKey, id: u64) -> [u8; KEY_PREFIX + 24] {
+    rows::fixed_key(group, OUTCOME, &[&client.to_be_bytes(), &id.to_be_bytes()])
 }
 
 fn recall(row: Option<Bytes>, print: &Fingerprint) -> Result<Result<Bytes, GraphError>, StoreError> {

@@ -251,7 +251,7 @@ fn inspect_all(
                 level = level::parse(&value).ok_or(unknown)?;
             }
             if version == OF_CONTENT {
-                take(&mut builder, item, value, &mut Unwritten)?;
+                take(&mut builder, &item, &value, &mut Unwritten)?;
             }
         }
         Ok(())
@@ -300,7 +300,7 @@ pub(crate) fn import_cut<S: GraphStore>(
             match version {
                 OF_CONTENT => {
                     if let Some(value) = cut.keep(&key, value)? {
-                        take(&mut builder, key, value, &mut batch)?;
+                        take(&mut builder, &key, &value, &mut batch)?;
                     }
                 }
                 _ => batch.put(key, value),
@@ -370,13 +370,13 @@ fn finish<S: GraphStore>(store: &S, header: &SnapshotHeader, mut batch: Batch) -
 }
 
 /// Takes an item of a graph's contents.
-fn take(builder: &mut Builder, key: Vec<u8>, value: Bytes, rows: &mut impl Rows) -> Result<(), ImportError> {
-    let Some((entity, index)) = content::split_key(&key) else {
-        builder.sums.add(row_sum(&key, &value));
-        rows.add(key, value);
+fn take(builder: &mut Builder, key: &[u8], value: &Bytes, rows: &mut impl Rows) -> Result<(), ImportError> {
+    let Some((entity, index)) = content::split_key(key) else {
+        builder.sums.add(row_sum(key, value));
+        rows.add(key, &[value]);
         return Ok(());
     };
-    builder.take_row(entity, index, &value, rows).map_err(|error| match error {
+    builder.take_row(entity, index, value, rows).map_err(|error| match error {
         StoreError::Damaged(what) => ImportError::Damaged(what),
         error => error.into(),
     })
@@ -393,9 +393,9 @@ pub(crate) fn item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
 struct Unwritten;
 
 impl Rows for Unwritten {
-    fn add(&mut self, _: Vec<u8>, _: Bytes) {}
+    fn add(&mut self, _: &[u8], _: &[&[u8]]) {}
 
-    fn set(&mut self, _: Vec<u8>, _: Bytes, _: bool) {}
+    fn set(&mut self, _: &[u8], _: &[&[u8]], _: bool) {}
 }
 
 type Item = (Vec<u8>, Bytes);

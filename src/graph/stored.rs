@@ -15,24 +15,24 @@ use crate::{
         rows::{self, FarEnd, Head, When},
     },
     raft::{GroupId, Index},
-    storage::graph_store::{Batch, KeyRange, Order, ReadView, StoreError},
+    storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError},
 };
 
-/// Where rows go.
+/// Where rows go, each in parts.
 pub(crate) trait Rows {
     /// A row that is not there, and does not change from then on.
-    fn add(&mut self, key: Vec<u8>, row: Bytes);
+    fn add(&mut self, key: &[u8], row: &[&[u8]]);
     /// A row that later versions replace, as this one may do.
-    fn set(&mut self, key: Vec<u8>, row: Bytes, is_new: bool);
+    fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool);
 }
 
 impl Rows for Batch {
-    fn add(&mut self, key: Vec<u8>, row: Bytes) {
-        self.insert(key, row);
+    fn add(&mut self, key: &[u8], row: &[&[u8]]) {
+        self.write(key, row, Known::Absent);
     }
 
-    fn set(&mut self, key: Vec<u8>, row: Bytes, _: bool) {
-        self.put(key, row);
+    fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
+        self.write(key, row, Known::Nothing);
     }
 }
 
@@ -121,8 +121,8 @@ impl Stored {
         identity: Cid,
         mut get: impl FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>,
     ) -> Result<Option<Self>, StoreError> {
-        let key = rows::node_key(group, identity);
-        get(&key)?.map(|row| Self::of_row(identity, key, &row)).transpose()
+        let key = rows::cid_key(group, rows::NODE, identity);
+        get(&key)?.map(|row| Self::of_row(identity, key.to_vec(), &row)).transpose()
     }
 
     /// An edge, likewise.
@@ -187,16 +187,27 @@ impl Stored {
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) -> Self {
-        let head = Head::first(when, None);
-        let stored = Self { identity, key: rows::node_key(group, identity), head, block };
-        stored.begin(rows, sums);
-        if let Ok(Some(key)) = NodeBlock::key_of(&stored.block) {
-            rows.add(keys::row_key(group, key, identity), Bytes::new());
+        Self::write_node(group, identity, &block, when, rows, sums);
+        Self { identity, key: rows::node_key(group, identity), head: Head::first(when, None), block }
+    }
+
+    /// The same, for whoever has nothing more to do with it.
+    pub(crate) fn write_node(
+        group: GroupId,
+        identity: Cid,
+        block: &[u8],
+        when: When,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) {
+        let key = rows::cid_key(group, rows::NODE, identity);
+        Self::begin(identity, &key, &Head::first(when, None), block, rows, sums);
+        if let Ok(Some(key)) = NodeBlock::key_of(block) {
+            rows.add(&keys::row_key(group, key, identity), &[]);
         }
-        for key in index::keys(group, identity, &stored.block) {
-            rows.set(key, Bytes::new(), true);
+        for key in index::keys(group, identity, block) {
+            rows.set(&key, &[], true);
         }
-        stored
     }
 
     /// Writes a new edge.
@@ -216,18 +227,20 @@ impl Stored {
         };
         let head = Head::first(when, Some(target));
         let key = rows::out_key(group, edge.source, &edge.label, identity);
-        let stored = Self { identity, key, head, block };
-        rows.add(rows::edge_key(group, identity), rows::edge_row(edge.source, &edge.label));
-        let source = FarEnd { node: edge.source, ..target };
-        rows.set(rows::in_key(group, edge.target, &edge.label, identity), rows::in_row(&source, false), true);
-        stored.begin(rows, sums);
-        stored
+        rows.add(&rows::cid_key(group, rows::EDGE, identity), &rows::edge_row(&edge.source, &edge.label));
+        let source = rows::in_row(&FarEnd { node: edge.source, ..target }, false);
+        rows.set(&rows::in_key(group, edge.target, &edge.label, identity), &[&source], true);
+        Self::begin(identity, &key, &head, &block, rows, sums);
+        Self { identity, key, head, block }
     }
 
-    fn begin(&self, rows: &mut impl Rows, sums: &mut Sums) {
-        rows.set(self.key.clone(), self.head.encode(&self.block), true);
-        sums.content = sums.content.wrapping_add(version_sum(self.identity, self.head.when()));
-        sums.add_released(|| released::sum_of_first(self));
+    fn begin(identity: Cid, key: &[u8], head: &Head, block: &[u8], rows: &mut impl Rows, sums: &mut Sums) {
+        rows.set(key, &head.row(block, &mut [0; _]), true);
+        sums.content = sums.content.wrapping_add(version_sum(identity, head.when()));
+        sums.add_released(|| {
+            let (key, head, block) = (key.to_vec(), head.clone(), Bytes::copy_from_slice(block));
+            released::sum_of_first(&Self { identity, key, head, block })
+        });
     }
 
     /// Writes a later version. Both blocks must be sound.
@@ -243,9 +256,10 @@ impl Stored {
         sums: &mut Sums,
     ) -> Result<(), StoreError> {
         let Next { version, generation, deleted, when } = next;
-        let old = rows::history_row(self.head.number, &self.block);
-        rows.add(rows::history_key(&self.key, self.head.index), old);
-        rows.add(rows::version_key(group, version), rows::version_row(&self.key, when.index));
+        let mut old = Vec::new();
+        rows::put_history_row(&mut old, self.head.number, &[]);
+        rows.add(&rows::history_key(&self.key, self.head.index), &[&old, &self.block]);
+        rows.add(&rows::version_key(group, version), &[&rows::version_row(&self.key, when.index)]);
         if self.head.version.is_none() && self.head.kind() == Kind::Node {
             let key =
                 NodeBlock::key_of(&self.block).map_err(|_| StoreError::Damaged("a node's first block"))?;
@@ -256,7 +270,7 @@ impl Stored {
                 (index::keys(group, self.identity, &self.block), index::keys(group, self.identity, &block));
             for key in finds.difference(&found) {
                 // It may be there from an earlier version.
-                rows.set(key.clone(), Bytes::new(), false);
+                rows.set(key, &[], false);
             }
         }
         let before = self.head.clone();
@@ -264,17 +278,21 @@ impl Stored {
         self.head.deleted = deleted;
         (self.head.index, self.head.number) = (when.index, when.number);
         self.block = block;
-        rows.set(self.key.clone(), self.head.encode(&self.block), false);
+        rows.set(&self.key, &self.head.row(&self.block, &mut [0; _]), false);
         match self.head.target {
             _ if before.deleted == deleted => {}
             Some(target) => {
                 let (node, label, _) = rows::parse_edge_key(&self.key)?;
                 let key = rows::in_key(group, target.node, label, self.identity);
-                rows.set(key, rows::in_row(&FarEnd { node, ..target }, deleted), false);
+                rows.set(&key, &[&rows::in_row(&FarEnd { node, ..target }, deleted)], false);
             }
             None => {
                 let is_new = deleted && generation == Generation::FIRST;
-                rows.set(rows::ended_key(group, self.identity), rows::ended_row(self.head.living()), is_new);
+                rows.set(
+                    &rows::ended_key(group, self.identity),
+                    &[&rows::ended_row(self.head.living())],
+                    is_new,
+                );
             }
         }
         sums.content = sums.content.wrapping_add(version_sum(version, when));

@@ -174,7 +174,7 @@ pub fn entry_bytes(client_id: &str, request_id: RequestId, acked_below: RequestI
 
 /// An entry as the log has it, and its session, which only one that raises the clock lacks. Nothing where it is none that may
 /// be applied.
-pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request>, Entry)> {
+pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request<'_>>, Entry)> {
     let (client_id, request_id, acked_below, body) = command::split_session(KIND_TRANSACTION, payload)?;
     let entry: Entry = exactly(body)?;
     if client_id.is_empty() {
@@ -194,7 +194,7 @@ pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request>,
         && writes.iter().all(|write| write.place.is_sound(group) && is_of(write));
     let mut print = Fingerprint::default();
     print.copy_from_slice(&blake3::hash(body).as_bytes()[..16]);
-    is_sound.then(|| (Some(Request::new(client_id.to_owned(), request_id, acked_below, print)), entry))
+    is_sound.then(|| (Some(Request::new(client_id, request_id, acked_below, print)), entry))
 }
 
 /// Whether blocks can be those of the entity there.
@@ -404,13 +404,13 @@ impl<S: ReadView> Applying<'_, S> {
             return Ok(None);
         }
         let intent = rows::key(self.group, INTENT, &[&row[KEY_PREFIX - 1..]]);
-        let found = self.overlay.get(intent)?;
+        let found = self.overlay.get(&intent)?;
         found.map(|row| Intent::parse(&row).map(|intent| intent.holder)).transpose()
     }
 
     fn current(&mut self, place: &Place) -> Result<Option<Stored>, StoreError> {
         let identity = damaged(place.identity())?;
-        Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key.to_vec()))
+        Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
     }
 
     /// Writes the version that a new entity has got from the transaction that has made it.
@@ -422,8 +422,8 @@ impl<S: ReadView> Applying<'_, S> {
     }
 
     /// Removes a row that is there.
-    fn take(&mut self, key: Vec<u8>) -> Result<Option<Bytes>, StoreError> {
-        let row = self.overlay.get(key.clone())?;
+    fn take(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let row = self.overlay.get(key)?;
         if let Some(row) = &row {
             self.overlay.remove(key, Before::Value(row.clone()));
         }
@@ -443,7 +443,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
     fn set_clock(&mut self, to: Timestamp) -> Result<(), StoreError> {
         self.clock = to;
         let key = rows::key(self.group, CLOCK, &[&self.index.0.to_be_bytes()]);
-        self.overlay.replace(key, Bytes::copy_from_slice(&to.0.to_le_bytes()))
+        self.overlay.replace(&key, &to.0.to_le_bytes())
     }
 
     fn holder(&mut self, write: &Write) -> Result<Option<Holder>, StoreError> {
@@ -505,20 +505,20 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
     fn lock(&mut self, write: Write, holder: Holder) -> Result<(), StoreError> {
         let Write { place, block, then } = write;
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
-        self.overlay.replace(held, Bytes::new())?;
+        self.overlay.replace(&held, &[])?;
         let intent = Intent { holder, since: self.index.0, block, then };
         let intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
         let key = rows::key(self.group, INTENT, &[&place.0]);
-        *self.locked += u64::from(self.overlay.get(key.clone())?.is_none());
-        self.overlay.replace(key, intent.into())
+        *self.locked += u64::from(self.overlay.get(&key)?.is_none());
+        self.overlay.replace(&key, &intent)
     }
 
     fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<(), StoreError> {
         let prefix = rows::key(self.group, HELD, &[&attempt_part(attempt)]);
         for (key, _) in self.overlay.scan(&KeyRange::prefix(&prefix), usize::MAX)? {
             let place = Place(key[prefix.len()..].to_vec());
-            self.take(key)?;
-            let intent = self.take(rows::key(self.group, INTENT, &[&place.0]))?;
+            self.take(&key)?;
+            let intent = self.take(&rows::key(self.group, INTENT, &[&place.0]))?;
             let Intent { block, then, .. } = Intent::parse(&damaged(intent)?)?;
             *self.locked -= 1;
             if let Some(at) = decision {
@@ -529,7 +529,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
     }
 
     fn record(&mut self, attempt: Attempt) -> Result<Option<Record>, StoreError> {
-        let row = self.overlay.get(rows::key(self.group, RECORD, &[&attempt_part(attempt)]))?;
+        let row = self.overlay.get(&rows::key(self.group, RECORD, &[&attempt_part(attempt)]))?;
         row.map(|row| damaged(exactly(&row))).transpose()
     }
 
@@ -538,9 +538,9 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         match record {
             Some(record) => {
                 let row = postcard::to_allocvec(&record).expect("plain data always encodes");
-                self.overlay.replace(key, row.into())
+                self.overlay.replace(&key, &row)
             }
-            None => self.take(key).map(drop),
+            None => self.take(&key).map(drop),
         }
     }
 }

@@ -261,11 +261,15 @@ impl Post {
     }
 
     /// Notes a batch. Returns the intents that it removes.
-    fn pass(&mut self, group: GroupId, changes: &[Change]) -> BTreeSet<Vec<u8>> {
+    fn pass<'b>(
+        &mut self,
+        group: GroupId,
+        changes: impl Iterator<Item = Change<'b>> + Clone,
+    ) -> BTreeSet<Vec<u8>> {
         self.under_way += 1;
         let is_of_transaction =
-            |change: &Change| matches!(rows::table_of(&change.key), Some(INTENT | RECORD));
-        self.lockings += u64::from(changes.iter().any(is_of_transaction));
+            |change: Change<'_>| matches!(rows::table_of(change.key), Some(INTENT | RECORD));
+        self.lockings += u64::from(changes.clone().any(is_of_transaction));
         let unlocked = self.watch.as_mut().and_then(|watch| watch.note(group, changes));
         if unlocked.is_none() {
             self.watch = None;
@@ -276,9 +280,13 @@ impl Post {
 
 impl Watch {
     /// `None`: the batch is not that of the log's next entries, and the watch is worth nothing any more.
-    fn note(&mut self, group: GroupId, changes: &[Change]) -> Option<BTreeSet<Vec<u8>>> {
-        let applied = changes.iter().rfind(|change| rows::table_of(&change.key) == Some(APPLIED))?;
-        self.journal.advance(Applied::decode(applied.value.as_ref()?).ok()?.position.index)?;
+    fn note<'b>(
+        &mut self,
+        group: GroupId,
+        changes: impl Iterator<Item = Change<'b>> + Clone,
+    ) -> Option<BTreeSet<Vec<u8>>> {
+        let applied = changes.clone().filter(|change| rows::table_of(change.key) == Some(APPLIED)).last()?;
+        self.journal.advance(Applied::decode(applied.value?).ok()?.position.index)?;
         let mut unlocked = BTreeSet::new();
         for Change { key, value, .. } in changes {
             match (rows::table_of(key)?, value) {
@@ -288,9 +296,9 @@ impl Watch {
                 }
                 (INTENT, Some(_)) => {
                     unlocked.remove(key);
-                    self.locked.insert(key.clone());
+                    self.locked.insert(key.to_vec());
                 }
-                (INTENT, None) => drop(unlocked.insert(key.clone())),
+                (INTENT, None) => drop(unlocked.insert(key.to_vec())),
                 (_, Some(row)) => {
                     self.journal.note(group, key, row)?;
                     self.sieves.note(key);
@@ -326,17 +334,22 @@ impl<S: GraphStore> GraphStore for Watched<S> {
     }
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
-        let group_of =
-            |change: &Change| change.key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
-        let mut passed = Vec::new();
-        for changes in batch.changes().chunk_by(|a, b| group_of(a) == group_of(b)) {
-            let Some(group) = group_of(&changes[0]) else { continue };
-            let post = self.post(group);
-            let unlocked = lock(&post).pass(group, changes);
-            passed.push((post, unlocked));
+        let group_at =
+            |at| batch.change(at).key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
+        // Nearly always there is one group, which needs no list.
+        let (mut earlier, mut last, mut start) = (Vec::new(), None, 0);
+        while start < batch.len() {
+            let group = group_at(start);
+            let end = (start + 1..batch.len()).find(|&at| group_at(at) != group).unwrap_or(batch.len());
+            if let Some(group) = group {
+                let post = self.post(group);
+                let unlocked = lock(&post).pass(group, (start..end).map(|at| batch.change(at)));
+                earlier.extend(last.replace((post, unlocked)));
+            }
+            start = end;
         }
         let committed = self.store.commit(batch);
-        for (post, unlocked) in passed {
+        for (post, unlocked) in earlier.into_iter().chain(last) {
             let mut post = lock(&post);
             post.under_way -= 1;
             match &mut post.watch {

@@ -375,7 +375,7 @@ fn save(
                 let mut machine = Machine::open(group, workbench.clone())?;
                 survivor.read_behind(group, applied, |mut entries| {
                     while !entries.is_empty() {
-                        let (applied, _) = machine.apply(entries)?;
+                        let (applied, _) = machine.apply(entries, |_, _| ())?;
                         entries = &entries[applied..];
                     }
                     Ok(())

@@ -181,7 +181,7 @@ impl<V: Send + 'static> Driver<V> {
                 match self.log.gather(group, first, &append.entries.runs) {
                     Ok(entries) => {
                         let entries = wire_entries(entries);
-                        self.peers.send(peer, wire::append_to_wire(group, &message, &entries));
+                        self.peers.send(peer, wire::append_to_wire(group, &message, entries));
                     }
                     Err(GatherError::OnDisk(plan)) => {
                         self.snapshots.send(SnapshotJob::Gather { group, peer, message, plan });
@@ -192,7 +192,7 @@ impl<V: Send + 'static> Driver<V> {
                     }
                 }
             }
-            Body::Append(_) => self.peers.send(peer, wire::append_to_wire(group, &message, &[])),
+            Body::Append(_) => self.peers.send(peer, wire::append_to_wire(group, &message, [].into_iter())),
             Body::SnapshotChunk(chunk) => {
                 self.shared.metrics.snapshots.bytes_sent.inc_by(chunk.length);
                 self.snapshots.send(SnapshotJob::Send { group, peer, message });

@@ -181,7 +181,9 @@ impl<S: GraphStore> Applier<S> {
     pub(crate) fn run(&mut self, job: Job<S::View>) -> bool {
         match job {
             Job::Apply(portions) => {
-                let mut done = Done::default();
+                let waiters = portions.iter().map(|portion| portion.waiters.len()).sum();
+                let (reached, answers) = (Vec::with_capacity(portions.len()), Vec::with_capacity(waiters));
+                let mut done = Done { reached, answers, compared: Vec::new() };
                 for portion in portions {
                     self.apply(portion, &mut done);
                     if done.answers.len() >= ANSWERS_TOGETHER {
@@ -242,14 +244,22 @@ impl<S: GraphStore> Applier<S> {
         let mut rest = entries.as_slice();
         let mut waiters = VecDeque::from(waiters);
         while !rest.is_empty() {
+            let answered = done.answers.len();
             let applied = self.machine(group).and_then(|machine| {
                 let before = machine.level();
-                let applied = machine.apply(rest)?;
+                let applied = machine.apply(rest, |index, outcome| {
+                    answer(index, Some(outcome), &mut waiters, &mut done.answers);
+                })?;
                 Ok((applied, Some(machine.level()).filter(|level| *level != before)))
             });
             let ((count, batch), raised) = match applied {
                 Ok(applied) => applied,
-                Err(error) => return self.fail(group, waiters.into(), &error.into()),
+                Err(error) => {
+                    for (_, result) in &mut done.answers[answered..] {
+                        *result = Err(RequestError::OutcomeUnknown);
+                    }
+                    return self.fail(group, waiters.into(), &error.into());
+                }
             };
             if let Some(level) = raised {
                 self.report(ApplyEvent::Level(group, level));
@@ -265,9 +275,9 @@ impl<S: GraphStore> Applier<S> {
                 None => {}
             }
             self.applied.insert(group, last);
-            answer(last, &mut waiters, batch.outcomes, &mut done.answers);
+            answer(last, None, &mut waiters, &mut done.answers);
             if let Some(meta) = batch.meta {
-                self.publish_meta(meta);
+                self.publish_meta(*meta);
             }
         }
     }
@@ -353,21 +363,17 @@ fn abandon(waiters: Vec<(Index, Responder)>) {
     }
 }
 
-/// What those are told who wait for entries up to `last`. Both lists are in order of the index; not
-/// everything that was applied was proposed here.
+/// What those are told who wait for entries up to `last`, which had this outcome. Not everything that was applied was proposed here.
 fn answer(
     last: Index,
+    mut outcome: Option<AppliedOutcome>,
     waiters: &mut VecDeque<(Index, Responder)>,
-    outcomes: Vec<(Index, AppliedOutcome)>,
     answers: &mut Vec<(Responder, ProposalResult)>,
 ) {
-    let mut outcomes = outcomes.into_iter().peekable();
     while let Some((index, responder)) = waiters.pop_front_if(|(index, _)| *index <= last) {
-        while outcomes.next_if(|(at, _)| *at < index).is_some() {}
-        let outcome = outcomes.next_if(|(at, _)| *at == index);
+        let outcome = outcome.take_if(|_| index == last);
         // An entry without an outcome: nobody proposes those through here.
-        let result =
-            outcome.map(|(_, outcome)| Applied { index, outcome }).ok_or(RequestError::OutcomeUnknown);
+        let result = outcome.map(|outcome| Applied { index, outcome }).ok_or(RequestError::OutcomeUnknown);
         answers.push((responder, result));
     }
 }
@@ -375,12 +381,10 @@ fn answer(
 /// What came of a batch of entries.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
-    /// One outcome for each entry that has one, in order.
-    pub(crate) outcomes: Vec<(Index, AppliedOutcome)>,
     /// The verification marker the batch ends with.
     pub(crate) verify: Option<(Index, VerifyId)>,
     /// The meta group's state, where it changed.
-    pub(crate) meta: Option<MetaGroup>,
+    pub(crate) meta: Option<Box<MetaGroup>>,
     /// State digest behind the batch.
     pub(crate) digest: u128,
     /// The clock of transactions there.

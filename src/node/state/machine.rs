@@ -4,11 +4,11 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use super::applier::Batch;
 use crate::{
-    graph::{self, Applied, Effect, GraphMachine, LivingNodes},
+    graph::{self, Applied, GraphMachine, LivingNodes, Told},
     level::FeatureLevel,
     node::handle::AppliedOutcome,
     placement::MetaGroup,
-    raft::{GroupId, Index, Position, Term},
+    raft::{GroupId, Index, Position},
     storage::{
         graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError},
         wal::{Entry, EntryKind},
@@ -143,11 +143,15 @@ impl<S: GraphStore> Machine<S> {
     }
 
     /// Applies entries until the first verification marker or the end. Returns how many, and what
-    /// came of them.
+    /// came of them. `tell` hears the outcomes, in order; they are void after an error.
     ///
     /// # Errors
     /// Where the store fails, or there is a gap before the entries.
-    pub(crate) fn apply(&mut self, entries: &[Entry]) -> Result<(usize, Batch), StoreError> {
+    pub(crate) fn apply(
+        &mut self,
+        entries: &[Entry],
+        mut tell: impl FnMut(Index, AppliedOutcome),
+    ) -> Result<(usize, Batch), StoreError> {
         let applied = match &self.kind {
             Kind::Graph(machine) => machine.applied().index,
             Kind::Meta { applied, .. } => applied.index,
@@ -156,9 +160,9 @@ impl<S: GraphStore> Machine<S> {
             return Err(StoreError::Damaged("a state that lacks entries before those to be applied"));
         }
         match &mut self.kind {
-            Kind::Graph(machine) => apply_graph(machine, &self.store, entries),
+            Kind::Graph(machine) => apply_graph(machine, &self.store, entries, tell),
             Kind::Meta { state, applied, digest } => {
-                let mut batch = Batch::default();
+                let (mut batch, mut has_outcome) = (Batch::default(), false);
                 let (before, registers, level) =
                     (state.state().clone(), state.registers().version(), state.level());
                 let skipped = entries.partition_point(|entry| entry.index <= applied.index);
@@ -167,7 +171,8 @@ impl<S: GraphStore> Machine<S> {
                     if entry.kind == EntryKind::Normal
                         && let Some(outcome) = state.apply(&entry.payload)
                     {
-                        batch.outcomes.push((entry.index, AppliedOutcome::Meta(outcome)));
+                        tell(entry.index, AppliedOutcome::Meta(outcome));
+                        has_outcome = true;
                     }
                 }
                 *digest = commit_meta(&self.store, state, *applied)?;
@@ -180,8 +185,8 @@ impl<S: GraphStore> Machine<S> {
                     // rules hold.
                     self.store.persist()?;
                 }
-                if !batch.outcomes.is_empty() {
-                    batch.meta = Some((**state).clone());
+                if has_outcome {
+                    batch.meta = Some(state.clone());
                 }
                 Ok((entries.len(), batch))
             }
@@ -193,32 +198,25 @@ fn apply_graph<S: GraphStore>(
     machine: &mut GraphMachine,
     store: &S,
     entries: &[Entry],
+    mut tell: impl FnMut(Index, AppliedOutcome),
 ) -> Result<(usize, Batch), StoreError> {
     let from = machine.applied().index;
     let skipped = entries.partition_point(|entry| entry.index <= from);
-    let commands: Vec<(Index, Term, &[u8])> =
-        entries[skipped..].iter().map(|entry| (entry.index, entry.term, command_of(entry))).collect();
-    let effects = machine.apply_batch(store, &commands)?;
-    let mut batch = Batch { digest: machine.digest(), clock: machine.clock(), ..Batch::default() };
-    let done = skipped + effects.len();
-    let mut answers = machine.take_answers().into_iter().peekable();
-    let mut reports = machine.take_reports();
-    for (index, effect) in effects {
-        if let Some((_, answer)) = answers.next_if(|(at, _)| *at == index) {
-            batch.outcomes.push((index, AppliedOutcome::Transaction(answer)));
-        }
-        match effect {
-            Effect::Operation(outcome) => batch
-                .outcomes
-                .push((index, AppliedOutcome::Graph(outcome, reports.next().unwrap_or_default()))),
-            Effect::Verify(id) => {
-                batch.outcomes.push((index, AppliedOutcome::Verify));
-                batch.verify = Some((index, id));
+    let commands = entries[skipped..].iter().map(|entry| (entry.index, entry.term, command_of(entry)));
+    let (mut done, mut verify) = (skipped, None);
+    machine.apply_each(store, commands, |index, told| {
+        done += 1;
+        match told {
+            Told::Operation(outcome, report) => tell(index, AppliedOutcome::Graph(outcome, report)),
+            Told::Transaction(answer) => tell(index, AppliedOutcome::Transaction(answer)),
+            Told::Verify(id) => {
+                tell(index, AppliedOutcome::Verify);
+                verify = Some((index, id));
             }
-            Effect::Nothing => {}
+            Told::Nothing => {}
         }
-    }
-    Ok((done, batch))
+    })?;
+    Ok((done, Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock() }))
 }
 
 /// Only normal entries carry commands; the others just move the applied position.
@@ -232,7 +230,7 @@ fn command_of(entry: &Entry) -> &[u8] {
 #[cfg(all(test, feature = "redb"))]
 mod tests {
     use super::*;
-    use crate::storage::graph_store::RedbStore;
+    use crate::{raft::Term, storage::graph_store::RedbStore};
 
     #[test]
     fn a_state_that_was_forgotten_does_not_come_back_in_a_crash() {

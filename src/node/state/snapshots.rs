@@ -292,7 +292,7 @@ impl SnapshotWorker {
         match self.reader.read(plan) {
             Ok(entries) => {
                 let entries = wire_entries(entries);
-                self.peers.send(peer, wire::append_to_wire(group, message, &entries));
+                self.peers.send(peer, wire::append_to_wire(group, message, entries));
             }
             Err(error) => {
                 tracing::warn!(%group, "entries for a peer cannot be read: {error}");

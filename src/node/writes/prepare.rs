@@ -6,9 +6,7 @@ use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use super::outcome;
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{
-        Cid, Command, Execute, Generation, GraphOperation, RequestId, RoutingKey, routing_key, single::Extras,
-    },
+    graph::{Cid, Generation, GraphOperation, RequestId, RoutingKey, routing_key, single::Extras},
     level::FeatureLevel,
     limits::CLIENT_ID_BYTES_MAX,
     node::routing::Coordinator,
@@ -88,7 +86,7 @@ impl Write {
 
     /// The entry to propose for an operation that is complete.
     pub(crate) fn command(&self) -> Bytes {
-        encode(&self.session, self.operation.clone())
+        encode(&self.session, &self.operation)
     }
 
     /// The entry to propose for an edge whose target has this generation; 0 where the target is
@@ -106,7 +104,7 @@ impl Write {
             | GraphOperation::UpdateNode { .. }
             | GraphOperation::DeleteNode { .. } => {}
         }
-        encode(&self.session, operation)
+        encode(&self.session, &operation)
     }
 
     /// The CID that the answer does not find as a node's: something else may have it.
@@ -145,14 +143,8 @@ impl Write {
     }
 }
 
-fn encode(session: &Session, operation: GraphOperation) -> Bytes {
-    let command = Command::Execute(Execute {
-        client_id: session.client_id.clone(),
-        request_id: RequestId(session.request_id),
-        acked_below: RequestId(session.acked_below),
-        operation,
-    });
-    command.encode()
+fn encode(session: &Session, operation: &GraphOperation) -> Bytes {
+    operation.entry(&session.client_id, RequestId(session.request_id), RequestId(session.acked_below))
 }
 
 impl Coordinator {

@@ -120,8 +120,8 @@ impl<S: GraphStore> BufferedStore<S> {
 }
 
 impl Buffer {
-    fn change(&mut self, change: Change) -> GroupKey {
-        let group = group_of(&change.key);
+    fn change(&mut self, change: Change<'_>) -> GroupKey {
+        let group = group_of(change.key);
         let rows = Arc::make_mut(&mut self.groups).entry(group).or_default();
         let rows = Arc::make_mut(rows);
         let before = rows.bytes;
@@ -140,7 +140,8 @@ impl Buffer {
 }
 
 impl GroupRows {
-    fn change(&mut self, Change { key, value, before }: Change) {
+    fn change(&mut self, change: Change<'_>) {
+        let (key, value, before) = (change.key.to_vec(), change.to_value(), change.before);
         let cost = |key: &[u8], value: &Option<Bytes>| {
             key.len() + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD_BYTES
         };
@@ -280,7 +281,7 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
         }
         let mut touched: Option<GroupKey> = None;
         let mut several = false;
-        for change in batch.into_changes() {
+        for change in batch.changes() {
             let group = buffer.change(change);
             several |= touched.is_some_and(|other| other != group);
             touched = Some(group);

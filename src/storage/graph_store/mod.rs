@@ -6,6 +6,7 @@
 //! change. Durability comes from the log: a commit may be lost in a crash as long as *all* commits of the
 //! same group after it are lost too; [`GraphStore::persist`] says when the log may be shortened.
 
+mod batch;
 mod buffered;
 #[cfg(feature = "node")]
 mod fjall;
@@ -17,6 +18,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::batch::{Change, Known};
 #[cfg(feature = "node")]
 pub use self::fjall::{Compaction, FjallStore, FjallView, StoreOptions};
 #[cfg(feature = "redb")]
@@ -24,6 +26,7 @@ pub use self::redb::{RedbStore, RedbView};
 #[cfg(feature = "node")]
 pub use self::tables::{TablesStore, TablesView};
 pub use self::{
+    batch::{Batch, BatchIntoIter},
     buffered::{BufferedStore, BufferedView},
     memory::{MemoryStore, MemoryView},
 };
@@ -129,107 +132,6 @@ pub trait ReadView {
     /// # Errors
     /// Where the engine below fails; rows shown until then were right.
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError>;
-}
-
-/// Changes that take effect together. A later change of the same key replaces an earlier one.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Batch {
-    changes: Vec<Change>,
-}
-
-/// One change of a batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) key: Vec<u8>,
-    /// `None` removes the row.
-    pub(crate) value: Option<Bytes>,
-    pub(crate) before: Known,
-}
-
-/// What whoever changes a row knows of the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
-    /// The store may hold the row.
-    Nothing,
-    /// The store does not hold it.
-    Absent,
-}
-
-impl Batch {
-    /// An empty batch.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// An empty batch with room for so many changes.
-    #[must_use]
-    pub fn with_capacity(changes: usize) -> Self {
-        Self { changes: Vec::with_capacity(changes) }
-    }
-
-    /// Sets a key.
-    pub fn put(&mut self, key: Vec<u8>, value: impl Into<Bytes>) {
-        self.changes.push(Change { key, value: Some(value.into()), before: Known::Nothing });
-    }
-
-    /// Sets a key that the store does not hold. Where it does hold it, what a later removal leaves is
-    /// undefined.
-    pub fn insert(&mut self, key: Vec<u8>, value: impl Into<Bytes>) {
-        self.changes.push(Change { key, value: Some(value.into()), before: Known::Absent });
-    }
-
-    /// Removes a key, where it exists.
-    pub fn remove(&mut self, key: Vec<u8>) {
-        self.changes.push(Change { key, value: None, before: Known::Nothing });
-    }
-
-    /// Changes in it.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.changes.len()
-    }
-
-    /// Whether it changes nothing.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
-    }
-
-    #[cfg(feature = "node")]
-    pub(crate) fn changes(&self) -> &[Change] {
-        &self.changes
-    }
-
-    pub(crate) fn into_changes(self) -> Vec<Change> {
-        self.changes
-    }
-}
-
-impl IntoIterator for Batch {
-    /// A key and its new value; `None` removes it.
-    type Item = (Vec<u8>, Option<Bytes>);
-    type IntoIter = BatchIntoIter;
-
-    fn into_iter(self) -> Self::IntoIter {
-        BatchIntoIter(self.changes.into_iter())
-    }
-}
-
-/// The changes of a [`Batch`], in order.
-#[derive(Debug)]
-pub struct BatchIntoIter(std::vec::IntoIter<Change>);
-
-impl Iterator for BatchIntoIter {
-    type Item = (Vec<u8>, Option<Bytes>);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().map(|change| (change.key, change.value))
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        self.0.size_hint()
-    }
 }
 
 /// An ordered map of bytes with atomic batches and consistent views. Clones share the same map.

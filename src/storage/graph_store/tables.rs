@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::{
     Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
-    Visitor,
+    Visitor, batch::INLINE_BYTES_MAX,
 };
 use crate::{
     raft::GroupId,
-    storage::tables::{self, Stretch, Tables, TablesOptions},
+    storage::tables::{self, Row, Stretch, Tables, TablesOptions, Value},
 };
 
 /// A graph store in a directory of its own. Clones share it.
@@ -145,12 +145,13 @@ impl GraphStore for TablesStore {
     }
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
-        let changes = batch.into_changes().into_iter().map(|Change { key, value, before }| tables::Change {
+        const { assert!(INLINE_BYTES_MAX <= tables::SMALL_VALUE_BYTES) };
+        let rows = batch.changes().map(|Change { key, value, shared, before }| Row {
             key,
-            value,
+            value: shared.map(Value::of).or(value.map(Value::Small)),
             fresh: before == Known::Absent,
         });
-        Ok(self.0.commit(&changes.collect::<Vec<_>>())?)
+        Ok(self.0.commit(rows)?)
     }
 
     fn end_group(&self, group: GroupId) -> Result<(), StoreError> {

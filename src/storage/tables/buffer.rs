@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Change, Error, GroupKey, Space,
+    Error, GroupKey, Space,
     row::{Row, Value},
     rows::Rows,
     tree::Version,
@@ -110,11 +110,10 @@ impl Buffer {
     }
 
     /// Whether one of these rows belongs to a group that is lost.
-    pub(super) fn is_lost(&self, changes: &[Change]) -> bool {
+    pub(super) fn is_lost<'r>(&self, mut changes: impl Iterator<Item = Row<'r>>) -> bool {
         self.has_lost
             && changes
-                .iter()
-                .any(|change| self.groups.get(&GroupKey::of(&change.key)).is_some_and(|group| group.is_lost))
+                .any(|change| self.groups.get(&GroupKey::of(change.key)).is_some_and(|group| group.is_lost))
     }
 
     /// Gives up groups whose rows on disk are damaged.
@@ -130,10 +129,10 @@ impl Buffer {
         }
     }
 
-    pub(super) fn commit(&mut self, changes: &[Change]) {
+    pub(super) fn commit<'r>(&mut self, changes: impl Iterator<Item = Row<'r>>) {
         let mut last: Option<(GroupKey, &mut Group)> = None;
         for change in changes {
-            let key = GroupKey::of(&change.key);
+            let key = GroupKey::of(change.key);
             let group = match last.take() {
                 // Nearly always the same one.
                 Some((known, group)) if known == key => group,
@@ -144,8 +143,7 @@ impl Buffer {
                 }),
             };
             let before = group.changed.bytes();
-            let value = change.value.as_ref().map(Value::of);
-            group.changed.change(Row { key: key.strip(&change.key), value, fresh: change.fresh });
+            group.changed.change(Row { key: key.strip(change.key), ..change });
             self.changed_bytes = self.changed_bytes + group.changed.bytes() - before;
             last = Some((key, group));
         }

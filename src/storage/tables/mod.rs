@@ -14,6 +14,7 @@ mod generation;
 mod leaf;
 mod leftovers;
 mod manifest;
+mod pace;
 mod pile;
 mod read;
 mod rebuild;
@@ -43,13 +44,13 @@ use lsm_tree::UserKey;
 use self::{
     buffer::{Buffer, Leaving},
     generation::{Generation, Generations},
-    row::Value,
     tree::{LEVEL_0_RUNS_MAX, Tree},
     workers::{Signals, Workers},
 };
 pub(crate) use self::{
     read::{Stretch, TablesView},
     rebuild::{exists, import},
+    row::{Row, SMALL_VALUE_BYTES, Value},
 };
 
 /// How long a disk without room, or a system without file descriptors, is left alone before the next attempt.
@@ -128,16 +129,6 @@ impl fmt::Display for Error {
             }
         }
     }
-}
-
-/// A change of one row.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) key: Vec<u8>,
-    /// `None` removes the row.
-    pub(crate) value: Option<Bytes>,
-    /// Whether it is known that there was no such row.
-    pub(crate) fresh: bool,
 }
 
 /// The first four bytes of a key, or all of a shorter one. Sorts like the keys do.
@@ -343,7 +334,7 @@ impl Tables {
     ///
     /// # Errors
     /// Where the disk failed before.
-    pub(crate) fn commit(&self, changes: &[Change]) -> Result<(), Error> {
+    pub(crate) fn commit<'r>(&self, changes: impl Iterator<Item = Row<'r>> + Clone) -> Result<(), Error> {
         let store = &*self.store;
         let budget = usize::try_from(store.options.write_buffer_bytes).unwrap_or(usize::MAX);
         loop {
@@ -353,7 +344,7 @@ impl Tables {
                 if let Some(error) = &buffer.failed {
                     return Err(error.clone());
                 }
-                if buffer.is_lost(changes) {
+                if buffer.is_lost(changes.clone()) {
                     return Err(Error::lost());
                 }
                 // With a full disk waiting would be in vain: whoever commits asks for that, and stops.
@@ -419,7 +410,9 @@ impl Tables {
     /// # Errors
     /// Where the disk failed.
     pub(crate) fn progress(&self) -> Result<(u64, u64), Error> {
-        if self.store.place().generation.damaged.load(Relaxed) {
+        let place = self.store.place();
+        if place.generation.damaged.load(Relaxed) {
+            place.tree.hurry();
             self.store.signals.order(|orders| orders.merge = true);
         }
         let buffer = self.store.read();
@@ -486,7 +479,7 @@ impl Tables {
             }
             (group.space, Arc::clone(&buffer.version))
         };
-        read::patiently(|| version.get(&space.key(name.strip(key))))
+        read::patiently(|| version.get(space, name.strip(key)))
     }
 
     /// Everything as it is now.
@@ -553,6 +546,7 @@ impl Store {
             }
             self.tell();
             // Whoever merges removes what this attempt has left.
+            self.place().tree.hurry();
             self.signals.order(|orders| orders.merge = true);
             if !passes || !self.signals.pause() {
                 return;

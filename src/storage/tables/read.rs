@@ -63,7 +63,7 @@ impl TablesView {
         }
         match group.value(name.strip(key)) {
             Some(value) => Ok(value),
-            None => patiently(|| self.version.get(&group.space.key(name.strip(key)))),
+            None => patiently(|| self.version.get(group.space, name.strip(key))),
         }
     }
 

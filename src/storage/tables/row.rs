@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 /// Larger values are shared, not copied.
-const SMALL_VALUE_BYTES: usize = 512;
+pub(crate) const SMALL_VALUE_BYTES: usize = 512;
 
 /// A record begins with its flags, the length of its key, and that of its value or the value's place among the large ones.
 const HEADER_BYTES: usize = 7;
@@ -18,22 +18,22 @@ const LARGE: u8 = 4;
 
 /// A changed row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Row<'l> {
-    pub(super) key: &'l [u8],
+pub(crate) struct Row<'l> {
+    pub(crate) key: &'l [u8],
     /// `None`: it is removed.
-    pub(super) value: Option<Value<'l>>,
+    pub(crate) value: Option<Value<'l>>,
     /// Whether nothing that is older holds it.
-    pub(super) fresh: bool,
+    pub(crate) fresh: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value<'l> {
+pub(crate) enum Value<'l> {
     Small(&'l [u8]),
     Large(&'l Bytes),
 }
 
 impl<'l> Value<'l> {
-    pub(super) fn of(value: &'l Bytes) -> Self {
+    pub(crate) fn of(value: &'l Bytes) -> Self {
         if value.len() <= SMALL_VALUE_BYTES { Self::Small(value) } else { Self::Large(value) }
     }
 

@@ -15,7 +15,7 @@ use std::{
 const FLUSHES: usize = 4;
 const BITS_PER_ROW: u32 = 6;
 
-/// A bloom filter that looks into one cache line for a key. Rows are only ever added.
+/// A bloom filter that looks into one cache line for a key. Rows are only ever added, and by one flush at a time.
 struct Sieve(Box<[Line]>);
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl Sieve {
 
     fn add(&self, hash: u64) {
         for (word, bit) in self.bits(hash) {
-            word.fetch_or(bit, Relaxed);
+            word.store(word.load(Relaxed) | bit, Relaxed);
         }
     }
 

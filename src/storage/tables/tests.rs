@@ -11,8 +11,8 @@ thread_local! {
 fn damage_that_a_reader_notices_during_a_merge_does_not_stop_the_store() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
-    let change = Change { key: vec![0, 0, 0, 1, 1], value: Some(Bytes::from_static(b"x")), fresh: true };
-    tables.commit(&[change]).expect("it is sound");
+    let change = Row { key: &[0, 0, 0, 1, 1], value: Some(Value::Small(b"x")), fresh: true };
+    tables.commit(once(change)).expect("it is sound");
     tables.persist().expect("there is room");
     FOUND_DAMAGED.set(Some(Arc::clone(&tables.store.place().generation)));
     tables.store.merge(|_| match FOUND_DAMAGED.take() {
@@ -44,9 +44,10 @@ fn numbered(numbers: impl Iterator<Item = u64>) -> Map {
 /// Puts rows into a table of their own, and removes others there.
 fn flush(tables: &Tables, rows: &Map, removed: &Map) {
     let rows = rows.iter().map(|(key, value)| (key, Some(Bytes::copy_from_slice(value))));
-    let changes = rows.chain(removed.keys().map(|key| (key, None)));
-    let changes = changes.map(|(key, value)| Change { key: key.clone(), value, fresh: false });
-    tables.commit(&changes.collect::<Vec<_>>()).expect("it is sound");
+    let changes: Vec<_> = rows.chain(removed.keys().map(|key| (key, None))).collect();
+    let changes =
+        changes.iter().map(|(key, value)| Row { key, value: value.as_ref().map(Value::of), fresh: false });
+    tables.commit(changes).expect("it is sound");
     tables.persist().expect("there is room");
 }
 
@@ -350,9 +351,9 @@ fn a_group_that_has_begun_anew_is_not_lost_with_its_old_rows() {
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
     flush(&tables, &numbered(0..2), &Map::new());
     tables.end_group(&[0, 0, 0, 0]);
-    let change = Change { key: scattered(4), value: Some(Bytes::from_static(b"x")), fresh: true };
-    tables.commit(std::slice::from_ref(&change)).expect("it is sound");
+    let change = Row { key: &scattered(4), value: Some(Value::Small(b"x")), fresh: true };
+    tables.commit(once(change)).expect("it is sound");
     tables.store.write().lose(&[0, 1].map(|number| GroupKey::of(&scattered(number))).into());
-    assert_eq!(tables.get(&change.key), Ok(change.value));
+    assert_eq!(tables.get(change.key), Ok(change.value.map(Value::to_bytes)));
     assert_eq!(tables.get(&scattered(1)), Err(Error::lost()));
 }

@@ -12,7 +12,7 @@ use std::{
     path::Path,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
 };
 
@@ -31,7 +31,12 @@ use lsm_tree::{
 };
 
 use super::{
-    Error, Space, TablesOptions, generation::Generation, leftovers::Leftovers, manifest::Current, sections,
+    Error, Space, TablesOptions,
+    generation::Generation,
+    leftovers::Leftovers,
+    manifest::Current,
+    pace::{OVERDUE_MAX, Pace},
+    sections,
     sieve::Newest,
 };
 
@@ -41,6 +46,8 @@ const LEVEL_0_TABLES: u8 = 32;
 /// More than the library can write down in its manifest. Nothing may be added before a merge has made room.
 pub(super) const LEVEL_0_RUNS_MAX: usize = 128;
 const TABLE_BYTES: u64 = 32 << 20;
+/// Keys up to this length are looked up without an allocation.
+const SHORT_KEY_BYTES: usize = 128;
 /// Table files that are kept open.
 const OPEN_FILES: usize = 128;
 
@@ -140,6 +147,11 @@ impl Tree {
         self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
         let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect();
         let sifted = self.newest.sift(&newest);
+        let overdue = newest.len().saturating_sub(LEVEL_0_TABLES.into());
+        self.living.urge.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
+        if generation.damaged.load(Relaxed) {
+            self.hurry();
+        }
         let runs = tables.iter_levels().flat_map(|level| level.iter());
         let runs = sifted.sort(runs.map(|run| (run.iter().map(lsm_tree::Table::id), Arc::clone(run))));
         let find = move |key: &[u8]| {
@@ -239,11 +251,16 @@ impl Tree {
 
     /// Ends a merge that is under way, and all later ones. The tables stay as they were.
     pub(super) fn stop_merging(&self) {
-        self.living.stop.store(true, Relaxed);
+        self.living.urge.stop.store(true, Relaxed);
+    }
+
+    /// Somebody waits for the end of a merge: it does not rest until the next version.
+    pub(super) fn hurry(&self) {
+        self.living.urge.overdue.store(OVERDUE_MAX, Relaxed);
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.living.stop.load(Relaxed)
+        self.living.urge.stop.load(Relaxed)
     }
 
     /// Runs of tables that a read has to look into before the sorted levels.
@@ -283,8 +300,16 @@ impl Version {
     ///
     /// # Errors
     /// Where the disk fails or a table is damaged.
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let value = (self.find)(key).map_err(failed("read")).inspect_err(|error| self.note(error))?;
+    pub(super) fn get(&self, space: Space, rest: &[u8]) -> Result<Option<Bytes>, Error> {
+        let found = match [0; SHORT_KEY_BYTES].get_mut(..size_of::<Space>() + rest.len()) {
+            Some(key) => {
+                key[..size_of::<Space>()].copy_from_slice(&space.0.to_be_bytes());
+                key[size_of::<Space>()..].copy_from_slice(rest);
+                (self.find)(key)
+            }
+            None => (self.find)(&space.key(rest)),
+        };
+        let value = found.map_err(failed("read")).inspect_err(|error| self.note(error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -337,7 +362,15 @@ impl DoubleEndedIterator for UntilFailure {
 #[derive(Debug, Default)]
 struct Living {
     spaces: Mutex<BTreeSet<Space>>,
-    stop: Arc<AtomicBool>,
+    urge: Arc<Urge>,
+}
+
+/// What a merge is told while it works.
+#[derive(Debug, Default)]
+struct Urge {
+    stop: AtomicBool,
+    /// Tables of the first level beyond those that start a merge.
+    overdue: AtomicU32,
 }
 
 impl Factory for Living {
@@ -347,7 +380,7 @@ impl Factory for Living {
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         let spaces = self.spaces.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Box::new(Filter { spaces, last: None, stop: Arc::clone(&self.stop) })
+        Box::new(Filter { spaces, last: None, urge: Arc::clone(&self.urge), pace: Pace::default() })
     }
 }
 
@@ -355,12 +388,15 @@ struct Filter {
     spaces: BTreeSet<Space>,
     /// The space of the last row, and whether it lives.
     last: Option<(Space, bool)>,
-    stop: Arc<AtomicBool>,
+    urge: Arc<Urge>,
+    pace: Pace,
 }
 
 impl CompactionFilter for Filter {
     fn filter_item(&mut self, row: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
-        if self.stop.load(Relaxed) {
+        let Urge { stop, overdue } = &*self.urge;
+        self.pace.step(|| overdue.load(Relaxed));
+        if stop.load(Relaxed) {
             return Err(io::Error::other("the store is closed").into());
         }
         let space = Space::of(row.key());

@@ -175,24 +175,29 @@ pub(crate) fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::R
 /// # Panics
 /// Where the message is no append, or `entries` are not as many as its range has: both are this
 /// node's own doing.
-pub(crate) fn append_to_wire(group: GroupId, message: &Message, entries: &[WireEntry]) -> v1::RaftMessage {
+pub(crate) fn append_to_wire(
+    group: GroupId,
+    message: &Message,
+    entries: impl ExactSizeIterator<Item = WireEntry>,
+) -> v1::RaftMessage {
     let Body::Append(append) = &message.body else {
         panic!("only an append has entries, not {:?}", message.body)
     };
     assert_eq!(append.entries.count(), entries.len() as u64, "one payload an entry");
-    let numbered = (append.entries.first.0..).zip(entries);
-    let special = numbered
-        .filter(|(_, entry)| entry.kind != EntryKind::Normal)
-        .map(|(index, entry)| v1::SpecialEntry { index, kind: kind_to_wire(entry.kind).into() })
-        .collect();
-    // A witness is to know which entries there are, and who the members are.
-    let bytes_of = |entry: &WireEntry| match entry.kind {
-        EntryKind::Normal | EntryKind::Empty if append.without_payloads => Bytes::new(),
-        EntryKind::Normal | EntryKind::Empty | EntryKind::Configuration => entry.payload.clone(),
-    };
+    let (mut payloads, mut special) = (Vec::with_capacity(entries.len()), Vec::new());
+    for (index, WireEntry { kind, payload }) in (append.entries.first.0..).zip(entries) {
+        if kind != EntryKind::Normal {
+            special.push(v1::SpecialEntry { index, kind: kind_to_wire(kind).into() });
+        }
+        // A witness is to know which entries there are, and who the members are.
+        payloads.push(match kind {
+            EntryKind::Normal | EntryKind::Empty if append.without_payloads => Bytes::new(),
+            EntryKind::Normal | EntryKind::Empty | EntryKind::Configuration => payload,
+        });
+    }
     let body = v1::Append {
         prev: Some(position_to_wire(append.prev)),
-        payloads: entries.iter().map(bytes_of).collect(),
+        payloads,
         runs: append.entries.runs.as_slice().iter().copied().map(position_to_wire).collect(),
         special,
         commit: append.commit.0,
@@ -638,11 +643,10 @@ fn in_range(number: u64) -> Result<u64, WireError> {
 
 /// Entries of the log as they travel.
 #[cfg(feature = "node")]
-pub(crate) fn wire_entries(entries: Vec<crate::storage::wal::Entry>) -> Vec<WireEntry> {
-    entries
-        .into_iter()
-        .map(|crate::storage::wal::Entry { kind, payload, .. }| WireEntry { kind, payload })
-        .collect()
+pub(crate) fn wire_entries(
+    entries: Vec<crate::storage::wal::Entry>,
+) -> impl ExactSizeIterator<Item = WireEntry> {
+    entries.into_iter().map(|crate::storage::wal::Entry { kind, payload, .. }| WireEntry { kind, payload })
 }
 
 #[cfg(test)]

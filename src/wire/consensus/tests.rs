@@ -6,7 +6,7 @@ use crate::raft::codec::tests::{body_without_payload, configuration, number, pos
 fn sent(message: GroupMessage, entries: &[WireEntry], chunk: Option<Bytes>) -> v1::RaftMessage {
     let GroupMessage { group, message } = message;
     match (&message.body, chunk) {
-        (Body::Append(_), _) => append_to_wire(group, &message, entries),
+        (Body::Append(_), _) => append_to_wire(group, &message, entries.iter().cloned()),
         (Body::SnapshotChunk(_), Some(data)) => chunk_to_wire(group, &message, data),
         (_, _) => message_to_wire(group, &message).expect("has no payload"),
     }

@@ -1,0 +1,78 @@
+//! How fast a merge goes.
+//!
+//! Replicas get the same rows, so they all merge at the same moment. Where processors are scarce that would take most of them from
+//! the clients. So a merge that had to wait for one rests, and the less the more tables wait for it.
+
+use std::{fs, time::Duration};
+
+/// Rows between two pauses: some milliseconds, longer than a scheduler lets a thread run while others wait.
+const STRETCH_ROWS: u32 = 8192;
+/// A pause is at most so many times the work before it …
+const REST_MAX: u32 = 10;
+/// … and at most this, which a store that closes waits for.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// With so many tables beyond those that start a merge there is no pause.
+pub(super) const OVERDUE_MAX: u32 = 32;
+
+/// The stretch of a merge since its last pause.
+#[derive(Default)]
+pub(super) struct Pace {
+    rows: u32,
+    before: Option<Times>,
+}
+
+impl Pace {
+    /// Counts a row, and rests where that is due.
+    #[expect(clippy::disallowed_methods, reason = "time decides when a merge ends, not what it writes")]
+    pub(super) fn step(&mut self, overdue: impl FnOnce() -> u32) {
+        self.rows = (self.rows + 1) % STRETCH_ROWS;
+        if self.rows == 0
+            && let Some(now) = Times::of_this_thread()
+            && let Some(before) = self.before.replace(now)
+        {
+            let worked = now.worked.saturating_sub(before.worked);
+            std::thread::sleep(pause(worked, now.waited.saturating_sub(before.waited), overdue()));
+        }
+    }
+}
+
+/// How long a thread has had a processor, and has waited for one. Waiting for the disk is neither.
+#[derive(Clone, Copy)]
+struct Times {
+    worked: Duration,
+    waited: Duration,
+}
+
+impl Times {
+    /// Only Linux tells.
+    fn of_this_thread() -> Option<Self> {
+        let text = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+        let mut times = text.split(' ').map_while(|number| number.parse().ok()).map(Duration::from_nanos);
+        Some(Self { worked: times.next()?, waited: times.next()? })
+    }
+}
+
+fn pause(worked: Duration, waited: Duration, overdue: u32) -> Duration {
+    // Every thread waits a little.
+    if waited < worked / 8 {
+        return Duration::ZERO;
+    }
+    (worked * REST_MAX).saturating_sub(waited).min(PAUSE_MAX) * OVERDUE_MAX.saturating_sub(overdue)
+        / OVERDUE_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_merge_rests_only_while_it_is_in_the_way_and_in_time() {
+        let pause = |worked, waited, overdue| {
+            pause(Duration::from_millis(worked), Duration::from_millis(waited), overdue).as_millis()
+        };
+        assert_eq!(pause(10, 1, 0), 0, "a processor is free");
+        assert_eq!([0, 16, 32, 96].map(|overdue| pause(10, 20, overdue)), [80, 40, 0, 0]);
+        assert_eq!(pause(10, 500, 0), 0, "others have had their turn");
+        assert_eq!(pause(1000, 1000, 0), PAUSE_MAX.as_millis());
+    }
+}
