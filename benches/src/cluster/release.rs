@@ -18,7 +18,7 @@ use super::{
 
 /// Longer than a store waits before it merges what an import has left: up to two of its intervals of three seconds.
 const REST: Duration = Duration::from_secs(8);
-/// Shorter than that wait: nobody merges because it is the other one's turn.
+/// Shorter than that wait. On a slow machine a store may still get so little in it that it merges.
 const TURN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
