@@ -5,7 +5,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use kotoba_db_cluster::{
-    client::v1,
+    client::{Receipt, v1},
     raft::GroupId,
     storage::graph_store::{GraphStore as _, TablesOptions, TablesStore},
 };
@@ -29,7 +29,7 @@ const WAITS: &str = "; not replaced yet: ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_without_its_state_is_replaced_as_soon_as_the_others_hold_everything() {
-    let mut cluster = start_keeping().await;
+    let mut cluster = start_keeping(3, 4).await;
     let client = cluster.client(Duration::from_secs(30)).await;
     let counter = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let damaged = counter.partition.0;
@@ -138,7 +138,7 @@ async fn a_replica_that_lost_its_state_is_replaced() {
 /// Two of three logs are damaged at different places, and one of them where nobody but the other has the entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_lost_on_two_of_three_nodes_come_back_from_whoever_has_them() {
-    let mut cluster = start_keeping().await;
+    let mut cluster = start_keeping(3, 4).await;
     let client = cluster.client(Duration::from_secs(30)).await;
     let marks = ["lost-on-the-first-node", "lost-on-the-second-node", "lost-on-both-of-these-nodes"];
     let mut counters = Vec::new();
@@ -195,7 +195,7 @@ async fn entries_lost_on_two_of_three_nodes_come_back_from_whoever_has_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
-    let mut cluster = start_keeping().await;
+    let mut cluster = start_keeping(3, 4).await;
     let client = cluster.client(Duration::from_secs(30)).await;
     let imported = cluster.import_graph().await;
     client.execute(counter_named(MARK), None).await.expect("a serving cluster");
@@ -229,7 +229,7 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
 /// The damage spans whole partitions, so also the rows that a node reads of each when it starts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
-    let mut cluster = start_keeping().await;
+    let mut cluster = start_keeping(3, 4).await;
     let imported = cluster.import_graph().await;
     cluster.until_caught_up(0).await;
     assert_eq!(cluster.terminate(0).await, 0);
@@ -250,16 +250,8 @@ async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
 /// Without the only node that still has it, an entry stays lost: the partition waits, and both say which one it is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
-    let mut cluster = start_keeping().await;
-    let client = cluster.client(Duration::from_secs(30)).await;
-    let counter = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
-    for seq in 1..=20 {
-        let next = count_to(&counter.cid, seq);
-        client.execute(next, Some(counter.partition)).await.expect("a serving cluster");
-    }
-    for node in 0..3 {
-        cluster.until_caught_up(node).await;
-    }
+    let mut cluster = start_keeping(3, 4).await;
+    let counter = mark_on_all(&cluster).await;
     for node in 0..3 {
         cluster.kill(node);
     }
@@ -290,11 +282,56 @@ async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
     cluster.finish();
 }
 
-async fn start_keeping() -> Cluster {
-    let mut cluster = Cluster::prepare(3, 4);
-    (0..3).for_each(|node| cluster.launch_with_settings(node, KEEPING));
+/// An entry that no running node has in its log is not needed where one of them has its effect in its tables.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_state_of_one_node_makes_up_for_an_entry_that_two_logs_have_lost() {
+    let mut cluster = start_keeping(3, 4).await;
+    let counter = mark_on_all(&cluster).await;
+    // Only the first node will stand for election, so its log must not be the shorter one.
+    cluster.kill(1);
+    let client = cluster.client(Duration::from_secs(30)).await;
+    client.execute(count_to(&counter.cid, 21), Some(counter.partition)).await.expect("two of three serve");
+    let acknowledged = cluster.export().await;
+    cluster.kill(2);
+    // A node that stops writes its rows to a table.
+    assert_eq!(cluster.terminate(0).await, 0);
+    for node in 0..2 {
+        flip_a_byte_of(MARK, &cluster.nodes[node].data_dir.join("wal"));
+        cluster.launch(node);
+    }
+    for node in 0..2 {
+        cluster.until_caught_up(node).await;
+    }
+    assert!(cluster.log_of(1).contains("has lost what is in these entries"), "it met the damage");
+    assert_eq!(cluster.export().await, acknowledged);
+    cluster.launch(2);
+    cluster.until_caught_up(2).await;
+    cluster.command(&["verify"]).await.success();
+    cluster.finish();
+}
+
+/// A cluster whose nodes have what is written from now on only in their logs and in memory.
+pub(crate) async fn start_keeping(nodes: usize, partitions: u32) -> Cluster {
+    let mut cluster = Cluster::prepare(nodes, partitions);
+    (0..nodes).for_each(|node| cluster.launch_with_settings(node, KEEPING));
     cluster.until_serving().await;
+    // A node makes a new feature level durable, and with it all that its partitions have applied.
+    cluster.until_raised().await;
     cluster
+}
+
+/// Writes the marked entry and some behind it, and waits until all three nodes have them.
+async fn mark_on_all(cluster: &Cluster) -> Receipt {
+    let client = cluster.client(Duration::from_secs(30)).await;
+    let counter = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
+    for seq in 1..=20 {
+        let next = count_to(&counter.cid, seq);
+        client.execute(next, Some(counter.partition)).await.expect("a serving cluster");
+    }
+    for node in 0..3 {
+        cluster.until_caught_up(node).await;
+    }
+    counter
 }
 
 /// Waits until a node says of just these replicas that they are out of service, and why they still are: the reasons.

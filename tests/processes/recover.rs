@@ -7,7 +7,7 @@ use kotoba_db_cluster::client::ReadFrom;
 use crate::{
     backup::restore,
     command::run,
-    damaged_log::flip_a_byte_of,
+    damaged_log::{flip_a_byte_of, start_keeping},
     harness::{Cluster, PATIENCE},
     load::{Load, count_to, counter_named},
 };
@@ -61,9 +61,7 @@ async fn what_two_of_three_nodes_hold_is_everything_that_was_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     const MARK: &str = "an-entry-that-nobody-else-has";
-    let mut cluster = Cluster::prepare(1, 2);
-    cluster.launch(0);
-    cluster.until_serving().await;
+    let mut cluster = start_keeping(1, 2).await;
     let client = cluster.client(PATIENCE).await;
     let lost = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let mut kept = Vec::new();

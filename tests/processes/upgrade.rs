@@ -21,6 +21,7 @@ use crate::{
 };
 
 const PARTITIONS: u32 = 8;
+const HIGHEST_LEVEL: u32 = 6;
 /// Writes that show that the load goes on.
 const SOME: u64 = 20;
 
@@ -67,9 +68,10 @@ impl Cluster {
         Ok(levels)
     }
 
-    async fn until_level(&self, level: u32) {
+    /// Waits until all nodes and replicas have the highest level, which a new cluster gets only after it has begun to serve.
+    pub(crate) async fn until_raised(&self) {
         eventually("raised feature level", PATIENCE, async || match self.levels().await? {
-            levels if levels == [level] => Ok(()),
+            levels if levels == [HIGHEST_LEVEL] => Ok(()),
             levels => Err(format!("there are {levels:?}")),
         })
         .await;
@@ -98,7 +100,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     cluster.check_digests().await;
 
     cluster.restart(2, &load, Cluster::launch).await;
-    cluster.until_level(6).await;
+    cluster.until_raised().await;
     load.until_more(None, SOME).await;
     for node in 0..3 {
         assert_eq!(cluster.format(node), Some(6), "the older version must not open this directory");
@@ -152,7 +154,7 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
 
     cluster.kill(0);
     (0..3).for_each(|node| cluster.launch(node));
-    cluster.until_level(6).await;
+    cluster.until_raised().await;
     (0..3).for_each(|node| cluster.kill(node));
     cluster.launch(0);
     let level = eventually("start", PATIENCE, async || match cluster.status_of(0).await?.feature_level {
