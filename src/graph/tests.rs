@@ -12,7 +12,7 @@ mod levels;
 mod machine;
 mod reads;
 mod sessions;
-mod snapshots;
+pub(crate) mod snapshots;
 mod transactions;
 #[cfg(feature = "node")]
 mod watch;

@@ -122,13 +122,13 @@ fn rows_out_of_order_are_refused() {
 
 /// A store that fails after a number of commits, like a process that dies there.
 #[derive(Clone)]
-pub(super) struct Failing {
+pub(crate) struct Failing {
     store: MemoryStore,
     commits_left: std::sync::Arc<std::sync::atomic::AtomicU32>,
 }
 
 impl Failing {
-    pub(super) fn after(store: &MemoryStore, commits: u32) -> Self {
+    pub(crate) fn after(store: &MemoryStore, commits: u32) -> Self {
         let commits_left = std::sync::Arc::new(std::sync::atomic::AtomicU32::new(commits));
         Self { store: store.clone(), commits_left }
     }

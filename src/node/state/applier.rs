@@ -395,7 +395,10 @@ pub(crate) struct Batch {
 mod tests {
     use super::*;
     use crate::{
-        graph::{self, GraphMachine},
+        graph::{
+            self, Command, GraphMachine, RequestId,
+            tests::{create_node, snapshots::Failing},
+        },
         node::{state::first_state::GENESIS, writes::tests::shared},
         storage::{
             graph_store::MemoryStore,
@@ -429,5 +432,42 @@ mod tests {
         // Nor does a machine pass over entries that were lost without a failure.
         applier.run(apply(Index(4)));
         assert_eq!(reached(), Index(2));
+    }
+
+    #[test]
+    fn outcomes_are_unknown_where_the_store_refuses_their_batch() {
+        let (directory, store, group) = (tempfile::tempdir().unwrap(), MemoryStore::new(), GroupId(1));
+        GraphMachine::create(&store, group, GENESIS).unwrap();
+        let reader = NodeLogReader::new(OsDisk::open(directory.path()).unwrap(), LogId([1; 16]));
+        let report = Box::new(|event| {
+            if let ApplyEvent::Applied(done) = event {
+                done.answer();
+            }
+        });
+        let (store, living) = (Failing::after(&store, 1), LivingNodes::new(1 << 20));
+        let mut applier = Applier::new(store, living, reader, Arc::default(), shared(&["a"]), report);
+        let (to, mut answers) = tokio::sync::mpsc::unbounded_channel();
+        let entry = |index: u64| {
+            let command =
+                Command::execute("client", RequestId(index), RequestId(0), create_node(&index.to_string()));
+            let payload = command.unwrap().encode();
+            Entry { index: Index(index), term: GENESIS.term, kind: EntryKind::Normal, payload }
+        };
+        let portion = |indexes: [u64; 2]| Portion {
+            group,
+            entries: Committed::Entries(indexes.map(entry).into()),
+            waiters: indexes.map(|index| (Index(index), Responder::Many(index, to.clone()))).into(),
+        };
+        // The store takes the first and refuses the second.
+        applier.run(Job::Apply([[2, 3], [4, 5], [6, 7]].map(portion).into()));
+        let (mut applied, mut unknown) = (BTreeSet::new(), BTreeSet::new());
+        while let Ok((index, result)) = answers.try_recv() {
+            match result {
+                Ok(_) => applied.insert(index),
+                Err(RequestError::OutcomeUnknown) => unknown.insert(index),
+                Err(error) => panic!("{error:?}"),
+            };
+        }
+        assert_eq!((applied, unknown), ([2, 3].into(), [4, 5, 6, 7].into()));
     }
 }
