@@ -15,14 +15,20 @@
 //! | [`world`] | a cluster in the simulator's world | all of the simulator's checks |
 //! | [`bolt_talk`] | one `bolt::Connection` | one answer to each message; values come back as they were sent |
 
+#[cfg(feature = "bolt_talk")]
 pub mod bolt_talk;
 mod choices;
+#[cfg(feature = "graph_ops")]
 pub mod graph_ops;
+#[cfg(feature = "raft_step")]
 pub mod raft_step;
 pub mod seeds;
 mod situations;
+#[cfg(feature = "wal_recover")]
 pub mod wal_recover;
+#[cfg(feature = "wire_decode")]
 pub mod wire_decode;
+#[cfg(feature = "world")]
 pub mod world;
 
 pub use situations::Situations;
@@ -61,21 +67,27 @@ pub struct Target {
 
 /// All targets.
 pub const TARGETS: &[Target] = &[
+    #[cfg(feature = "raft_step")]
     Target { name: "raft_step", run: raft_step::run, situations: raft_step::SITUATIONS, bytes_max: 4096 },
+    #[cfg(feature = "graph_ops")]
     Target { name: "graph_ops", run: graph_ops::run, situations: graph_ops::SITUATIONS, bytes_max: 4096 },
+    #[cfg(feature = "wire_decode")]
     Target {
         name: "wire_decode",
         run: wire_decode::run,
         situations: wire_decode::SITUATIONS,
         bytes_max: 4096,
     },
+    #[cfg(feature = "wal_recover")]
     Target {
         name: "wal_recover",
         run: wal_recover::run,
         situations: wal_recover::SITUATIONS,
         bytes_max: 4096,
     },
+    #[cfg(feature = "world")]
     Target { name: "world", run: world::run, situations: world::SITUATIONS, bytes_max: 4096 },
+    #[cfg(feature = "bolt_talk")]
     Target { name: "bolt_talk", run: bolt_talk::run, situations: bolt_talk::SITUATIONS, bytes_max: 4096 },
 ];
 

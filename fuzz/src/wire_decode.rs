@@ -8,6 +8,7 @@
 mod log;
 mod meta;
 mod peer;
+pub(crate) mod samples;
 mod snapshot;
 
 use kotoba_db_cluster::{
