@@ -40,6 +40,8 @@ const OF_CONTENT: u8 = 2;
 const FRAME_BYTES: usize = 64 << 10;
 /// A frame that claims more is damaged: no row comes near it.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
+/// A longer key is damaged. The store on disk has 16-bit key lengths, and adds a prefix of its own.
+const KEY_BYTES_MAX: usize = 60 << 10;
 const TRAILER_BYTES: usize = 24;
 const HEADER_BYTES: usize = 48;
 
@@ -250,6 +252,7 @@ fn inspect_all(
                 let unknown = ImportError::Damaged("its feature level is not known to this program");
                 level = level::parse(&value).ok_or(unknown)?;
             }
+            check_item(&header, version, &item, &value)?;
             if version == OF_CONTENT {
                 take(&mut builder, &item, &value, &mut Unwritten)?;
             }
@@ -263,6 +266,21 @@ fn inspect_all(
         return Err(ImportError::Damaged("its feature level does not have such snapshots"));
     }
     Ok((header, version, level))
+}
+
+/// Refuses an item that a later export would lose.
+fn check_item(header: &SnapshotHeader, version: u8, key: &[u8], value: &Bytes) -> Result<(), ImportError> {
+    let index = match version {
+        OF_CONTENT => content::split_key(key).map(|(_, index)| index),
+        _ if header.group == GroupId::META => None,
+        _ if released::is_item(key) => released::version_index(key, value),
+        _ => return Err(ImportError::Damaged("a row that no snapshot of this version holds")),
+    };
+    // History is keyed by log index: the next entry applied must come after every imported version.
+    if index.is_some_and(|index| index > header.position.index) {
+        return Err(ImportError::Damaged("a version is newer than the snapshot's position"));
+    }
+    Ok(())
 }
 
 /// Replaces a group's state by that of a stream, which is read twice from where it stands now.
@@ -452,7 +470,8 @@ fn read_items(
             if *key <= last {
                 return Err(ImportError::Damaged("the rows are not in order"));
             }
-            if !counts(key) || (version == OF_CONTENT && !content::is_item(key)) {
+            if !counts(key) || key.len() > KEY_BYTES_MAX || (version == OF_CONTENT && !content::is_item(key))
+            {
                 return Err(ImportError::Damaged("a row that no snapshot holds"));
             }
             last.clear();

@@ -14,6 +14,7 @@ use crate::{
         index, keys, released,
         rows::{self, FarEnd, Head, When},
     },
+    limits::LABEL_BYTES_MAX,
     raft::{GroupId, Index},
     storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError},
 };
@@ -347,10 +348,11 @@ impl Builder {
     ) -> Result<(), StoreError> {
         let damaged = StoreError::Damaged("a version that cannot follow the one before it");
         let (group, sums) = (self.group, &mut self.sums);
-        let decoded = Block::decode(&block).map_err(|_| StoreError::Damaged("a block"))?;
+        let decoded = decode_storable(&block)?;
         let version = Cid::of(&block);
-        match (decoded, &mut self.last) {
-            (Block::Version(next), Some(last)) if last.key == key => {
+        // An entity has one first block. A second one would overwrite its row and lose the versions before it.
+        match (decoded, self.last.as_mut().filter(|last| last.key == key)) {
+            (Block::Version(next), Some(last)) => {
                 let VersionBlock { identity, previous, generation, deleted, properties } = next;
                 let (head, revives) = (&last.head, last.head.deleted && !deleted);
                 let expected = if revives { head.generation.next() } else { head.generation };
@@ -365,18 +367,28 @@ impl Builder {
                 }
                 last.append(group, Next { version, generation, deleted, when }, block, rows, sums)
             }
-            (Block::Node(_), _) if rows::node_key(group, version) == key => {
+            (Block::Node(_), None) if rows::node_key(group, version) == key => {
                 self.last = Some(Stored::begin_node(group, version, block, when, rows, sums));
                 Ok(())
             }
-            (Block::Edge(edge), _)
-                if edge.label.len() <= usize::from(u16::MAX)
-                    && rows::out_key(group, edge.source, &edge.label, version) == key =>
-            {
+            (Block::Edge(edge), None) if rows::out_key(group, edge.source, &edge.label, version) == key => {
                 self.last = Some(Stored::begin_edge(group, version, &edge, block, when, rows, sums));
                 Ok(())
             }
             _ => Err(damaged),
         }
     }
+}
+
+/// Decodes a block from a snapshot or a log entry. Its labels become parts of keys, so their length is checked.
+///
+/// # Errors
+/// If the block does not decode, or a label is too long.
+pub(super) fn decode_storable(block: &[u8]) -> Result<Block, StoreError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+    let edge_label = if let Block::Edge(edge) = &block { Some(&edge.label) } else { None };
+    if marks.labels.iter().chain(edge_label).any(|label| label.len() > LABEL_BYTES_MAX) {
+        return Err(StoreError::Damaged("a label that is too long"));
+    }
+    Ok(block)
 }

@@ -10,6 +10,7 @@ mod commands;
 mod layouts;
 mod levels;
 mod machine;
+mod malformed;
 mod reads;
 mod sessions;
 pub(crate) mod snapshots;

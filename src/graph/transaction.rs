@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     graph::{
-        Block, Cid, Generation, Marks, VersionBlock,
+        Block, Cid, Generation, VersionBlock,
         command::{self, Fingerprint, KIND_TRANSACTION, RequestId},
         machine::{Applying, ENTITY_BYTES_MAX},
         outcome::GraphError,
         overlay::Before,
         rows::{self, CLOCK, HELD, INTENT, KEY_PREFIX, NODE, OUT, RECORD, When},
         session::Request,
-        stored::{Next, Stored},
+        stored::{Next, Stored, decode_storable},
     },
     limits::LABEL_BYTES_MAX,
     raft::{GroupId, Index},
@@ -200,23 +200,17 @@ pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request<'
 /// Whether blocks can be those of the entity there.
 fn is_of(Write { place, block, then }: &Write) -> bool {
     let cid = Cid::of(block);
-    let (decoded, is_first) = match Block::decode_with_marks(block) {
-        Ok((Block::Node(_), marks)) => (*place == Place::node(cid) && has_short_labels(&marks), true),
-        Ok((Block::Edge(edge), _)) => {
-            let is_there = *place == Place::edge(edge.source, &edge.label, cid);
-            (edge.label.len() <= LABEL_BYTES_MAX && is_there, true)
-        }
-        Ok((Block::Version(version), marks)) => {
-            (is_version_of(place, &version) && has_short_labels(&marks), false)
-        }
+    let (decoded, is_first) = match decode_storable(block) {
+        Ok(Block::Node(_)) => (*place == Place::node(cid), true),
+        Ok(Block::Edge(edge)) => (*place == Place::edge(edge.source, &edge.label, cid), true),
+        Ok(Block::Version(version)) => (is_version_of(place, &version), false),
         Err(_) => (false, false),
     };
-    let follows = |then: &Vec<u8>| match Block::decode_with_marks(then) {
-        Ok((Block::Version(version), marks)) => {
+    let follows = |then: &Vec<u8>| match decode_storable(then) {
+        Ok(Block::Version(version)) => {
             is_first
                 && (version.previous, version.generation, version.deleted) == (cid, Generation::FIRST, false)
                 && is_version_of(place, &version)
-                && has_short_labels(&marks)
         }
         _ => false,
     };
@@ -226,10 +220,6 @@ fn is_of(Write { place, block, then }: &Write) -> bool {
 
 fn is_version_of(place: &Place, version: &VersionBlock) -> bool {
     (!version.deleted || version.properties.is_empty()) && place.identity() == Some(version.identity)
-}
-
-fn has_short_labels(marks: &Marks) -> bool {
-    marks.labels.iter().all(|label| label.len() <= LABEL_BYTES_MAX)
 }
 
 fn exactly<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {

@@ -9,7 +9,7 @@ use crate::{
         cursor::Cursor,
         digest::{counts, row_sum},
         rows::{self, COUNTERS, LEVEL, SESSION, When, group_prefix},
-        stored::{Builder, Sums},
+        stored::{Builder, Sums, decode_storable},
     },
     raft::{GroupId, Index},
     storage::graph_store::{Batch, GraphStore, KeyRange, ReadView, StoreError, clear_prefix},
@@ -68,7 +68,7 @@ pub(in crate::graph) fn convert(
         heads.skip_to(&head_key);
         let head = heads.next_with(&head_key)?.map(|(_, row)| Head::decode(&row)).transpose()?;
         let (index, block) = split_block_row(&row)?;
-        let entity = match Block::decode(&block).map_err(|_| StoreError::Damaged("a block"))? {
+        let entity = match decode_storable(&block)? {
             Block::Node(_) => rows::node_key(to, identity),
             Block::Edge(edge) => rows::out_key(to, edge.source, &edge.label, identity),
             Block::Version(_) => return Err(StoreError::Damaged("a first block")),

@@ -39,6 +39,17 @@ pub(super) fn edge_table(today: u8) -> u8 {
     if today == rows::OUT { OUT } else { IN }
 }
 
+/// Whether a key is in a table of release 0.1, and so in one that [`scan()`] visits.
+pub(super) fn is_item(key: &[u8]) -> bool {
+    matches!(rows::table_of(key), Some(rows::COUNTERS | FIRST..=VERSION | OUT | IN | rows::SESSION..))
+}
+
+/// The log index of the version in a row; `None` if the row holds no version.
+pub(super) fn version_index(key: &[u8], row: &Bytes) -> Option<Index> {
+    let (FIRST | VERSION) = rows::table_of(key)? else { return None };
+    split_block_row(row).ok().map(|(index, _)| index)
+}
+
 const FLAG_DELETED: u8 = 1;
 const FLAG_EDGE: u8 = 2;
 

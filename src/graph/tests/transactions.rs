@@ -276,3 +276,11 @@ fn below_their_level_such_entries_are_malformed() {
     let malformed = Effect::Operation(Err(GraphError::Malformed));
     assert_eq!(bench.apply(&[(Index(2), Term(1), &entry)]), [(Index(2), malformed)]);
 }
+
+#[test]
+fn an_entry_with_an_oversized_edge_label_is_malformed() {
+    let write = Write { block: malformed::edge_with_oversized_label().to_vec(), ..first("a").1 };
+    let entry = entry_bytes("c", RequestId(1), RequestId(0), &Entry::Write { write, after: Timestamp(0) });
+    let effects = Partition::new().bench.apply(&[(Index(2), Term(1), &entry)]);
+    assert_eq!(effects, [(Index(2), Effect::Operation(Err(GraphError::Malformed)))]);
+}
