@@ -50,6 +50,7 @@ pub const SITUATIONS: &[&str] = &[
     "a vote given",
     "a wish that another takes over",
     "an acknowledgement",
+    "entries returned for log repair",
     "reports out of order",
 ];
 

@@ -11,8 +11,8 @@ use kotoba_db_cluster::{
         SNAPSHOT_CHUNKS_IN_FLIGHT_MAX, UNCOMMITTED_BYTES_MAX,
     },
     raft::{
-        AppendOutcome, Ballot, Body, HardState, Index, Message, Output, Position, ReadId, Refusal, ReplicaId,
-        RoleKind, Term, WritePlan, WriteToken,
+        Append, AppendOutcome, AppendReply, Ballot, Body, HardState, Index, Message, Output, Position,
+        ReadId, Refusal, ReplicaId, RoleKind, Term, WritePlan, WriteToken,
     },
 };
 
@@ -32,6 +32,8 @@ pub(super) struct Promises {
     votes: BTreeMap<Term, ReplicaId>,
     /// The last index that a leader said anything about, by leader and term.
     told: BTreeMap<(ReplicaId, Term), Index>,
+    /// Log repair requests: by sender and last entry wanted, the lowest index that precedes a wanted range.
+    repair_requests: BTreeMap<(ReplicaId, Index, Term), Index>,
     committed: Index,
     reads: BTreeSet<ReadId>,
 }
@@ -52,10 +54,18 @@ impl Promises {
         // What was only heard to be committed is forgotten; what was applied is not.
         self.committed = shell.disk.state.applied;
         self.reads.clear();
+        self.repair_requests.clear();
     }
 
     /// A remote says this.
     pub(super) fn told(&mut self, message: &Message) {
+        if let Body::AppendReply(AppendReply { outcome: AppendOutcome::Rejected { prev, hint }, .. }) =
+            message.body
+            && hint.index > prev
+        {
+            let lowest = self.repair_requests.entry((message.from, hint.index, hint.term)).or_insert(prev);
+            *lowest = prev.min(*lowest);
+        }
         let reaches = match &message.body {
             Body::Append(append) => append.entries.last().unwrap_or(append.prev).index,
             Body::SnapshotChunk(chunk) => chunk.snapshot.meta.position.index,
@@ -233,6 +243,11 @@ impl Promises {
             Body::SnapshotChunk(chunk) if chunk.delegated => {
                 assert_eq!(known.term, *term, "a term is durable before anything is said in it");
             }
+            // Log repair: any replica may return entries, and the receiver does not take it for a leader.
+            Body::Append(append) if append.gives_back() => {
+                assert_eq!(known.term, *term, "a term is durable before entries are returned in it");
+                self.check_repair(*to, append);
+            }
             Body::Append(_)
             | Body::Beat(_)
             | Body::SnapshotChunk(_)
@@ -244,6 +259,17 @@ impl Promises {
             // A pre-vote promises nothing, and neither does a refusal.
             Body::VoteAsk(_) | Body::VoteReply(_) => {}
         }
+    }
+
+    fn check_repair(&self, to: ReplicaId, append: &Append) {
+        assert_eq!(append.commit, Index::ZERO, "a repair commits nothing");
+        assert!(!append.without_payloads, "a repair carries payloads");
+        let last = append.entries.last().expect("a repair has entries");
+        let requested = self
+            .repair_requests
+            .get(&(to, last.index, last.term))
+            .is_some_and(|prev| *prev < append.entries.first);
+        assert!(requested, "a repair returns only entries that {to} requested: {append:?}");
     }
 
     fn votes_for(&mut self, term: Term, candidate: ReplicaId) {
@@ -298,6 +324,7 @@ pub(super) fn situation_of(output: &Output) -> Option<&'static str> {
         Output::Write(plan) if plan.truncate_from.is_some() => "a truncation",
         Output::Send(message) => match &message.body {
             Body::VoteReply(reply) if reply.granted => "a vote given",
+            Body::Append(append) if append.gives_back() => "entries returned for log repair",
             Body::AppendReply(_) => "an acknowledgement",
             Body::SnapshotChunk(_) => "a leader's chunk sent",
             Body::TimeoutNow(_) => "a wish that another takes over",
