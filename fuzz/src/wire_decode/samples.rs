@@ -30,7 +30,17 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
         (Decoder::Cid, Cid::of(b"a block").to_string().into_bytes()),
     ];
     let blocks = blocks().into_iter().map(|block| (Decoder::Block, block));
-    commands.into_iter().chain(more).chain(blocks).map(|(decoder, bytes)| behind(decoder, &bytes)).collect()
+    // Per stream version, one change: a row is copied, or gets another row's value. These inputs are short, so most
+    // mutations hit a choice that matters.
+    let rows = [(0, 1), (0, 2), (1, 1), (1, 2)]
+        .map(|(version, change)| (Decoder::Rows, vec![version, 1, 0, change, 0, 0, 0, 0]));
+    commands
+        .into_iter()
+        .chain(more)
+        .chain(blocks)
+        .chain(rows)
+        .map(|(decoder, bytes)| behind(decoder, &bytes))
+        .collect()
 }
 
 fn behind(decoder: Decoder, bytes: &[u8]) -> Vec<u8> {

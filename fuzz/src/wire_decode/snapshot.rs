@@ -1,6 +1,6 @@
 //! A group's state from another node: as bytes, and as rows whose checksums are right.
 
-use std::{io::Cursor, ops::ControlFlow};
+use std::{io::Cursor, ops::ControlFlow, sync::LazyLock};
 
 use kotoba_db_cluster::{
     FeatureLevel,
@@ -50,11 +50,14 @@ pub(crate) fn sample_stream() -> Vec<u8> {
 /// Versions of streams, and the level at which a state is written so.
 const VERSIONS: [(u8, FeatureLevel); 2] = [(1, FeatureLevel::FIRST), (2, FeatureLevel::CURRENT)];
 
+/// The rows of the sample in each stream version.
+static SAMPLES: LazyLock<[(u8, Vec<Row>); 2]> =
+    LazyLock::new(|| VERSIONS.map(|(version, level)| (version, rows_in(&sample(level)))));
+
 /// A real state's rows, changed, under right checksums: the import takes them or not; what it takes can be
 /// read, and commands can be applied to it, with an error at worst.
 pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Option<()> {
-    let (version, level) = VERSIONS[choices.place(2)];
-    let mut rows = rows_in(&sample(level));
+    let (version, mut rows) = SAMPLES[choices.place(2)].clone();
     let changes = choices.below(5);
     for _ in 0..changes {
         change(&mut choices, &mut rows);
@@ -65,9 +68,13 @@ pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Opt
     let index = if choices.once_in(12) { choices.number() } else { 40 };
     let stream = stream_of(version, &rows, Position::new(Index(index), Term(2)));
     let store = MemoryStore::new();
-    let header = import(&store, GROUP, &mut Cursor::new(&stream)).ok()?;
+    let Ok(header) = import(&store, GROUP, &mut Cursor::new(&stream)) else {
+        assert_eq!(rows_of(&store), [], "a refused stream changes nothing");
+        return None;
+    };
     let (digest, count) = full_digest(&store, GROUP).expect("in memory");
     assert_eq!((digest, count), (header.digest, rows.len() as u64), "what was imported is what was sent");
+    assert_eq!(exported(&store).concat(), stream, "an imported stream is exported unchanged");
     assert_eq!(applied(&store, GROUP).expect("in memory").map(|applied| applied.digest), Some(digest));
     situations.reach(if changes == 0 {
         "a snapshot imported"
@@ -90,6 +97,10 @@ fn sample(level: FeatureLevel) -> Vec<Vec<u8>> {
     let entries: Vec<_> =
         (2..).map(Index).zip(&payloads).map(|(at, bytes)| (at, Term(1), &bytes[..])).collect();
     machine.apply_batch(&store, &entries).expect("in memory");
+    exported(&store)
+}
+
+fn exported(store: &MemoryStore) -> Vec<Vec<u8>> {
     export(store.view(), GROUP).expect("in memory").map(|part| part.expect("in memory").to_vec()).collect()
 }
 
@@ -158,8 +169,13 @@ fn change(choices: &mut Choices<'_>, rows: &mut Vec<Row>) {
     match choices.below(8) {
         0 => drop(rows.remove(at)),
         1 => {
-            let row = rows[at].clone();
-            rows.push(row);
+            // A copy under the same key, in another table (first byte), or at another log index (last byte).
+            let (mut key, value) = rows[at].clone();
+            match (choices.below(3), key.as_mut_slice()) {
+                (1, [byte, ..]) | (2, [.., byte]) => *byte = choices.below(0x40) as u8,
+                _ => {}
+            }
+            rows.push((key, value));
         }
         2 => {
             // What one row says stands in another's place.
