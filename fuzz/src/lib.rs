@@ -17,11 +17,15 @@
 
 #[cfg(feature = "bolt_talk")]
 pub mod bolt_talk;
+#[cfg_attr(not(feature = "default"), allow(dead_code, reason = "each target uses only some methods"))]
 mod choices;
 #[cfg(feature = "graph_ops")]
 pub mod graph_ops;
+#[cfg(test)]
+mod mutation;
 #[cfg(feature = "raft_step")]
 pub mod raft_step;
+mod rng;
 pub mod seeds;
 mod situations;
 #[cfg(feature = "wal_recover")]
@@ -44,10 +48,7 @@ macro_rules! program {
 
         #[cfg(not(fuzzing))]
         fn main() -> Result<(), &'static str> {
-            Err(concat!(
-                "built without libFuzzer; next: cargo +nightly fuzz run -s none ",
-                stringify!($target)
-            ))
+            Err(concat!("built without libFuzzer; next: fuzz/run ", stringify!($target)))
         }
     };
 }
@@ -65,7 +66,7 @@ pub struct Target {
     pub bytes_max: usize,
 }
 
-/// All targets.
+/// All targets whose Cargo feature is enabled.
 pub const TARGETS: &[Target] = &[
     #[cfg(feature = "raft_step")]
     Target { name: "raft_step", run: raft_step::run, situations: raft_step::SITUATIONS, bytes_max: 4096 },
@@ -93,7 +94,7 @@ pub const TARGETS: &[Target] = &[
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, fs, path::Path};
+    use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
     use super::*;
 
@@ -117,6 +118,22 @@ mod tests {
                 (reached.iter().collect(), target.situations.iter().copied().collect());
             assert_eq!(reached, known, "{}: what the seeds reach, and what they are for", target.name);
             assert!(count > 0 && bytes <= SEED_BYTES_MAX, "{}: {count} seeds of {bytes} bytes", target.name);
+        }
+    }
+
+    /// `wire_decode` needs the generated protobuf code, whose crate also holds the gRPC services.
+    #[test]
+    fn only_wire_decode_depends_on_tonic() {
+        for target in TARGETS {
+            let tree = Command::new(env!("CARGO"))
+                .args(["tree", "--frozen", "--edges=no-dev", "--prefix=none", "--no-default-features"])
+                .args(["--package", "kotoba-fuzz", "--features", target.name])
+                .output()
+                .expect("cargo starts");
+            assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
+            let crates = String::from_utf8_lossy(&tree.stdout);
+            let has_tonic = crates.lines().any(|line| line.starts_with("tonic "));
+            assert_eq!(has_tonic, target.name == "wire_decode", "{} depends on:\n{crates}", target.name);
         }
     }
 

@@ -4,10 +4,23 @@
 //! those are kept that reach something no earlier one does. `cargo run --example seeds` writes them, and
 //! keeps those with a name: they failed once.
 
-use crate::{Situations, Target};
+use std::{fs, io, path::Path};
+
+use crate::{Situations, Target, rng::Rng};
 
 const RANDOM_INPUTS: u64 = 300_000;
-const RANDOM_BYTES_MAX: u64 = 900;
+const RANDOM_BYTES_MAX: usize = 900;
+
+/// The checked-in seeds of a target, ordered by file name.
+///
+/// # Errors
+/// If the directory or one of its files cannot be read.
+pub fn read(target: &Target) -> io::Result<Vec<Vec<u8>>> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds").join(target.name);
+    let mut paths = fs::read_dir(directory)?.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    paths.iter().map(fs::read).collect()
+}
 
 /// The seeds of a target, out of `found` and what can be made here.
 #[must_use]
@@ -43,13 +56,7 @@ fn shortest_first(mut inputs: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     inputs
 }
 
-/// Variety, not quality.
 fn random(seed: u64) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state >> 33
-    };
-    let length = next() % RANDOM_BYTES_MAX;
-    (0..length).map(|_| next() as u8).collect()
+    let mut rng = Rng::new(seed);
+    (0..rng.below(RANDOM_BYTES_MAX)).map(|_| rng.byte()).collect()
 }
