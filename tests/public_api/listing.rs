@@ -172,10 +172,10 @@ impl Lister<'_> {
         self.printer.module = definition.parent;
         match &definition.item {
             Item::Const(syn::ItemConst { ident, ty, .. }) => {
-                self.declare("", parse_quote!(const #ident: #ty = ..;), builds)
+                self.declare("", parse_quote!(const #ident: #ty = ..;), builds);
             }
             Item::Static(syn::ItemStatic { ident, ty, .. }) => {
-                self.declare("", parse_quote!(static #ident: #ty = ..;), builds)
+                self.declare("", parse_quote!(static #ident: #ty = ..;), builds);
             }
             Item::Enum(item) => self.enumeration(item, builds),
             Item::Fn(item) => self.function("", &item.sig, builds),
@@ -286,7 +286,7 @@ impl Lister<'_> {
             }
             match member {
                 TraitItem::Const(syn::TraitItemConst { ty, .. }) => {
-                    self.declare("", parse_quote!(const #name: #ty = ..;), builds)
+                    self.declare("", parse_quote!(const #name: #ty = ..;), builds);
                 }
                 TraitItem::Fn(member) => self.function("", &member.sig, builds),
                 _ => {

@@ -72,7 +72,7 @@ fn match_prefix(matcher: &TokenStream, input: ParseStream<'_>) -> syn::Result<Bi
         match element {
             Element::Token(token) => match_token(&token, input)?,
             Element::Group(group) => {
-                bindings.extend(match_all(&group.stream(), input.parse::<Group>()?.stream())?)
+                bindings.extend(match_all(&group.stream(), input.parse::<Group>()?.stream())?);
             }
             Element::Variable(name) => {
                 let Some(Element::Token(specifier)) = elements.nth(1) else {
