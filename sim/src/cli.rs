@@ -1,7 +1,10 @@
 //! The program: one file for each command. Standard output is data, standard error is messages.
 
+mod budget;
 mod corpus;
+mod coverage;
 mod engines;
+mod failure;
 mod files;
 mod hash;
 mod machines;
@@ -9,6 +12,7 @@ mod mutants;
 mod named;
 mod output;
 mod program;
+mod progress;
 mod recording;
 mod regions;
 mod replay;
@@ -17,6 +21,7 @@ mod run;
 mod seeds;
 mod shrink;
 mod subject;
+mod suite;
 mod verify;
 mod whole;
 
@@ -40,6 +45,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Run every machine, madsim, the corpus and the determinism check within a time budget.
+    Suite(suite::Arguments),
     /// Run a range of seeds. Exits with 0 only if all of them passed.
     Run(run::Arguments),
     /// Run one seed, or a run from a file, and print its events.
@@ -92,9 +99,9 @@ const NOT_OWN: [&str; 3] = ["machine", "engine", "mutant"];
 /// Why a command ended without success.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommandError {
-    /// Something did not hold; it was printed.
-    #[error("something did not hold")]
-    Failed,
+    /// Checks failed.
+    #[error("checks failed")]
+    Failed(Vec<failure::Failure>),
     /// What was asked for makes no sense.
     #[error("{0}")]
     Usage(String),
@@ -116,6 +123,7 @@ impl CommandError {
 #[must_use]
 pub fn main() -> ExitCode {
     exit_code(match Arguments::parse().command {
+        Command::Suite(arguments) => suite::run(&arguments),
         Command::Run(arguments) => run::run(&arguments),
         Command::Replay(arguments) => replay::run(&arguments),
         Command::Report(arguments) => report::run(&arguments),
@@ -157,7 +165,10 @@ pub fn main_of<M: StateMachine + 'static>() -> ExitCode {
 fn exit_code(result: Result<(), CommandError>) -> ExitCode {
     match result {
         Ok(()) | Err(CommandError::Unread) => ExitCode::SUCCESS,
-        Err(CommandError::Failed) => ExitCode::FAILURE,
+        Err(CommandError::Failed(failures)) => {
+            failures.iter().for_each(failure::Failure::print);
+            ExitCode::FAILURE
+        }
         Err(error @ CommandError::Other(_)) => {
             output::message(&format!("error: {error}"));
             ExitCode::FAILURE

@@ -239,7 +239,10 @@ situations! {
 }
 
 impl Situation {
-    /// How many runs of the world meet it for certain; so many without it prove less than they seem to.
+    /// The number of full-length world runs from which never meeting the situation is a failure.
+    ///
+    /// At the share of seeds measured to meet it, so many runs meet it 30 times or more. Even at half that share, fewer than
+    /// one batch in a million misses it by chance.
     #[must_use]
     pub const fn expected_within(self) -> Option<u64> {
         match self {
@@ -252,9 +255,27 @@ impl Situation {
             | Self::LocksRemoved
             | Self::CoordinatorDied
             | Self::EdgeRefused => None,
-            Self::Misdirected | Self::MembersRolledBack | Self::LossNoticed | Self::BeganDamaged => {
-                Some(2_000)
-            }
+            // 0.36% of seeds.
+            Self::ReadInherited => Some(10_000),
+            // 1.5% to 5% of seeds.
+            Self::Misdirected
+            | Self::TornSegment
+            | Self::BeganDamaged
+            | Self::DamageFound
+            | Self::MembersRolledBack
+            | Self::InstallFinished => Some(2_000),
+            // 5% to 15% of seeds.
+            Self::TornTerm
+            | Self::PromisesBroken
+            | Self::SpoiltTogether
+            | Self::ClosedUnderLoad
+            | Self::Forgotten
+            | Self::HarmedTogether
+            | Self::Mended
+            | Self::Spoilt
+            | Self::GatherFailed
+            | Self::ProposalLost
+            | Self::LossNoticed => Some(1_000),
             _ => Some(200),
         }
     }

@@ -5,8 +5,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{CommandError, engines::Engine, named::Run, output, subject::Subject, whole};
-use crate::runner;
+use super::{
+    CommandError,
+    budget::Budget,
+    engines::Engine,
+    failure::{self, Failure},
+    named::Run,
+    output,
+    progress::Progress,
+    subject::Subject,
+    whole,
+};
+use crate::{madsim::launch::Build, runner};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -17,23 +27,48 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     runner::silence_panics();
-    let paths = cases(&arguments.directory)?;
-    let mut failed = false;
-    for path in &paths {
-        let run = Run::read(path, Subject::default())?;
+    let Report { cases, failures, .. } = replay(&arguments.directory, Budget::unlimited())?;
+    let printed = output::data(format!("{cases} regression cases"));
+    failure::check(failures).and(printed)
+}
+
+pub(super) struct Report {
+    pub(super) cases: u64,
+    /// Cases that ran within the budget.
+    pub(super) runs: u64,
+    pub(super) failures: Vec<Failure>,
+}
+
+/// Runs the cases of `directory` until the budget is spent.
+pub(super) fn replay(directory: &Path, budget: Budget) -> Result<Report, CommandError> {
+    let paths = cases(directory)?;
+    let runs: Vec<_> =
+        paths.iter().map(|path| Run::read(path, Subject::default())).collect::<Result<_, _>>()?;
+    // Cargo's output would garble the progress bar, so the build comes first.
+    for run in runs.iter().filter(|run| run.subject.engine == Some(Engine::Madsim)) {
+        whole::engine(&run.subject, Build::Release)?;
+    }
+    let mut report = Report { cases: runs.len() as u64, runs: 0, failures: Vec::new() };
+    let progress = Progress::start("cases", Some(report.cases));
+    for (run, path) in runs.into_iter().zip(paths).take_while(|_| !budget.is_spent()) {
         let violation = match run.subject.engine(&[])? {
-            Engine::World => run.outcome().violation.map(|violation| violation.to_string()),
+            Engine::World => {
+                // One case takes as long as hundreds of seeds, so the budget may end in the middle of it.
+                let work = move || Run::read(&path, Subject::default()).map(|run| run.outcome().violation);
+                let Some(violation) = budget.wait_for(work) else { break };
+                violation?.map(|violation| violation.to_string())
+            }
             Engine::Madsim => whole::failure(&run)?,
         };
         if let Some(violation) = violation {
-            failed = true;
             let cause = run.cause.as_deref().unwrap_or("no cause given");
-            output::message(&format!("{} fails again ({cause}): {violation}", path.display()));
-            output::message(&format!("  replay: {}", run.command("replay")));
+            let reason = format!("{} fails again ({cause}): {violation}", run.name);
+            report.failures.push(Failure { reason, replay: run.command("replay") });
         }
+        report.runs += 1;
+        progress.bar.inc(1);
     }
-    let printed = output::data(format!("{} regression cases", paths.len()));
-    if failed { Err(CommandError::Failed) } else { printed }
+    Ok(report)
 }
 
 /// The files of the corpus, in order.

@@ -16,8 +16,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     runner::silence_panics();
     let subject = Subject { machine: arguments.machine, ..Subject::default() };
     for seed in arguments.seeds.0.clone() {
-        let outcome = subject.machine().run(Box::new(Seeded::new(seed)), subject.setup());
-        output::data(format!("{seed} {:016x} {}", outcome.hash, outcome.events))?;
+        output::data(line(&subject, seed))?;
     }
     Ok(())
+}
+
+/// Runs a seed in the world, and returns it with its hash and its number of events.
+pub(super) fn line(subject: &Subject, seed: u64) -> String {
+    let outcome = subject.machine().run(Box::new(Seeded::new(seed)), subject.setup());
+    format!("{seed} {:016x} {}", outcome.hash, outcome.events)
 }

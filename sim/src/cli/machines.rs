@@ -12,7 +12,6 @@ use crate::{
     report::{self, Heading},
     runner::{self, Outcome, Small},
     shrink::{Effort, in_words},
-    situations::Situation,
     trace::{Line, Trace},
     transactions,
 };
@@ -70,12 +69,6 @@ pub(super) trait Simulated: Sync {
 
     /// Runs the choices of a source and shows them as a page.
     fn page(&self, source: Box<dyn Source>, setup: Setup, heading: Heading) -> (String, Outcome);
-
-    /// What runs should meet, and within how many seeds.
-    fn expected(&self) -> Vec<(&'static str, u64)> {
-        let within = |situation: &Situation| Some((situation.name(), situation.expected_within()?));
-        Situation::ALL.iter().filter_map(within).collect()
-    }
 }
 
 /// A run that was read.
@@ -115,10 +108,6 @@ impl Simulated for Transactions {
     fn page(&self, source: Box<dyn Source>, setup: Setup, heading: Heading) -> (String, Outcome) {
         let Reading { outcome, lines, .. } = self.read(source, setup);
         (report::page_of_lines(&heading, &lines, &outcome), outcome)
-    }
-
-    fn expected(&self) -> Vec<(&'static str, u64)> {
-        transactions::EXPECTED.iter().map(|(situation, within)| (situation.name(), *within)).collect()
     }
 }
 

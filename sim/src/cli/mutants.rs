@@ -53,21 +53,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     let _ = arguments;
     super::output::message("building with the bugs compiled in: target/mutants");
     let status = Command::new("cargo")
-        .args([
-            "run",
-            "--release",
-            "--quiet",
-            "--package",
-            "kotoba-sim",
-            "--target-dir",
-            "target/mutants",
-            "--",
-        ])
+        .args(["run", "--release", "--package", "kotoba-sim", "--target-dir", "target/mutants", "--"])
         .args(std::env::args_os().skip(1))
         .env("RUSTFLAGS", "--cfg kotoba_mutants")
         .status()
         .map_err(|error| CommandError::new(format!("cargo cannot be started: {error}")))?;
-    if status.success() { Ok(()) } else { Err(CommandError::Failed) }
+    // The child process has printed its failures.
+    if status.success() { Ok(()) } else { Err(CommandError::Failed(Vec::new())) }
 }
 
 /// Puts one bug into everything that runs from now on.

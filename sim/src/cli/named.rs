@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    CommandError, files, machines::MachineName, output, program, recording::Recording, subject::Subject,
+    CommandError, failure::Failure, files, machines::MachineName, output, program, recording::Recording,
+    subject::Subject,
 };
 use crate::{
     choice::{FuzzBytes, Recorded, Schedule, Seeded, Source},
@@ -156,6 +157,11 @@ impl Run {
     /// The command that does something with it.
     pub(super) fn command(&self, what: &str) -> String {
         self.said.command(&format!("{what} {}", program::quoted(&self.name)))
+    }
+
+    /// The failure of this run with `violation`.
+    pub(super) fn failure(&self, violation: impl std::fmt::Display) -> Failure {
+        Failure { reason: format!("failed: {violation}"), replay: self.command("replay") }
     }
 
     /// The same with other choices, and with a seed where the whole program needs one.

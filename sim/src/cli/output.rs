@@ -6,7 +6,6 @@ use std::{
 };
 
 use clap::ValueEnum;
-use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::CommandError;
@@ -42,12 +41,6 @@ pub(super) fn data(line: impl Display) -> Result<(), CommandError> {
 /// Prints an object as a line.
 pub(super) fn json(value: &impl Serialize) -> Result<(), CommandError> {
     data(serde_json::to_string(value).expect("reports are plain data"))
-}
-
-/// A bar that shows itself only to people.
-pub(super) fn progress(template: &str, length: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template(template).expect("the template is sound");
-    ProgressBar::new(length).with_style(style)
 }
 
 /// Writes a message to standard error.

@@ -57,6 +57,11 @@ pub(super) fn called() -> String {
     quoted(&name)
 }
 
+/// The whole command line of this process, for a shell.
+pub(super) fn command_line() -> String {
+    env::args_os().map(|word| quoted(&word.to_string_lossy())).collect::<Vec<_>>().join(" ")
+}
+
 /// A word as a shell reads it.
 pub(super) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+=:,@%\\".contains(letter);

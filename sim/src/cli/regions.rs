@@ -1,7 +1,14 @@
 //! `regions`: the figures of `docs/regions.md`.
 
-use super::{CommandError, output, subject::Subject, whole};
-use crate::madsim::launch::Build;
+use super::{
+    CommandError,
+    failure::{self, Failure},
+    output, program,
+    progress::Progress,
+    subject::Subject,
+    whole,
+};
+use crate::madsim::launch::{Build, Told};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -15,9 +22,21 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     let build = if arguments.debug { Build::Debug } else { Build::Release };
-    let engine = whole::engine(&Subject::default(), build)?.in_regions();
-    let told = engine.tell(arguments.seed, None, None).map_err(CommandError::new)?;
+    let (told, failure) = measure(arguments.seed, build)?;
     let printed = output::lines(told.lines.iter().filter_map(|line| Some(line.split_once("figure: ")?.1)));
     whole::conclude(&told);
-    if told.outcome.failure.is_some() { Err(CommandError::Failed) } else { printed }
+    failure::check(failure).and(printed)
+}
+
+/// Runs the three-region scenario.
+pub(super) fn measure(seed: u64, build: Build) -> Result<(Told, Option<Failure>), CommandError> {
+    let engine = whole::engine(&Subject::default(), build)?.in_regions();
+    let _progress = Progress::start("runs", Some(1));
+    let told = engine.tell(seed, None, None).map_err(CommandError::new)?;
+    let debug = if build == Build::Debug { " --debug" } else { "" };
+    let failure = whole::violation(&told).map(|violation| Failure {
+        reason: format!("regions failed: {violation}"),
+        replay: format!("{} regions {seed}{debug}", program::called()),
+    });
+    Ok((told, failure))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::{
     CommandError,
     engines::Engine,
-    files,
+    failure, files,
     machines::Reading,
     named::{Named, Run},
     output, whole,
@@ -52,7 +52,7 @@ fn replay_in_world(arguments: &Arguments, run: &Run) -> Result<(), CommandError>
     if let Some(path) = &arguments.to {
         run.keep(&run.with_choices(notes.schedule(), None), path, &[("shrink it", "shrink")])?;
     }
-    conclude(&outcome).and(printed)
+    conclude(run, &outcome).and(printed)
 }
 
 fn show(line: &Line) -> String {
@@ -63,14 +63,8 @@ fn show(line: &Line) -> String {
     }
 }
 
-fn conclude(outcome: &Outcome) -> Result<(), CommandError> {
+fn conclude(run: &Run, outcome: &Outcome) -> Result<(), CommandError> {
     let simulated = outcome.simulated.as_secs_f64();
     output::message(&format!("{} events, {simulated:.1} s, hash {:016x}", outcome.events, outcome.hash));
-    match &outcome.violation {
-        None => Ok(()),
-        Some(violation) => {
-            output::message(&format!("failed: {violation}"));
-            Err(CommandError::Failed)
-        }
-    }
+    failure::check(outcome.violation.as_ref().map(|violation| run.failure(violation)))
 }

@@ -29,10 +29,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     run.subject.begin()?;
     let (page, outcome) = run.subject.machine().page(run.source(), run.subject.setup(), heading(&run));
     files::write(&arguments.to, page)?;
-    if let Some(violation) = outcome.violation {
-        output::message(&format!("the run fails: {violation}"));
-    }
     output::message(&format!("written to {}", arguments.to.display()));
+    if let Some(violation) = outcome.violation {
+        run.failure(violation).print();
+    }
     Ok(())
 }
 

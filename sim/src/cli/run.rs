@@ -3,32 +3,30 @@
 use std::{
     collections::BTreeMap,
     num::NonZeroUsize,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use indicatif::ProgressBar;
 use serde::Serialize;
 
 use super::{
     CommandError, Seeds,
+    budget::Budget,
+    coverage,
     engines::Engine,
+    failure::{self, Failure},
     output::{self, Format},
+    program,
+    progress::Progress,
     subject::Subject,
     whole,
 };
 use crate::{
     choice::Seeded,
-    madsim::{
-        launch::Build,
-        outcome::{EXPECTED, EXPECTED_OF_TRANSACTIONS, Outcome},
-    },
+    madsim::{launch::Build, outcome::Outcome},
     runner::cpu_time,
 };
 
-/// Failures after which a run of the world stops.
+/// Failures after which a run of the world, or a part of the suite, stops.
 const FAILURES_MAX: usize = 20;
 
 #[derive(Debug, clap::Args)]
@@ -44,6 +42,9 @@ pub(super) struct Arguments {
     /// Run each seed this often and count the fastest, to measure speed on a busy machine.
     #[arg(long, value_name = "RUNS", default_value = "1")]
     fastest_of: NonZeroUsize,
+    /// Fail unless these situations or faults are met, however few seeds run.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    require: Vec<String>,
     /// How results are printed.
     #[arg(long, value_enum, default_value_t)]
     output: Format,
@@ -51,11 +52,11 @@ pub(super) struct Arguments {
 
 /// What came of all seeds.
 #[derive(Debug, Default, Serialize)]
-struct Report {
-    seeds: u64,
-    failures: Vec<Failure>,
+pub(super) struct Report {
+    pub(super) seeds: u64,
+    failures: Vec<FailedSeed>,
     /// What so many seeds should have met: a failure too.
-    never_met: Vec<&'static str>,
+    never_met: Vec<String>,
     simulated_seconds: f64,
     cpu_seconds: f64,
     events: u64,
@@ -64,7 +65,7 @@ struct Report {
 }
 
 #[derive(Debug, Serialize)]
-struct Failure {
+struct FailedSeed {
     seed: u64,
     check: String,
     replay: String,
@@ -75,58 +76,51 @@ struct Failure {
     message: String,
 }
 
-/// Situations, and how many seeds meet each for certain. A run without one proves less than it seems to.
-fn expected(subject: &Subject, engine: Engine) -> Vec<(&'static str, u64)> {
-    let mut expected = match engine {
-        Engine::World => subject.machine().expected(),
-        Engine::Madsim if subject.has_transactions() => [&EXPECTED[..], EXPECTED_OF_TRANSACTIONS].concat(),
-        Engine::Madsim => EXPECTED.to_vec(),
-    };
-    expected.extend(subject.upgrade.then_some(("levels-raised-among-faults", 10)));
-    expected
-}
-
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
-    let engine = arguments.subject.engine(&[])?;
-    let tally = Tally::new(arguments, engine);
-    match engine {
-        Engine::World => run_in_world(arguments, tally),
-        Engine::Madsim => run_in_madsim(arguments, tally),
-    }?
-    .conclude()
+    let report = simulate(arguments, None)?;
+    let printed = print(&report, arguments.output);
+    let skipped = arguments.seeds.0.end - arguments.seeds.0.start - report.seeds;
+    if skipped > 0 {
+        let failed = report.failures.len();
+        output::message(&format!("stopped after {failed} failures: {skipped} seeds were not run"));
+    }
+    failure::check(report.failures(arguments)).and(printed)
 }
 
-/// Runs the whole program, a process for each seed.
-fn run_in_madsim<'a>(arguments: &Arguments, mut tally: Tally<'a>) -> Result<Tally<'a>, CommandError> {
-    let engine = whole::engine(&arguments.subject, Build::Release)?;
-    let seeds = arguments.seeds.0.clone();
-    let launched = engine.run_all(seeds, arguments.jobs(), |outcome| tally.add(outcome));
-    launched.map_err(CommandError::new)?;
-    Ok(tally)
-}
-
-fn run_in_world<'a>(arguments: &Arguments, tally: Tally<'a>) -> Result<Tally<'a>, CommandError> {
-    arguments.subject.begin()?;
-    let seeds = arguments.seeds.0.clone();
-    let next = AtomicU64::new(seeds.start);
-    let tally = Mutex::new(tally);
-    let work = || {
-        while locked(&tally).report.failures.len() < FAILURES_MAX {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                break;
-            }
-            let runs = (0..arguments.fastest_of.get()).map(|_| outcome_in_world(&arguments.subject, seed));
+/// Runs the seeds in order until the budget is spent. The first seed always runs.
+pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<Report, CommandError> {
+    let Arguments { subject, seeds: Seeds(seeds), .. } = arguments;
+    let engine = subject.engine(&[])?;
+    let madsim = match engine {
+        Engine::World => subject.begin().map(|()| None)?,
+        Engine::Madsim => Some(whole::engine(subject, Build::Release)?),
+    };
+    let run_seed = |seed| match &madsim {
+        Some(madsim) => madsim.run(seed).map_err(CommandError::new),
+        None => {
+            let runs = (0..arguments.fastest_of.get()).map(|_| outcome_in_world(subject, seed));
             let fastest = runs.min_by(|one, other| one.cpu_seconds.total_cmp(&other.cpu_seconds));
-            locked(&tally).add(fastest.expect("there is at least one run"));
+            Ok(fastest.expect("there is at least one run"))
         }
     };
-    std::thread::scope(|scope| {
-        for _ in 0..arguments.jobs() {
-            scope.spawn(work);
-        }
-    });
-    Ok(tally.into_inner().unwrap_or_else(PoisonError::into_inner))
+    let progress = Progress::start("seeds", budget.is_none().then_some(seeds.end - seeds.start));
+    let tally = Mutex::new(Tally::new(arguments, engine, progress));
+    let stops_early = engine == Engine::World || budget.is_some();
+    let is_over = || {
+        budget.is_some_and(Budget::is_spent)
+            || (stops_early && locked(&tally).report.failures.len() >= FAILURES_MAX)
+    };
+    let pending = Mutex::new(seeds.clone().take_while(|seed| *seed == seeds.start || !is_over()));
+    let work = || loop {
+        let Some(seed) = locked(&pending).next() else { return Ok(()) };
+        let outcome = run_seed(seed)?;
+        locked(&tally).add(outcome);
+    };
+    std::thread::scope(|scope| -> Result<(), CommandError> {
+        let workers: Vec<_> = (0..arguments.jobs()).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().try_for_each(|worker| worker.join().expect("panics of a run are caught"))
+    })?;
+    Ok(tally.into_inner().unwrap_or_else(PoisonError::into_inner).concluded())
 }
 
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -151,7 +145,44 @@ fn outcome_in_world(subject: &Subject, seed: u64) -> Outcome {
     }
 }
 
+impl Report {
+    /// Missing coverage, then each failed seed.
+    pub(super) fn failures(&self, arguments: &Arguments) -> Vec<Failure> {
+        let uncovered = (!self.never_met.is_empty()).then(|| {
+            let seeds = arguments.seeds.0.start..arguments.seeds.0.start + self.seeds;
+            let names = program::quoted(&self.never_met.join(","));
+            Failure {
+                reason: format!(
+                    "coverage failed: {} seeds never met: {}",
+                    self.seeds,
+                    self.never_met.join(", ")
+                ),
+                replay: arguments.subject.command(&format!("run --seeds {seeds:?} --require {names}")),
+            }
+        });
+        let failed = self.failures.iter().map(|FailedSeed { seed, check, message, replay, report }| {
+            let page = report.as_ref().map(|command| format!("\n  as a page: {command}")).unwrap_or_default();
+            Failure {
+                reason: format!("seed {seed} failed: {check}\n  {message}{page}"),
+                replay: replay.clone(),
+            }
+        });
+        uncovered.into_iter().chain(failed).collect()
+    }
+}
+
 impl Arguments {
+    pub(super) fn new(seeds: Seeds, subject: Subject, jobs: Option<NonZeroUsize>) -> Self {
+        Self {
+            seeds,
+            subject,
+            jobs,
+            fastest_of: NonZeroUsize::MIN,
+            require: Vec::new(),
+            output: Format::Table,
+        }
+    }
+
     fn jobs(&self) -> usize {
         let jobs = self.jobs.or_else(|| std::thread::available_parallelism().ok());
         jobs.map_or(1, NonZeroUsize::get)
@@ -162,25 +193,17 @@ impl Arguments {
 struct Tally<'a> {
     arguments: &'a Arguments,
     engine: Engine,
-    expected: Vec<(&'static str, u64)>,
+    expected: BTreeMap<&'a str, u64>,
     report: Report,
-    bar: ProgressBar,
+    progress: Progress,
 }
 
 impl<'a> Tally<'a> {
-    fn new(arguments: &'a Arguments, engine: Engine) -> Self {
-        let seeds = &arguments.seeds.0;
-        let bar = output::progress(
-            "{wide_bar} {pos} of {len} seeds, {per_sec}, {msg}, {eta} left",
-            seeds.end - seeds.start,
-        );
-        Self {
-            arguments,
-            engine,
-            expected: expected(&arguments.subject, engine),
-            report: Report::default(),
-            bar,
-        }
+    fn new(arguments: &'a Arguments, engine: Engine, progress: Progress) -> Self {
+        let mut expected: BTreeMap<&str, u64> =
+            coverage::thresholds(&arguments.subject, engine).into_iter().collect();
+        expected.extend(arguments.require.iter().map(|name| (name.as_str(), 0)));
+        Self { arguments, engine, expected, report: Report::default(), progress }
     }
 
     fn add(&mut self, outcome: Outcome) {
@@ -198,7 +221,7 @@ impl<'a> Tally<'a> {
         }
         if let Some(failure) = outcome.failure {
             let command = |name: &str| self.arguments.subject.command(&format!("{name} {}", outcome.seed));
-            report.failures.push(Failure {
+            report.failures.push(FailedSeed {
                 seed: outcome.seed,
                 check: failure.check,
                 replay: command("replay"),
@@ -208,55 +231,26 @@ impl<'a> Tally<'a> {
         }
         let (all, missing) = (self.expected.len(), self.missing(u64::MAX).len());
         let (simulated, faults) = (self.report.simulated_seconds, self.report.faults.values().sum::<u64>());
-        self.bar.set_message(format!(
-            "{simulated:.0} s simulated, {faults} faults, {} of {all} situations met",
-            all - missing
+        let (failed, met) = (self.report.failures.len(), all - missing);
+        self.progress.bar.set_message(format!(
+            "({failed} failed, {simulated:.0} s simulated, {faults} faults, {met} of {all} situations met)"
         ));
-        self.bar.inc(1);
+        self.progress.bar.inc(1);
     }
 
     /// What so many seeds should have met, and those so far have not.
-    fn missing(&self, seeds: u64) -> Vec<&'static str> {
+    fn missing(&self, seeds: u64) -> Vec<&'a str> {
         let Report { faults, situations, .. } = &self.report;
         let met =
             |name: &&str| [faults, situations].iter().any(|counts| counts.get(*name).is_some_and(|&n| n > 0));
-        let expected = self.expected.iter().filter(|(_, within)| *within <= seeds);
+        let expected = self.expected.iter().filter(|(_, within)| **within <= seeds);
         expected.map(|(name, _)| *name).filter(|name| !met(name)).collect()
     }
 
     fn concluded(mut self) -> Report {
-        self.bar.finish_and_clear();
-        if !self.arguments.subject.benchmark {
-            self.report.never_met = self.missing(self.report.seeds);
-        }
+        self.report.never_met = self.missing(self.report.seeds).into_iter().map(str::to_owned).collect();
         self.report.failures.sort_by_key(|failure| failure.seed);
         self.report
-    }
-
-    /// Tells what failed, prints the report, and says whether all is well.
-    fn conclude(self) -> Result<(), CommandError> {
-        let arguments = self.arguments;
-        let report = self.concluded();
-        for Failure { seed, check, message, replay, report } in &report.failures {
-            output::message(&format!("seed {seed} failed: {check}\n  {message}\n  replay: {replay}"));
-            if let Some(command) = report {
-                output::message(&format!("  as a page: {command}"));
-            }
-        }
-        let skipped = arguments.seeds.0.end - arguments.seeds.0.start - report.seeds;
-        if skipped > 0 {
-            let failed = report.failures.len();
-            output::message(&format!("stopped after {failed} failures: {skipped} seeds were not run"));
-        }
-        if !report.never_met.is_empty() {
-            output::message(&format!("{} seeds never met: {}", report.seeds, report.never_met.join(", ")));
-        }
-        let printed = print(&report, arguments.output);
-        if report.failures.is_empty() && report.never_met.is_empty() {
-            printed
-        } else {
-            Err(CommandError::Failed)
-        }
     }
 }
 
@@ -272,6 +266,7 @@ fn print(report: &Report, format: Format) -> Result<(), CommandError> {
         lines.extend(met.map(|(name, count)| format!("  {count:>12}  {name}")));
         lines.push(String::new());
     }
+    let uncovered = if report.never_met.is_empty() { "" } else { ", but expected situations were never met" };
     lines.extend([
         format!(
             "{:.0} simulated seconds in {:.1} CPU seconds: {:.0} to 1, {:.0} events a CPU second",
@@ -280,7 +275,7 @@ fn print(report: &Report, format: Format) -> Result<(), CommandError> {
             per_cpu(report.simulated_seconds),
             per_cpu(report.events as f64)
         ),
-        format!("{} seeds, {} failed", report.seeds, report.failures.len()),
+        format!("{} seeds, {} failed{uncovered}", report.seeds, report.failures.len()),
     ]);
     output::lines(lines)
 }
@@ -297,23 +292,28 @@ mod tests {
         arguments: Arguments,
     }
 
-    /// What many seeds come to that each meet all that is expected, but for one thing.
-    fn many_without(engine: Engine, absent: &str) -> Report {
-        let Line { arguments } = Line::parse_from(["run", "--seeds", "0..2000"]);
-        let mut tally = Tally::new(&arguments, engine);
-        let met = tally.expected.iter().map(|(name, _)| *name).filter(|name| *name != absent);
-        let situations: BTreeMap<_, _> = met.map(|name| (name.to_owned(), 1)).collect();
-        for seed in 0..2_000 {
-            tally.add(Outcome { situations: situations.clone(), ..Outcome::blank(seed) });
-        }
-        tally.concluded()
+    /// The situations reported as never met when `seeds` seeds meet all but `absent`.
+    fn never_met(engine: Engine, seeds: u64, absent: &str) -> Vec<String> {
+        let Line { arguments } = Line::parse_from(["run"]);
+        let mut tally = Tally::new(&arguments, engine, Progress::start("seeds", None));
+        let met = tally.expected.keys().filter(|name| **name != absent);
+        let situations = met.map(|name| ((*name).to_owned(), 1)).collect();
+        tally.add(Outcome { situations, ..Outcome::blank(0) });
+        tally.report.seeds = seeds;
+        tally.concluded().never_met
     }
 
     #[test]
-    fn what_many_seeds_never_meet_is_named() {
-        for engine in [Engine::World, Engine::Madsim] {
-            assert_eq!(many_without(engine, "purges").never_met, ["purges"]);
-            assert_eq!(many_without(engine, "").never_met, [""; 0]);
+    fn a_missing_situation_fails_only_a_run_large_enough_to_expect_it() {
+        for (engine, absent, small, large) in [
+            (Engine::World, "purges", 20, 200),
+            (Engine::World, "writes-misdirected", 1_000, 2_500),
+            (Engine::World, "reads-by-inherited-lease", 2_500, 20_000),
+            (Engine::Madsim, "purges", 20, 200),
+        ] {
+            assert_eq!(never_met(engine, small, absent), [""; 0]);
+            assert_eq!(never_met(engine, large, absent), [absent]);
+            assert_eq!(never_met(engine, large, ""), [""; 0]);
         }
     }
 }

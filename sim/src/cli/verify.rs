@@ -1,9 +1,15 @@
 //! `verify`: whether a seed is the same run everywhere.
 
-use std::{collections::BTreeMap, ops::Range, path::PathBuf, process::Command};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
 
 use super::{
-    CommandError, Seeds, engines::Engine, machines::MachineName, output, program, subject::Subject, whole,
+    CommandError, Seeds, engines::Engine, failure::Failure, hash, machines::MachineName, output, program,
+    subject::Subject, whole,
 };
 use crate::madsim::launch::Build;
 
@@ -30,6 +36,30 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     }
 }
 
+/// Runs a seed in two processes of the same build, and compares the hashes.
+pub(super) fn run_twice(subject: &Subject, seed: u64) -> Result<Option<Failure>, CommandError> {
+    let (first, second) = match subject.engine.unwrap_or_default() {
+        Engine::World => {
+            let own = std::env::current_exe().map_err(CommandError::new)?;
+            let other = hashes(&mut Command::new(own), &seed.to_string(), subject.machine)?;
+            (hash::line(subject, seed), other.trim_end().to_owned())
+        }
+        Engine::Madsim => {
+            let trace =
+                || traces(&(seed..seed + 1), Build::Release).map(|traces| traces.into_values().collect());
+            (trace()?, trace()?)
+        }
+    };
+    Ok((first != second).then(|| Failure {
+        reason: format!("seed {seed} differs in another process: {first} became {second}"),
+        replay: subject.command(&format!("verify {seed}")),
+    }))
+}
+
+fn mismatch(reason: String) -> CommandError {
+    CommandError::Failed(vec![Failure { reason, replay: program::command_line() }])
+}
+
 /// Each seed is a process of its own already.
 fn verify_madsim(Seeds(seeds): &Seeds) -> Result<(), CommandError> {
     let first = traces(seeds, Build::Release)?;
@@ -38,8 +68,7 @@ fn verify_madsim(Seeds(seeds): &Seeds) -> Result<(), CommandError> {
         if let Some((seed, (one, other))) =
             first.iter().find_map(|(seed, one)| Some((seed, (one, found.get(seed).filter(|&o| o != one)?))))
         {
-            output::message(&format!("seed {seed} differs {what}: {one} became {other}"));
-            return Err(CommandError::Failed);
+            return Err(mismatch(format!("seed {seed} differs {what}: {one} became {other}")));
         }
         if first.len() != found.len() {
             return Err(CommandError::new(format!("not every seed was run {what}")));
@@ -80,7 +109,7 @@ fn verify_world(arguments: &Arguments) -> Result<(), CommandError> {
         None if program::own().is_some() => None,
         None => {
             let mut cargo = Command::new("cargo");
-            cargo.args(["run", "--quiet", "--package", "kotoba-sim", "--"]);
+            cargo.args(["run", "--package", "kotoba-sim", "--"]).stderr(Stdio::inherit());
             Some(cargo)
         }
     };
@@ -90,8 +119,7 @@ fn verify_world(arguments: &Arguments) -> Result<(), CommandError> {
     for (what, found) in &others {
         for (expected, found) in together.lines().zip(found.lines()) {
             if expected != found {
-                output::message(&format!("a seed differs {what}: {expected} became {found}"));
-                return Err(CommandError::Failed);
+                return Err(mismatch(format!("a seed differs {what}: {expected} became {found}")));
             }
         }
         if together.lines().count() != found.lines().count() {
@@ -110,7 +138,10 @@ fn hashes(program: &mut Command, seeds: &str, machine: Option<MachineName>) -> R
         .output()
         .map_err(|error| CommandError::new(format!("another process cannot be started: {error}")))?;
     if !output.status.success() {
-        return Err(CommandError::new(String::from_utf8_lossy(&output.stderr)));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(CommandError::new(
+            format!("{program:?} ended with {}\n{stderr}", output.status).trim_end(),
+        ));
     }
     String::from_utf8(output.stdout).map_err(CommandError::new)
 }

@@ -1,8 +1,8 @@
 //! Runs of the whole program, one at a time: shown, and made small.
 
-use std::path::Path;
+use std::{cell::RefCell, path::Path};
 
-use super::{CommandError, named::Run, output, subject::Subject};
+use super::{CommandError, failure, named::Run, output, subject::Subject};
 use crate::{
     choice::Schedule,
     madsim::{
@@ -17,10 +17,25 @@ const RUNS: u64 = 80;
 /// The engine for what was asked, built.
 pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandError> {
     let settings = Settings { mutant: subject.mutant.clone(), setup: subject.setup(), build };
-    let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
+    let engine = build_once(settings)?;
     let engine = if subject.one_node { engine.on_one_node() } else { engine };
     let engine = if subject.upgrade { engine.with_upgrade() } else { engine };
     Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })
+}
+
+/// Calls cargo only at the first use of `settings`.
+fn build_once(settings: Settings) -> Result<Engine, CommandError> {
+    thread_local! {
+        static BUILT: RefCell<Vec<(Settings, Engine)>> = const { RefCell::new(Vec::new()) };
+    }
+    BUILT.with_borrow_mut(|built| {
+        if let Some((_, engine)) = built.iter().find(|(known, _)| *known == settings) {
+            return Ok(engine.clone());
+        }
+        let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
+        built.push((settings, engine.clone()));
+        Ok(engine)
+    })
 }
 
 /// Prints what happens in a run, a line a fault.
@@ -30,22 +45,24 @@ pub(super) fn replay(run: &Run, history: Option<&Path>) -> Result<(), CommandErr
     let told = engine.tell(seed, schedule, history).map_err(CommandError::new)?;
     let printed = output::lines(&told.lines);
     conclude(&told);
-    if told.outcome.failure.is_some() { Err(CommandError::Failed) } else { printed }
+    failure::check(violation(&told).map(|violation| run.failure(violation))).and(printed)
 }
 
 /// What does not hold in a run, if anything.
 pub(super) fn failure(run: &Run) -> Result<Option<String>, CommandError> {
     let (seed, schedule) = run.seed_and_schedule()?;
     let told = engine(&run.subject, Build::Release)?.tell(seed, schedule, None).map_err(CommandError::new)?;
-    Ok(told.outcome.failure.map(|failure| format!("{}: {}", failure.check, failure.message)))
+    Ok(violation(&told))
+}
+
+/// The check that failed, with its message.
+pub(super) fn violation(told: &Told) -> Option<String> {
+    told.outcome.failure.as_ref().map(|failure| format!("{}: {}", failure.check, failure.message))
 }
 
 pub(super) fn conclude(Told { outcome, .. }: &Told) {
     let (events, seconds, trace) = (outcome.events, outcome.simulated_seconds, &outcome.trace);
     output::message(&format!("{events} events, {seconds:.1} s, hash {trace}"));
-    if let Some(failure) = &outcome.failure {
-        output::message(&format!("failed: {}: {}", failure.check, failure.message));
-    }
 }
 
 /// Makes a failing run small. Returns its seed and the choices that are left.
@@ -67,9 +84,10 @@ pub(super) fn shrink(run: &Run, runs: Option<u64>) -> Result<(u64, Schedule), Co
     let told = tell(Some(&small))?;
     told.lines.iter().for_each(|line| output::message(line));
     conclude(&told);
-    if told.outcome.failure.is_none() {
+    let Some(violation) = violation(&told) else {
         return Err(CommandError::new("the smallest run does not fail when it is run again"));
-    }
+    };
+    output::message(&format!("failed: {violation}"));
     let left = shrink::parts(&small);
     output::message(&format!("{before} faults, clients and kinds of choices became {left} in {runs} runs"));
     Ok((seed, small))

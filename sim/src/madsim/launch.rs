@@ -1,7 +1,8 @@
 //! Building the engine, and running it once for each seed.
 
 use std::{
-    env, io,
+    env,
+    io::{self, IsTerminal as _},
     ops::Range,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
@@ -11,6 +12,7 @@ use std::{
         mpsc,
     },
     thread,
+    time::Duration,
 };
 
 use thiserror::Error;
@@ -25,6 +27,8 @@ use crate::{
 pub const PROGRAM: &str = "kotoba-sim-madsim";
 /// Lines of a crashed process' talk that a failure quotes.
 const LINES_QUOTED: usize = 20;
+/// Time between two progress lines of a build.
+const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// What every run of an engine has in common.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -67,7 +71,7 @@ pub enum LaunchError {
 }
 
 /// The workspace's directory.
-fn workspace() -> PathBuf {
+pub(crate) fn workspace() -> PathBuf {
     let manifest = env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Path::new(&manifest).parent().map_or_else(PathBuf::new, Path::to_owned)
 }
@@ -103,8 +107,9 @@ fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, La
     let program = target.join(directory).join(PROGRAM);
     let first = if program.exists() { "" } else { " (the first time this takes some minutes)" };
     talk(&format!("building {PROGRAM} with {flags:?} in target/{name}/{directory}{first}"));
-    let built = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["build", "--profile", profile, "--quiet", "--package", "kotoba-sim", "--bin", PROGRAM])
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo
+        .args(["build", "--profile", profile, "--package", "kotoba-sim", "--bin", PROGRAM])
         .args(QUICKLY_BUILT)
         .args(UNOPTIMISED.map(|name| format!("--config=profile.release.package.{name}.opt-level=0")))
         .arg("--target-dir")
@@ -112,10 +117,27 @@ fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, La
         .current_dir(&workspace)
         .env("RUSTFLAGS", flags)
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
-        .stdin(Stdio::null())
-        .status()
-        .map_err(LaunchError::NoCargo)?;
+        .stdin(Stdio::null());
+    let built = with_heartbeat(talk, || cargo.status()).map_err(LaunchError::NoCargo)?;
     if built.success() { Ok(program) } else { Err(LaunchError::Unbuilt) }
+}
+
+/// Reports the elapsed time while `build` runs. Without a terminal, cargo is silent for the minutes that a large crate takes.
+fn with_heartbeat<T>(talk: fn(&str), build: impl FnOnce() -> T) -> T {
+    if io::stderr().is_terminal() {
+        return build();
+    }
+    thread::scope(|scope| {
+        let (_building, done) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            let mut elapsed = Duration::ZERO;
+            while done.recv_timeout(HEARTBEAT) == Err(mpsc::RecvTimeoutError::Timeout) {
+                elapsed += HEARTBEAT;
+                talk(&format!("  {} s: still building {PROGRAM}", elapsed.as_secs()));
+            }
+        });
+        build()
+    })
 }
 
 /// The engine, built.
@@ -181,6 +203,12 @@ impl Engine {
         LaunchError::Unstarted { program: self.program.clone(), error }
     }
 
+    /// Runs one seed in a process of its own.
+    pub(crate) fn run(&self, seed: u64) -> Result<Outcome, LaunchError> {
+        let output = self.command(seed).stdin(Stdio::null()).output();
+        Ok(outcome_of(seed, &output.map_err(|error| self.unstarted(error))?))
+    }
+
     /// Runs each seed once, in so many processes at a time; `finished` hears of each as it ends.
     ///
     /// # Errors
@@ -203,9 +231,9 @@ impl Engine {
                         if seed >= seeds.end {
                             return;
                         }
-                        match self.command(seed).stdin(Stdio::null()).output() {
+                        match self.run(seed) {
                             // Nobody listens any more only where another process could not be started.
-                            Ok(output) => drop(told.send(outcome_of(seed, &output))),
+                            Ok(outcome) => drop(told.send(outcome)),
                             Err(error) => {
                                 let mut first = unstarted.lock().unwrap_or_else(PoisonError::into_inner);
                                 first.get_or_insert(error);
@@ -220,7 +248,7 @@ impl Engine {
         });
         match unstarted.into_inner().unwrap_or_else(PoisonError::into_inner) {
             None => Ok(()),
-            Some(error) => Err(self.unstarted(error)),
+            Some(error) => Err(error),
         }
     }
 

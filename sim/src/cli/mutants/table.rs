@@ -10,9 +10,13 @@ use crate::{
     check::Check,
     choice::Seeded,
     cli::{
-        CommandError, files,
+        CommandError,
+        failure::{self, Failure},
+        files,
         machines::MachineName,
         output::{self, Format},
+        program,
+        progress::Progress,
     },
     profile::Scale,
     runner::{self, cpu_time},
@@ -99,7 +103,8 @@ pub(super) fn by_id(id: &str) -> Result<Mutant, CommandError> {
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     runner::silence_panics();
     let plan = plan(arguments)?;
-    let bar = output::progress("{msg} {wide_bar} {pos} of {len} bugs, {elapsed}", plan.len() as u64);
+    let progress = Progress::start("bugs", Some(plan.len() as u64));
+    let bar = &progress.bar;
     let mut rows = Vec::new();
     for (mutant, ranges) in plan {
         bar.set_message(mutant.id());
@@ -114,17 +119,24 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
         }
         bar.inc(1);
     }
-    bar.finish_and_clear();
+    drop(progress);
     if let Some(path) = arguments.recorded.as_ref().filter(|_| arguments.renew) {
         files::write(path, renewed(&rows))?;
     }
-    let survived: Vec<_> = rows.iter().filter(|row| !row.killed).map(|row| row.id).collect();
+    let survived: Vec<_> = rows.iter().filter_map(|row| survival(row, arguments)).collect();
     output::message(&format!("{} of {} bugs were found", rows.len() - survived.len(), rows.len()));
-    if survived.is_empty() {
-        return Ok(());
-    }
-    output::message(&format!("survived: {}", survived.join(", ")));
-    Err(CommandError::Failed)
+    failure::check(survived)
+}
+
+/// The failure of a bug that some range of seeds did not find.
+fn survival(row: &Row, arguments: &Arguments) -> Option<Failure> {
+    let hunt = row.hunts.iter().find(|hunt| hunt.check.is_none())?;
+    let (id, seeds) = (row.id, hunt.first_seed..hunt.first_seed + hunt.seeds);
+    let options = format!("--only {id} --seeds {seeds:?} --cpu-seconds {}", arguments.cpu_seconds);
+    Some(Failure {
+        reason: format!("survived: {id} ({})", row.title),
+        replay: format!("{} mutants {options}", program::called()),
+    })
 }
 
 /// Which bugs are looked for, and where.

@@ -1,0 +1,76 @@
+//! `suite`: every machine on both engines, the corpus and the determinism check, within a time budget.
+
+mod parts;
+mod summary;
+
+use std::{num::NonZeroUsize, time::Duration};
+
+use self::{
+    parts::Part,
+    summary::{Row, Status, Summary},
+};
+use super::{
+    CommandError,
+    budget::{self, Budget},
+    engines::Engine,
+    failure,
+    output::{self, Format},
+};
+use crate::runner;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Arguments {
+    /// Wall-clock time to simulate for, such as 90s, 5m or 1h. Build time does not count, and seeds in progress finish.
+    #[arg(long, default_value = "2m", value_parser = budget::parse)]
+    budget: Duration,
+    /// The seed that each part counts up from.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=u64::MAX / 2))]
+    first_seed: u64,
+    /// Run only the parts of this engine [default: both].
+    #[arg(long, value_enum)]
+    engine: Option<Engine>,
+    /// Threads, or processes for madsim [default: one per core].
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
+    /// How the summary is printed.
+    #[arg(long, value_enum, default_value_t)]
+    output: Format,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
+    runner::silence_panics();
+    let parts = parts::all();
+    let is_selected = |part: &&Part| arguments.engine.is_none_or(|engine| engine == part.engine());
+    let mut summary = Summary::new(arguments.budget);
+    let mut left = arguments.budget;
+    let mut is_madsim_built = true;
+    for (index, part) in parts.iter().enumerate() {
+        let heading = format!("[{}/{}] {}", index + 1, parts.len(), part.name);
+        let row = if !is_selected(&part) {
+            Row::skipped(part, "excluded by --engine")
+        } else if part.engine() == Engine::Madsim && !is_madsim_built {
+            Row::skipped(part, "the madsim build failed")
+        } else if left.is_zero() {
+            Row::skipped(part, "out of time: raise --budget")
+        } else {
+            output::message(&format!("{heading} ({:.0} s of the budget left)", left.as_secs_f64()));
+            // Shares are of the time that is left, so later parts make up for an overrun.
+            let weights: u32 = parts[index..].iter().filter(is_selected).filter_map(Part::weight).sum();
+            let budget = Budget::start(part.weight().map_or(left, |weight| left / weights * weight));
+            let result = part.run(arguments, budget);
+            let row = Row::new(part, &result, budget.elapsed());
+            summary.failures.extend(result.failures);
+            if part.is_build() {
+                is_madsim_built = row.status == Status::Passed;
+            } else {
+                left = left.saturating_sub(budget.elapsed());
+                summary.seconds += row.seconds;
+            }
+            row
+        };
+        output::message(&format!("{heading}: {}, {}", row.status.name(), row.detail));
+        summary.add(row);
+    }
+    let printed = summary.print(arguments.output);
+    failure::check(summary.failures).and(printed)
+}

@@ -1,0 +1,80 @@
+//! Exit status, progress and last lines of the simulator's commands.
+
+mod mock;
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    process::Stdio,
+};
+
+use mock::Workspace;
+use serde_json::Value;
+
+fn last_line(text: &str) -> &str {
+    text.lines().last().expect("some output")
+}
+
+#[test]
+fn a_batch_too_small_for_rare_situations_passes() {
+    // The default 200 seeds, shortened for a debug build. `.ci/readme` runs them at full length.
+    let text = Workspace::new("small").run("", "$SIM run --short", 0);
+    assert_eq!(last_line(&text), "200 seeds, 0 failed");
+}
+
+#[test]
+fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
+    let workspace = Workspace::new("failing");
+    for (behaviour, arguments, reason) in [
+        ("", "run --short --seeds 0..2 --require locks-removed", "2 seeds never met: locks-removed"),
+        ("", "run --engine madsim --seeds 0..200 --jobs 50", "200 seeds never met: answers-lost"),
+        ("", "verify 0 --machine transactions --other echo", "differs in the other build"),
+        ("violation", "run --engine madsim --seeds 0..2", "a write was lost"),
+        ("violation", "replay 3 --engine madsim", "a write was lost"),
+        ("violation", "corpus sim/corpus/program", "a write was lost"),
+        ("violation", "regions", "a write was lost"),
+        ("violation", "suite --engine madsim --budget 2s", "a write was lost"),
+        ("nondeterminism", "suite --engine madsim --budget 5s --jobs 1", "seed 0 differs"),
+        ("broken-build", "suite --engine madsim", "could not be built"),
+    ] {
+        let text = workspace.run(behaviour, &format!("$SIM {arguments}"), 1);
+        let replay = last_line(&text).strip_prefix("  replay: ").unwrap_or_else(|| panic!("{text}"));
+        let jobs = if replay.contains(" run ") { "--jobs 50" } else { "" };
+        for text in [&text, &workspace.run(behaviour, &format!("{replay} {jobs}"), 1)] {
+            assert!(text.lines().nth_back(1).is_some_and(|line| line.contains(reason)), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_spent_budget_names_every_part_that_it_skips() {
+    let text = Workspace::new("spent").run("", "$SIM suite --budget 0.000001s", 0);
+    for part in ["registers", "graph", "upgrades", "transactions", "graph determinism", "madsim corpus"] {
+        assert!(text.contains(&format!("] {part}: skipped, out of time")), "{text}");
+    }
+    assert!(last_line(&text).starts_with("suite incomplete: "), "{text}");
+}
+
+#[test]
+fn the_madsim_build_shows_progress_and_is_outside_the_budget() {
+    let workspace = Workspace::new("slow");
+    let line = "$SIM suite --engine madsim --budget 9s --first-seed 40 --jobs 1 --output json";
+    let mut suite =
+        workspace.shell("slow-build", line).stdout(Stdio::piped()).spawn().expect("the shell starts");
+    let mut text = String::new();
+    for line in BufReader::new(suite.stdout.take().expect("a pipe")).lines() {
+        text += &(line.expect("text") + "\n");
+        if last_line(&text).contains("still building") {
+            fs::write(workspace.0.join("finish"), "").expect("a file");
+        }
+    }
+    assert!(suite.wait().expect("the suite ends").success(), "{text}");
+    assert!(text.contains("still building") && text.contains("passed, seeds 40.."), "{text}");
+    assert_eq!(text.matches("Compiling mock").count(), 1, "{text}");
+    let summary: Value = serde_json::from_str(last_line(&text)).expect("JSON");
+    for part in summary["parts"].as_array().expect("parts") {
+        let is_madsim = part["name"].as_str().expect("a name").starts_with("madsim");
+        assert_eq!(part["status"], if is_madsim { "passed" } else { "skipped" }, "{text}");
+    }
+    assert!((9.0..18.0).contains(&summary["seconds"].as_f64().expect("seconds")), "{text}");
+}
