@@ -1,68 +1,63 @@
-//! Three replicas count together: all that an embedder has to do.
-//! `cargo run --example counter --no-default-features`
+//! A replicated counter: three members in one process, with disks, network and clock in memory.
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
-use std::collections::VecDeque;
+use std::{error::Error, time::Duration};
 
-use bytes::Bytes;
-use kotoba_db_cluster::{
-    raft::{Input, Now, Output, Replica, ReplicaId, Restored, RoleKind, Settings},
-    storage::wal::{GroupLog, LogId, MemDisk, WalOptions},
-};
+use kotoba_db_cluster::host::*;
 
-struct Member {
-    replica: Replica,
-    log: GroupLog<MemDisk>, // OsDisk (feature `disk`) for real files
-    sum: u64,               // the state machine
+struct Counter(u64);
+
+impl StateMachine for Counter {
+    type Query = ();
+    type Reply = u64;
+    type Snapshot = Vec<u8>;
+
+    fn apply(&mut self, _: Position, command: &Bytes) -> u64 {
+        self.0 += command.iter().map(|&amount| u64::from(amount)).sum::<u64>();
+        self.0
+    }
+
+    fn query(&self, (): &()) -> u64 {
+        self.0
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.to_le_bytes().into()
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        self.0 = u64::from_le_bytes(snapshot.array()?);
+        Ok(())
+    }
 }
 
-impl Member {
-    fn handle(&mut self, now: Now, input: Input, network: &mut VecDeque<(ReplicaId, Vec<u8>)>) {
-        self.replica.handle(now, input);
-        while let Some(output) = self.replica.poll_output() {
-            match output {
-                Output::Write(plan) => self.replica.written(now, self.log.write(plan).expect("a sound disk")),
-                Output::Send(message) => {
-                    network.extend(self.log.pack(&message).map(|packet| (message.to, packet)));
+fn main() -> Result<(), Box<dyn Error>> {
+    let (ids, mut now) = ([0, 1, 2].map(ReplicaId), Duration::ZERO);
+    let mut members = Vec::new();
+    for id in ids {
+        let (config, start) = (Config::new("counter"), Start::Bootstrap(ids.into()));
+        members.push(Member::open(config, id, start, Counter(0), Disks::in_memory(), now)?);
+    }
+    let mut amounts = vec![4, 3];
+    while members.iter().any(|(member, _)| member.machine().is_none_or(|counter| counter.0 < 7)) {
+        now += Duration::from_millis(1);
+        for (at, id) in ids.into_iter().enumerate() {
+            if members[at].0.leader() == Some(id)
+                && let Some(amount) = amounts.pop()
+            {
+                members[at].0.propose(vec![amount], amount);
+            }
+            while let Some(action) = members[at].0.poll(now)? {
+                let (member, storage) = &mut members[at];
+                match action {
+                    Action::Send { to, packet } => _ = members[to.0 as usize].0.receive(packet)?,
+                    Action::Task(task) => member.complete(storage.run(task)),
+                    Action::Reply { tag, result } => println!("added {tag}: the sum is {}", result?.value),
+                    Action::Reconfigured { .. } | Action::Event(_) => {}
                 }
-                Output::Commit(upto) => {
-                    let entries = self.log.committed(upto).expect("what is committed is there");
-                    self.sum += entries.iter().map(|entry| u64::from(entry.payload[0])).sum::<u64>();
-                }
-                _ => {} // roles, members, reads, snapshots: see `embed_members.rs`
             }
         }
     }
-}
-
-fn main() {
-    let ids = [1, 2, 3].map(ReplicaId);
-    let (mut now, mut network, mut amounts) =
-        (Now::default(), VecDeque::<(ReplicaId, Vec<u8>)>::new(), vec![3, 4]);
-    let mut members = ids.map(|id| {
-        let (options, first) =
-            (WalOptions::new(LogId([7; 16])), Restored::founder(ids).expect("three voters"));
-        let (log, restored) = GroupLog::open(MemDisk::new(), options, first).expect("an empty disk");
-        let settings = Settings::new(id, log.boot(), id.0);
-        Member { replica: Replica::recover(settings, restored, now).expect("a sound log"), log, sum: 0 }
-    });
-    while members.iter().any(|member| member.sum < 7) {
-        let leader = members.iter().position(|member| member.replica.role().role == RoleKind::Leader);
-        if let Some((to, packet)) = network.pop_front() {
-            let member = &mut members[to.0 as usize - 1];
-            let input = member.log.receive(packet).expect("what a replica packed");
-            member.handle(now, input, &mut network);
-        } else if let Some(leader) = leader
-            && let Some(amount) = amounts.pop()
-        {
-            let input = members[leader].log.propose([Bytes::from(vec![amount])]);
-            members[leader].handle(now, input, &mut network);
-        } else {
-            // Nothing is under way: time goes on to the next deadline.
-            now.monotonic =
-                members.iter().filter_map(|member| member.replica.deadline()).min().expect("somebody waits");
-            members.iter_mut().for_each(|member| member.handle(now, Input::Tick, &mut network));
-        }
-    }
-    println!("all three have counted to {}", members[0].sum);
+    println!("all three have counted to 7");
+    Ok(())
 }

@@ -1,8 +1,8 @@
 //! KotobaDB Cluster: a content-addressed graph database made highly available.
 //!
-//! - [`raft`] and [`multiraft`]: the consensus engine, for any runtime. Without default features the crate is these, free of
-//!   I/O and of the standard library; start at the head of [`raft`].
-//! - [`storage::wal`]: the log they can write to (on real files with the feature `disk`).
+//! - [`host`]: replicate a state machine of your own, on any runtime. Start here to embed the engine.
+//! - [`raft`], [`multiraft`] and [`storage::wal`]: the consensus core and the log under it. Without default features the crate
+//!   is these and `host`, free of I/O and of the standard library; the feature `disk` adds real files.
 //! - `KotobaCluster` and `client` (default features): a node of the database, and its clients.
 // The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
@@ -43,6 +43,7 @@ pub mod fuzzing;
 pub mod graph;
 #[cfg(feature = "query")]
 mod hashed;
+pub mod host;
 mod level;
 pub mod limits;
 pub mod multiraft;

@@ -10,16 +10,16 @@
 
 use core::{
     fmt,
-    sync::atomic::{AtomicU8, Ordering},
+    sync::atomic::{AtomicU16, Ordering},
 };
 
 /// The one that is active: its place in [`Mutant::ALL`] and one; zero for none.
-static ACTIVE: AtomicU8 = AtomicU8::new(0);
+static ACTIVE: AtomicU16 = AtomicU16::new(0);
 
 /// Puts one bug into everything this process runs from now on, instead of the one before; `None`
 /// takes it out again.
 pub fn activate(mutant: Option<Mutant>) {
-    ACTIVE.store(mutant.map_or(0, |mutant| mutant as u8 + 1), Ordering::Relaxed);
+    ACTIVE.store(mutant.map_or(0, |mutant| mutant as u16 + 1), Ordering::Relaxed);
 }
 
 /// The bug that is active.
@@ -32,7 +32,7 @@ pub fn active() -> Option<Mutant> {
 pub(crate) fn is_active(mutant: Mutant) -> bool {
     #[cfg(test)]
     tests::put_in_named();
-    ACTIVE.load(Ordering::Relaxed) == mutant as u8 + 1
+    ACTIVE.load(Ordering::Relaxed) == mutant as u16 + 1
 }
 
 /// What a bug breaks first.
@@ -63,6 +63,8 @@ pub enum Layer {
     Placement,
     /// In [`txn`](crate::txn), or in whoever carries out what that decides.
     Transactions,
+    /// In [`host`](crate::host).
+    Host,
 }
 
 impl fmt::Display for Mutant {
@@ -75,7 +77,7 @@ macro_rules! mutants {
     ($($id:ident $layer:ident $breaks:ident $title:literal, $needs:literal;)*) => {
         /// A bug that can be brought back.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(u8)]
+        #[repr(u16)]
         pub enum Mutant {
             $(#[doc = $title] $id,)*
         }
@@ -572,6 +574,68 @@ mutants! {
         "a single write of an edge that has looked at the node just before";
     M212 Transactions Safety "in the simulator's model, a commit at once needs to lead only what it has read",
         "a lock that is met, and decided at a home that another node leads";
+    M213 Host Durability "a snapshot file is renamed before its contents are flushed",
+        "a power failure after the compaction that follows";
+    M214 Host Durability "a snapshot file's name is not flushed",
+        "a power failure after the compaction that follows";
+    M215 Host Safety "a received snapshot is not compared with its checksum",
+        "a chunk that is damaged on its way to the disk";
+    M216 Host Durability "the log is compacted up to the applied index instead of the checkpoint",
+        "commands applied while the checkpoint is written";
+    M217 Host Durability "the log is compacted beyond a machine's durable index",
+        "a machine that flushes lazily";
+    M218 Host Durability "a checkpoint is deleted before its successor is durable",
+        "a crash or a failure while the successor is written";
+    M219 Host Durability "a slow checkpoint replaces a newer, installed snapshot",
+        "an installation while a checkpoint is written";
+    M220 Host Durability "a checkpoint is deleted before the installation of a snapshot is logged",
+        "a crash in between";
+    M221 Host Safety "the blocks of a snapshot file are not verified",
+        "a flipped bit in a checkpoint";
+    M222 Host Liveness "a restart restores a received snapshot whose installation was not logged",
+        "a crash between the file and the log's record";
+    M223 Host Durability "a flush is reported for the writes that were queued during it",
+        "a write while the disk is busy";
+    M224 Host Durability "a failed flush is reported as done",
+        "a flush that fails";
+    M225 Host Durability "a batch that found the disk full is reported without being written again",
+        "a full disk";
+    M226 Host Durability "a task's completion from before a restart is accepted",
+        "such a completion while a batch is at the disk";
+    M227 Host Safety "queued entries are applied again on top of an installed snapshot",
+        "a slow state machine that is sent a snapshot";
+    M228 Host Safety "entries read from disk are applied although a snapshot overtook the read",
+        "a slow read beside an installation";
+    M229 Host Linearizability "a read is served before its read index is applied",
+        "a read at a replica that lags";
+    M230 Host Safety "a proposal gets the reply of the entry that replaced it",
+        "a deposed leader with uncommitted entries";
+    M231 Host Safety "a proposal that a snapshot overtook is reported as refused",
+        "a deposed leader that is sent a snapshot";
+    M232 Host Safety "a proposal that timed out is reported as refused",
+        "an entry that commits late";
+    M233 Host Liveness "the timer for request timeouts is not set again",
+        "a request that hangs and is not the first";
+    M234 Host Liveness "reads are not served after a snapshot is installed",
+        "a confirmed read at a follower that is sent a snapshot";
+    M235 Host Safety "a membership change is reported as done in its joint configuration",
+        "a change of several voters";
+    M236 Host Liveness "the core is not told that a message's payload is gone",
+        "a snapshot file that cannot be read";
+    M237 Host Liveness "an unreadable checkpoint is offered to followers again",
+        "a flipped bit in a checkpoint that is being sent";
+    M238 Host Durability "a received snapshot is deleted while it is being installed",
+        "another snapshot task that ends meanwhile";
+    M239 Host Safety "the stored chunks of an abandoned transfer count for the next one",
+        "a transfer that begins anew while a task runs";
+    M240 Host Safety "an installation is reported before the state machine is restored",
+        "commits during a slow restore";
+    M241 Host Durability "a restart relies on a snapshot whose name is not flushed",
+        "a kill after the rename, a compaction, then a power failure";
+    M242 Host Durability "a restart does not tell the core which entries are damaged",
+        "a flipped bit in an entry";
+    M243 Host Durability "a state that is behind the log is taken for current",
+        "a lost checkpoint";
 }
 
 #[cfg(test)]
@@ -618,6 +682,6 @@ mod tests {
             let site = std::format!("mutant!({mutant})");
             assert!(sources.contains(&site), "{mutant} is nowhere");
         }
-        assert!(Mutant::ALL.len() < usize::from(u8::MAX));
+        assert!(Mutant::ALL.len() < usize::from(u16::MAX));
     }
 }

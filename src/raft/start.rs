@@ -8,6 +8,17 @@ use super::{
     types::{BootEpoch, HardState, Index, Position, ReplicaId, Term},
 };
 
+/// The position of a new group's initial state.
+const GENESIS: Position = Position::new(Index(1), Term(1));
+
+impl SnapshotMeta {
+    /// The applied index of a state machine that has applied commands up to `applied`, beside a log that begins here. The
+    /// initial state counts as applied although no command stands for it.
+    pub(crate) fn covering(&self, applied: Index) -> Index {
+        if self.position == GENESIS { applied.max(GENESIS.index) } else { applied }
+    }
+}
+
 impl Settings {
     /// A voter with the default time-outs and bounds. Any seed will do: replicas with equal ones draw different time-outs.
     #[must_use]
@@ -35,7 +46,7 @@ impl Restored {
     /// # Errors
     /// Where these are no voters.
     pub fn founder(voters: impl IntoIterator<Item = ReplicaId>) -> Result<Self, ConfigurationError> {
-        let position = Position::new(Index(1), Term(1));
+        let position = GENESIS;
         let configuration = Configuration::of_voters(voters)?;
         Ok(Self {
             hard_state: HardState { term: position.term, ..HardState::default() },

@@ -210,6 +210,13 @@ pub struct Now {
     pub wall: Option<WallInterval>,
 }
 
+/// The time since any fixed moment of a monotonic clock, without wall time.
+impl From<Duration> for Now {
+    fn from(elapsed: Duration) -> Self {
+        Self { monotonic: Instant::default() + elapsed, wall: None }
+    }
+}
+
 /// How long a voter promises to help elect nobody, on its own clock (see the `lease` module): whole
 /// milliseconds, at least one, at most [`PROMISE_MAX`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

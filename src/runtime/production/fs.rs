@@ -13,6 +13,8 @@ use rustix::io::Errno;
 #[cfg(feature = "node")]
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub(crate) use super::claim::DirectoryClaim;
+
 /// How often opening a file is tried where too many are open, and the pause before the next time: half a minute in all.
 const OPEN_ATTEMPTS: u32 = 600;
 const OPEN_PAUSE: Duration = Duration::from_millis(50);

@@ -1,5 +1,6 @@
 //! The real world.
 
+mod claim;
 #[cfg(feature = "node")]
 pub(crate) mod clock;
 pub(crate) mod fs;

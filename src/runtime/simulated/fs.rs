@@ -228,3 +228,13 @@ pub(crate) fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
 pub(crate) fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     host().disk().rename(from.as_ref(), to.as_ref())
 }
+
+/// A simulated disk has one process at a time, so there is nobody to exclude.
+#[derive(Debug)]
+pub(crate) struct DirectoryClaim;
+
+impl DirectoryClaim {
+    pub(crate) fn acquire(_: &Path) -> io::Result<Option<Self>> {
+        Ok(Some(Self))
+    }
+}

@@ -11,7 +11,7 @@ use alloc::{
     vec::Vec,
 };
 
-use super::{Disk, DiskError, ReadDisk};
+use super::{AppendDisk, Disk, DiskError, ReadDisk};
 
 /// What survives or is lost as a whole, in bytes.
 const SECTOR: usize = 512;
@@ -214,6 +214,15 @@ impl MemDisk {
         if cut { Err(DiskError::Failed("the power failed".to_owned())) } else { Ok(()) }
     }
 
+    fn check_room(&self, length: u64) -> Result<(), DiskError> {
+        let used = || self.names.values().map(|id| self.files[id].contents.len() as u64).sum::<u64>();
+        if self.capacity.is_some_and(|capacity| used() + length > capacity) {
+            Err(DiskError::Full)
+        } else {
+            Ok(())
+        }
+    }
+
     fn change_name(&mut self, change: NameChange) {
         change.apply(&mut self.names);
         self.changes.push(change);
@@ -312,10 +321,7 @@ impl ReadDisk for MemDisk {
 impl Disk for MemDisk {
     fn create_zeroed(&mut self, name: &str, length: u64) -> Result<(), DiskError> {
         let cut = self.begin()?;
-        let used: u64 = self.names.values().map(|id| self.files[id].contents.len() as u64).sum();
-        if self.capacity.is_some_and(|capacity| used + length > capacity) {
-            return Err(DiskError::Full);
-        }
+        self.check_room(length)?;
         let length = usize::try_from(length).map_err(|_| DiskError::Full)?;
         self.created += 1;
         self.files.insert(self.created, File { contents: vec![0; length], ..File::default() });
@@ -369,6 +375,19 @@ impl Disk for MemDisk {
         Self::end(self.begin()?)?;
         self.changes.clear();
         self.names_durable.clone_from(&self.names);
+        let named: BTreeSet<_> = self.names.values().collect();
+        self.files.retain(|id, _| named.contains(id));
         Ok(())
+    }
+}
+
+impl AppendDisk for MemDisk {
+    fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        let end = self.length(name)?;
+        self.check_room(bytes.len() as u64)?;
+        // As on a real disk, the new length may survive a crash without the new bytes.
+        let contents = &mut self.file_mut(name).ok_or(DiskError::NotFound)?.contents;
+        contents.resize(contents.len() + bytes.len(), 0);
+        self.write_at(name, end, bytes)
     }
 }

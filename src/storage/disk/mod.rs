@@ -142,3 +142,12 @@ pub trait Disk: ReadDisk {
     /// Where the disk fails.
     fn sync_dir(&mut self) -> Result<(), DiskError>;
 }
+
+/// A [`Disk`] whose files can grow.
+pub trait AppendDisk: Disk {
+    /// Writes bytes at the end of a file. They are durable after `sync_data`.
+    ///
+    /// # Errors
+    /// Where the disk fails or is full; some of the bytes may then be written.
+    fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError>;
+}

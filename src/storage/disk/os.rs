@@ -9,7 +9,7 @@ use std::{
 
 use rustix::io::Errno;
 
-use super::{Disk, DiskError, ReadDisk};
+use super::{AppendDisk, DataDirLock, Disk, DiskError, ReadDisk};
 use crate::runtime::fs::{self, File, FileExt as _, OpenOptions};
 
 /// Zeros written at a time when a file is created.
@@ -24,19 +24,37 @@ pub struct OsDisk {
     directory: Arc<PathBuf>,
     reserve_bytes: u64,
     open: Arc<Mutex<BTreeMap<String, Arc<File>>>>,
+    _claim: Arc<fs::DirectoryClaim>,
+    _parent_lock: Option<Arc<DataDirLock>>,
 }
 
 impl OsDisk {
-    /// The directory at `path`, created where it is not there.
+    /// The directory at `path`, created where it is not there. No other process can open it until this one has dropped all
+    /// its disks for that directory. A [`DataDirLock`] also excludes a second user within one process.
     ///
     /// # Errors
-    /// Where it cannot be created or opened.
+    /// Where it cannot be created or opened, or another process has it open.
     pub fn open(path: &Path) -> Result<Self, DiskError> {
         fs::create_dir_all(path).map_err(|error| failed(&error))?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             sync_directory(parent)?;
         }
-        Ok(Self { directory: Arc::new(path.to_owned()), reserve_bytes: 0, open: Arc::default() })
+        let in_use =
+            || DiskError::Failed(format!("the directory {} is in use by another process", path.display()));
+        let claim = fs::DirectoryClaim::acquire(path).map_err(|error| failed(&error))?.ok_or_else(in_use)?;
+        let directory = Arc::new(path.to_owned());
+        Ok(Self {
+            directory,
+            reserve_bytes: 0,
+            open: Arc::default(),
+            _claim: Arc::new(claim),
+            _parent_lock: None,
+        })
+    }
+
+    /// Keeps a lock for as long as this disk or a clone of it lives.
+    pub(crate) fn holding(self, lock: Arc<DataDirLock>) -> Self {
+        Self { _parent_lock: Some(lock), ..self }
     }
 
     /// Takes the disk for full where a new file would leave less than this free.
@@ -151,6 +169,13 @@ impl Disk for OsDisk {
 
     fn sync_dir(&mut self) -> Result<(), DiskError> {
         sync_directory(&self.directory)
+    }
+}
+
+impl AppendDisk for OsDisk {
+    fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        self.check_room(bytes.len() as u64)?;
+        self.write_at(name, self.length(name)?, bytes)
     }
 }
 

@@ -51,6 +51,40 @@ impl GroupWrite {
         let install = Some(&first.start).filter(|start| start.position.index > Index::ZERO).cloned();
         Self { remove: true, hard_state: Some(first.hard_state), install, ..Self::of(group) }
     }
+
+    /// The write for a plan of the core. `held` returns the entries of the input that the plan refers to.
+    pub(crate) fn of_plan(
+        group: GroupId,
+        plan: WritePlan,
+        held: impl FnOnce() -> Vec<(EntryKind, Bytes)>,
+    ) -> Self {
+        let WritePlan { hard_state, install, truncate_from, append, .. } = plan;
+        let entries = append.map(|AppendPlan { range, source }| {
+            let payloads = match source {
+                EntrySource::Empty => vec![(EntryKind::Empty, Bytes::new())],
+                EntrySource::Configuration(members) => {
+                    vec![(EntryKind::Configuration, members.encode().into())]
+                }
+                EntrySource::Payload(_) => held(),
+            };
+            // A message may begin with entries that the log has already.
+            let known =
+                usize::try_from(range.count()).ok().and_then(|count| payloads.len().checked_sub(count));
+            let new =
+                payloads.into_iter().skip(known.expect("the core appends only entries that it was given"));
+            let term =
+                |index| range.runs.term_at(index).expect("a range names the term of each of its entries");
+            let entry = |(index, (kind, payload))| Entry { index, term: term(index), kind, payload };
+            (range.first.0..).map(Index).zip(new).map(entry).collect()
+        });
+        Self {
+            hard_state: hard_state.map(|state| *state),
+            install: install.map(|meta| *meta),
+            truncate_from,
+            entries: entries.unwrap_or_default(),
+            ..Self::of(group)
+        }
+    }
 }
 
 /// Bytes that a message is about and that cannot be read: it is not sent. [`Input::from`] says so to the replica.
@@ -200,14 +234,11 @@ impl<D: Disk> GroupLog<D> {
     /// # Errors
     /// Where the disk fails or is full: what [`Input::Persisted`] is to say.
     pub fn write(&mut self, plan: WritePlan) -> Result<WriteToken, WriteError> {
-        let WritePlan { token, hard_state, install, truncate_from, append } = plan;
-        let write = GroupWrite {
-            hard_state: hard_state.map(|state| *state),
-            install: install.map(|meta| *meta),
-            truncate_from,
-            entries: append.map(|append| self.entries_of(&append)).unwrap_or_default(),
-            ..GroupWrite::of(GROUP)
-        };
+        let token = plan.token;
+        let write = GroupWrite::of_plan(GROUP, plan, || match take(&mut self.held) {
+            Payload::Entries(entries) => entries,
+            Payload::None | Payload::Chunk(_) => Vec::new(),
+        });
         if let Some(meta) = &write.install {
             self.handed = meta.position.index;
         }
@@ -251,25 +282,6 @@ impl<D: Disk> GroupLog<D> {
         let receipt = self.wal.write(&[write])?;
         self.index.written(&receipt);
         Ok(())
-    }
-
-    fn entries_of(&mut self, append: &AppendPlan) -> Vec<Entry> {
-        let AppendPlan { range, source } = append;
-        let payloads = match source {
-            EntrySource::Empty => vec![(EntryKind::Empty, Bytes::new())],
-            EntrySource::Configuration(members) => vec![(EntryKind::Configuration, members.encode().into())],
-            EntrySource::Payload(_) => match take(&mut self.held) {
-                // A message may begin with entries that the log has already.
-                Payload::Entries(mut held) => {
-                    let count = usize::try_from(range.count()).unwrap_or(usize::MAX);
-                    held.split_off(held.len().saturating_sub(count))
-                }
-                Payload::None | Payload::Chunk(_) => unreachable!("the core names the payload it was given"),
-            },
-        };
-        let term = |index| range.runs.term_at(index).expect("a range names the term of each of its entries");
-        let entry = |(index, (kind, payload))| Entry { index, term: term(index), kind, payload };
-        (range.first.0..).map(Index).zip(payloads).map(entry).collect()
     }
 
     fn read(&self, gathered: Result<Vec<Entry>, GatherError>) -> Result<Vec<Entry>, GatherError> {

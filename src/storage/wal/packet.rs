@@ -37,12 +37,19 @@ impl Packet {
     /// The packet as bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let message = self.message.encode();
         let mut bytes = alloc::vec![0; 4];
-        put(&mut bytes, &message);
+        Self::encode_body(&self.message, &self.payload, &mut bytes);
+        let sum = crc32fast::hash(&bytes[4..]);
+        bytes[..4].copy_from_slice(&sum.to_le_bytes());
+        bytes
+    }
+
+    /// Appends a packet without its checksum.
+    pub(crate) fn encode_body(message: &Message, payload: &Payload, bytes: &mut Vec<u8>) {
+        put(bytes, &message.encode());
         // Whoever only votes is to know which entries there are, and who the members are.
-        let bare = matches!(&self.message.body, Body::Append(append) if append.without_payloads);
-        match &self.payload {
+        let bare = matches!(&message.body, Body::Append(append) if append.without_payloads);
+        match payload {
             Payload::None => {}
             Payload::Entries(entries) => {
                 for (kind, payload) in entries {
@@ -51,14 +58,11 @@ impl Packet {
                         EntryKind::Empty => 1,
                         EntryKind::Configuration => 2,
                     });
-                    put(&mut bytes, if bare && *kind == EntryKind::Normal { &[] } else { payload });
+                    put(bytes, if bare && *kind == EntryKind::Normal { &[] } else { payload });
                 }
             }
             Payload::Chunk(chunk) => bytes.extend_from_slice(chunk),
         }
-        let sum = crc32fast::hash(&bytes[4..]);
-        bytes[..4].copy_from_slice(&sum.to_le_bytes());
-        bytes
     }
 
     /// The packet that `bytes` stand for, with the configurations among its entries decoded.
@@ -70,6 +74,11 @@ impl Packet {
         if crc32fast::hash(&bytes) != sum {
             return Err(MessageError::Malformed);
         }
+        Self::decode_body(bytes)
+    }
+
+    /// The inverse of [`encode_body`](Self::encode_body).
+    pub(crate) fn decode_body(mut bytes: Bytes) -> Result<Self, MessageError> {
         let mut message = Message::decode(&take(&mut bytes)?)?;
         let payload = match &mut message.body {
             Body::Append(append) => {
