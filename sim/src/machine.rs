@@ -1,15 +1,21 @@
 //! The state machine under test: ours, or yours.
 //!
-//! Implement [`Machine`] for a value that can be serialised, and every fault, check and command of
+//! A state machine of the host layer runs as it is, given a [`Workload`].
+//!
+//! Or implement [`Machine`] for a value that can be serialised, and every fault, check and command of
 //! this crate works on it: [`ExactlyOnce`] puts client sessions around it, so that a request that
 //! is retried takes effect once. A machine that has sessions, a format and a store of its own, as
 //! the graph has, implements [`StateMachine`] instead.
 
+mod embedded;
+mod embedded_registers;
 mod exactly_once;
 mod graph;
 mod registers;
 mod upgrades;
 
+pub use embedded::{Call, Embedded, Workload};
+pub use embedded_registers::EmbeddedRegisters;
 pub use exactly_once::ExactlyOnce;
 pub use graph::{Entity, Found, Graph, GraphAnswer, GraphOperation, Neighbor, PlainGraph, Refusal};
 pub use registers::{RegisterAnswer, RegisterOperation, Registers};
@@ -87,6 +93,18 @@ pub trait Machine: Clone + Debug + Default + Serialize + DeserializeOwned {
 
     /// How many entries lie between two comparisons of digests: 1 where they are cheap.
     const DIGEST_EVERY: u64 = 16;
+
+    /// This deserialised state in the place of `before`, for a machine that restores in place and could keep leftovers.
+    ///
+    /// # Errors
+    /// Where it cannot be restored.
+    fn restored_over(self, before: &Self) -> Result<Self, String> {
+        let _ = before;
+        Ok(self)
+    }
+
+    /// See [`StateMachine::HOST_FAULTS`].
+    const HOST_FAULTS: bool = false;
 
     /// A number that differs where two states differ. The default serialises the state; a machine
     /// that is large and fast keeps it up to date instead.
@@ -188,6 +206,10 @@ pub trait StateMachine: Clone + Debug {
 
     /// How many entries lie between two comparisons of digests: 1 where they are cheap.
     const DIGEST_EVERY: u64 = 16;
+
+    /// Whether runs also draw the host layer's settings and faults: states in memory or flushed lazily, automatic compaction,
+    /// short request timeouts, and snapshot tasks that are late, fail or meet damage. It changes what every seed means.
+    const HOST_FAULTS: bool = false;
 
     /// See [`Machine::invariant`].
     ///

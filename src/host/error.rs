@@ -94,6 +94,8 @@ pub enum ReplicaError {
     LogMissing,
     /// More than the commands of entries is damaged, so peers cannot repair the log.
     LogDamaged(Option<Damage>),
+    /// This entry is damaged, and the group has no other member that could repair it.
+    LastCopyDamaged(Index),
     /// The log and the state do not fit together: one of them was lost, damaged or rolled back.
     Inconsistent(RecoverError),
     /// Committed entries from this one on cannot be read.
@@ -120,6 +122,11 @@ impl fmt::Display for ReplicaError {
             }
             Self::LogDamaged(Some(damage)) => write!(f, "the log is damaged: {damage}; {REPLACE}"),
             Self::LogDamaged(None) => write!(f, "the log is damaged; {REPLACE}"),
+            Self::LastCopyDamaged(index) => write!(
+                f,
+                "log entry {} is damaged and no other member has it; next: restore the directory from a backup",
+                index.0
+            ),
             Self::Inconsistent(RecoverError::StateBehindLog { start, applied }) => write!(
                 f,
                 "the log is compacted up to entry {}, but the state only reaches entry {} and no snapshot \

@@ -36,7 +36,7 @@ pub use scheduler::Host;
 pub use storage::SharedStorage;
 pub use storage::{
     Completion, Disks, LogStore, LogTask, SnapshotReader, SnapshotStore, SnapshotTask, SnapshotWriter,
-    Storage, Task,
+    Storage, Task, restore_from_slice, snapshot_to_vec,
 };
 
 #[doc(no_inline)]

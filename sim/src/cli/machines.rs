@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     choice::{Recorded, Recorder, Schedule, Source},
-    machine::{ExactlyOnce, Graph, Registers, StateMachine, Upgrades},
+    machine::{Embedded, EmbeddedRegisters, ExactlyOnce, Graph, Registers, StateMachine, Upgrades},
     profile::Setup,
     report::{self, Heading},
     runner::{self, Outcome, Small},
@@ -30,6 +30,8 @@ pub(super) enum MachineName {
     Graph,
     /// Meta groups of clusters during a rolling upgrade.
     Upgrades,
+    /// Registers as an embedder's state machine, with faults of snapshot files and of the host layer's tasks.
+    Embedded,
     /// Transactions over several partitions: the protocol without replication, or Cypher with --engine madsim.
     Transactions,
 }
@@ -41,6 +43,7 @@ impl MachineName {
             Self::Registers => "registers",
             Self::Graph => "graph",
             Self::Upgrades => "upgrades",
+            Self::Embedded => "embedded",
             Self::Transactions => "transactions",
         }
     }
@@ -51,6 +54,7 @@ impl MachineName {
             Self::Registers => machine::<ExactlyOnce<Registers>>(),
             Self::Graph => machine::<Graph>(),
             Self::Upgrades => machine::<ExactlyOnce<Upgrades>>(),
+            Self::Embedded => machine::<ExactlyOnce<Embedded<EmbeddedRegisters>>>(),
             Self::Transactions => &Transactions,
         }
     }

@@ -76,6 +76,7 @@ impl<M: Machine> StateMachine for ExactlyOnce<M> {
     }
 
     const DIGEST_EVERY: u64 = M::DIGEST_EVERY;
+    const HOST_FAULTS: bool = M::HOST_FAULTS;
 
     fn apply(&mut self, _: Position, payload: &Bytes) -> Option<M::Answer> {
         let Command { client, serial, acked_below, operation } =
@@ -112,6 +113,11 @@ impl<M: Machine> StateMachine for ExactlyOnce<M> {
 
     fn restore(_: GroupId, _: Position, snapshot: &Bytes) -> Result<Self, String> {
         postcard::from_bytes(snapshot).map_err(|error| error.to_string())
+    }
+
+    fn replaced(&self, group: GroupId, position: Position, snapshot: &Bytes) -> Result<Self, String> {
+        let Self { machine, sessions } = Self::restore(group, position, snapshot)?;
+        Ok(Self { machine: machine.restored_over(&self.machine)?, sessions })
     }
 
     fn digest(&self) -> u64 {

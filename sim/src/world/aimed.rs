@@ -2,20 +2,15 @@
 //! segment, within what voters promised their leader, ahead of an answer that is on its way.
 
 use kotoba_db_cluster::{
-    multiraft::GroupMessage,
-    raft::{AppendOutcome, Body, GroupId, Index, Input, LeaseKind, ReplicaId},
+    host::engine::Content,
+    raft::{AppendOutcome, Body, GroupId, Index, LeaseKind, ReplicaId},
     storage::wal::{
         GroupWrite, MemDisk, WalWriter,
         codec::{BATCH_HEADER_BYTES, MIRROR_BYTES, RECORD_HEADER_BYTES, aligned},
     },
 };
 
-use super::{
-    World,
-    event::Event,
-    network::nanos,
-    packet::{Cargo, Packet},
-};
+use super::{World, event::Event, network::nanos, packet::Packet};
 use crate::{
     choice::Topic, faults, history::TrueTime, machine::StateMachine, situations::Situation, trace::Kind,
 };
@@ -33,7 +28,7 @@ impl<M: StateMachine> World<M> {
         let (chance, host) = (self.profile.process.torn_writes, &self.hosts[at]);
         let Some(process) = host.process.as_ref().filter(|_| chance > 0) else { return };
         let Some(batch) = &process.writing else { return };
-        let (_, tail) = process.writer.tail();
+        let (_, tail) = process.storage.log.writer.tail();
         let end = tail + host.mirrored + bytes_of(&batch.writes);
         let matters = end > self.profile.segment_bytes || is_term_with_entries(&batch.writes);
         if !matters || !self.choices.chance(Topic::Tear, host.number, chance) {
@@ -58,8 +53,8 @@ impl<M: StateMachine> World<M> {
             let number = self.hosts[at].number;
             let back = self.now + faults::DOWN_MIN + self.choices.below(Topic::Promised, number, BACK_WITHIN);
             self.agenda.plan(back, Event::Start { host: at });
-            let (life, input) = (self.hosts[at].life + 1, Box::new(Input::Campaign));
-            self.agenda.plan(back + 1, Event::Input { host: at, life, group, input });
+            let life = self.hosts[at].life + 1;
+            self.agenda.plan(back + 1, Event::Campaign { host: at, life, group });
         }
     }
 
@@ -115,23 +110,24 @@ impl<M: StateMachine> World<M> {
         (from, to): (usize, usize),
         group: GroupId,
         (follower, counted_before): (ReplicaId, Index),
-        answer: Option<Box<GroupMessage>>,
+        answer: Option<Packet>,
         sent: TrueTime,
     ) {
         let Some(answer) = answer else { return };
         let counted = self.counted(to, group, follower);
         if counted >= Some(counted_before) {
-            if matches!(&answer.message.body, Body::AppendReply(reply) if matches!(reply.outcome, AppendOutcome::Accepted(_)))
+            if let Content::Message(message, _) = &answer.content
+                && matches!(&message.message.body, Body::AppendReply(reply) if matches!(reply.outcome, AppendOutcome::Accepted(_)))
             {
                 self.acknowledged.insert((group, follower), (sent, answer));
             }
             return;
         }
-        let Some((sent, answer)) = self.acknowledged.remove(&(group, follower)) else { return };
+        let Some((sent, packet)) = self.acknowledged.remove(&(group, follower)) else { return };
         let link = self.network.number(from, to);
         if self.profile.network.duplication > 0 && self.choices.chance(Topic::Replay, link, REPEATED) {
             let wait = 1 + self.choices.below(Topic::Replay, link, nanos(self.profile.heartbeat));
-            let (peer, packet) = (self.hosts[to].peer, Packet::Message(answer, Cargo::None));
+            let peer = self.hosts[to].peer;
             self.network.keep(from, to);
             self.agenda.plan(self.now + wait, Event::Deliver { from, to, peer, sent, packet });
         }

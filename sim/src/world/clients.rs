@@ -3,20 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kotoba_db_cluster::{
-    multiraft::NodeInput,
-    raft::{GroupId, Index, Input, Limbo, PayloadId, Proposal, ReadId, ReadMode, Refusal, RoleKind},
-    storage::wal::EntryKind,
-};
+use kotoba_db_cluster::raft::{GroupId, Index, RoleKind};
 
-use super::{
-    World,
-    event::Event,
-    host::{Asker, Held},
-    network::nanos,
-};
+use super::{World, event::Event, host::Asker, network::nanos};
 use crate::{
-    check::{liveness::Liveness, read_index, transfer},
+    check::liveness::Liveness,
     choice::Topic,
     history::{End, History, Operation, TrueTime},
     machine::{Request, StateMachine},
@@ -79,6 +70,11 @@ impl<M: StateMachine> Clients<M> {
             reused: BTreeSet::new(),
             liveness: Liveness::default(),
         }
+    }
+
+    /// Whether a request's client still wants its answer.
+    pub(crate) fn is_waiting(&self, asker: Asker) -> bool {
+        self.clients[asker.client as usize].asking.contains_key(&asker.serial)
     }
 
     /// Whether nobody waits for an answer.
@@ -152,11 +148,6 @@ impl<M: StateMachine> World<M> {
         self.agenda.plan(self.now + TRAVEL_NANOS, Event::Reuse { host, group, payload });
     }
 
-    /// Another operation under a used id arrives at a host.
-    pub(super) fn reuse(&mut self, at: usize, group: GroupId, payload: Bytes) {
-        self.propose_payloads(at, group, Vec::new(), vec![payload]);
-    }
-
     fn ask(&mut self, group: GroupId, askers: Vec<Asker>) {
         let client = askers[0].client;
         let hosts = self.hosts.len() as u64;
@@ -211,13 +202,13 @@ impl<M: StateMachine> World<M> {
                 continue;
             }
             if M::is_read(operation) {
-                self.begin_read(at, group, Some(asker));
+                self.begin_read(at, group, Some((asker, operation.clone())));
             } else {
                 let asking = &self.clients.clients[asker.client as usize].asking;
                 let oldest = asking.keys().next().copied().unwrap_or(asker.serial);
                 let acked_below = oldest.min(asker.serial);
                 let request = Request { client: asker.client, serial: asker.serial, acked_below };
-                writes.push((asker, M::encode(request, operation)));
+                writes.push((Some(asker), M::encode(request, operation)));
                 group_of = Some(group);
             }
         }
@@ -229,156 +220,8 @@ impl<M: StateMachine> World<M> {
             if batch.is_empty() || self.hosts[at].process.is_none() {
                 return;
             }
-            self.propose(at, group, batch);
-        }
-    }
-
-    fn propose(&mut self, at: usize, group: GroupId, writes: Vec<(Asker, Bytes)>) {
-        let (askers, payloads) = writes.into_iter().unzip();
-        self.propose_payloads(at, group, askers, payloads);
-    }
-
-    fn propose_payloads(&mut self, at: usize, group: GroupId, askers: Vec<Asker>, payloads: Vec<Bytes>) {
-        let process = self.hosts[at].process.as_mut().expect("it runs");
-        let payload = PayloadId(process.name());
-        let count = u32::try_from(payloads.len()).expect("bursts are small");
-        let bytes = payloads.iter().map(|command| command.len() as u64).sum();
-        let held = Held::Commands { askers, commands: payloads };
-        let input = Input::Propose(Proposal { count, bytes, payload });
-        self.owe(at, group, |answers| answers.propose(payload));
-        self.input(at, NodeInput::Group { group, input }, Some((payload, held)));
-        self.look_at_group(at, group);
-    }
-
-    pub(super) fn begin_read(&mut self, at: usize, group: GroupId, asker: Option<Asker>) {
-        let now = self.hosts[at].clock.now(self.now);
-        let process = self.hosts[at].process.as_mut().expect("it runs");
-        let has_lease = process.node.replica(group).is_some_and(|replica| replica.holds_lease(now));
-        let read = ReadId(process.name());
-        let committed = self.decided.get(&group).copied().unwrap_or_default();
-        process.reads.insert(read, (asker, committed));
-        if let Some(hosted) = process.groups.get_mut(&group) {
-            hosted.answers.read(read, self.now);
-        }
-        let of = asker.map_or(0, |asker| asker.client);
-        let leased = self.choices.chance(Topic::ReadMode, of, self.profile.leased_reads);
-        let mode = if leased { ReadMode::Lease } else { ReadMode::Index };
-        if leased && has_lease {
-            self.situations.count(Situation::ReadByLease);
-        }
-        self.group_input(at, group, Input::Read { read, mode });
-        self.look_at_group(at, group);
-    }
-
-    pub(super) fn on_proposed(
-        &mut self,
-        at: usize,
-        group: GroupId,
-        first: Index,
-        last: kotoba_db_cluster::raft::Position,
-        held: &mut Option<(PayloadId, Held)>,
-    ) {
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
-        let verdict = replica.filter(|_| held.is_some()).map_or(Ok(()), |it| transfer::proposed(group, it));
-        self.judge(verdict);
-        let askers = askers_of(held);
-        let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-        for (index, asker) in (first.0..).zip(askers) {
-            process.waiting.insert((group, Index(index)), (last.term, asker));
-        }
-    }
-
-    pub(super) fn on_proposal_refused(
-        &mut self,
-        at: usize,
-        group: GroupId,
-        _: PayloadId,
-        reason: Refusal,
-        held: &mut Option<(PayloadId, Held)>,
-    ) {
-        if held.is_none() {
-            self.situations.count(Situation::MembersRefused);
-            self.say(Kind::Members, Some(at), || format!("{group} refuses a change: {reason:?}"));
-            return;
-        }
-        if matches!(reason, Refusal::Busy(_)) {
-            self.situations.count(Situation::RefusedBusy);
-        }
-        for asker in askers_of(held) {
-            self.reply(at, asker, None);
-        }
-    }
-
-    pub(super) fn on_read_ready(&mut self, at: usize, group: GroupId, read: ReadId, index: Index) {
-        let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-        let Some((asker, committed)) = process.reads.remove(&read) else { return };
-        if process.node.replica(group).is_some_and(|replica| replica.role().role != RoleKind::Leader) {
-            self.situations.count(Situation::ReadAtFollower);
-        }
-        let Some(hosted) = process.groups.get_mut(&group) else { return };
-        hosted.ready.extend(asker.map(|asker| (index, index, asker)));
-        let verdict = read_index::served(group, self.hosts[at].number, committed, index);
-        self.judge(verdict);
-        self.serve_reads(at, group);
-    }
-
-    /// A new leader may read by a lease it inherited, unless an entry in limbo changes what the read is answered.
-    pub(super) fn on_read_inherited(
-        &mut self,
-        at: usize,
-        group: GroupId,
-        read: ReadId,
-        (index, limbo): (Index, Limbo),
-    ) {
-        let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-        let Some((asker, committed)) = process.reads.remove(&read) else { return };
-        let verdict = read_index::served(group, self.hosts[at].number, committed, limbo.last);
-        self.judge(verdict);
-        let Some(asker) = asker else { return };
-        let client = &self.clients.clients[asker.client as usize];
-        let Some(asking) = client.asking.get(&asker.serial) else { return };
-        let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-        let entries = process.log.entries(group, limbo.first, limbo.last, u64::MAX);
-        let untouched = entries.is_ok_and(|entries| {
-            entries.last().is_some_and(|last| last.index == limbo.last)
-                && entries.iter().all(|entry| {
-                    entry.kind != EntryKind::Normal || !M::touches(&entry.payload, &asking.operation)
-                })
-        });
-        let Some(hosted) = process.groups.get_mut(&group).filter(|_| untouched) else {
-            return self.reply(at, asker, None);
-        };
-        self.situations.count(Situation::ReadInherited);
-        hosted.ready.push((index, committed, asker));
-        self.serve_reads(at, group);
-    }
-
-    pub(super) fn on_read_refused(&mut self, at: usize, read: ReadId, _: Refusal) {
-        let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-        if let Some((Some(asker), _)) = process.reads.remove(&read) {
-            self.reply(at, asker, None);
-        }
-    }
-
-    /// Answers the confirmed reads whose state is there.
-    pub(super) fn serve_reads(&mut self, at: usize, group: GroupId) {
-        let process = self.hosts[at].process.as_mut().expect("it runs");
-        let Some(hosted) = process.groups.get_mut(&group) else { return };
-        let applied = hosted.applied.index;
-        let Some(machine) = &hosted.machine else { return };
-        let mut served = Vec::new();
-        let clients = &self.clients.clients;
-        hosted.ready.retain(|(index, covers, asker)| {
-            if *index > applied {
-                return true;
-            }
-            if let Some(asking) = clients[asker.client as usize].asking.get(&asker.serial) {
-                served.push((*asker, applied.max(*covers), machine.read(&asking.operation)));
-            }
-            false
-        });
-        for (asker, index, answer) in served {
-            self.reply(at, asker, Some((index, answer)));
+            let (askers, commands) = batch.into_iter().unzip();
+            self.propose(at, group, askers, commands);
         }
     }
 
@@ -456,7 +299,7 @@ impl<M: StateMachine> World<M> {
     /// The replica that leads a group in the latest term, by what the running ones believe.
     pub(super) fn leader_of(&self, group: GroupId) -> Option<usize> {
         let leads = |at: &usize| {
-            let replica = self.hosts[*at].process.as_ref()?.node.replica(group)?;
+            let replica = self.hosts[*at].process.as_ref()?.node().replica(group)?;
             let report = replica.role();
             (report.role == RoleKind::Leader).then_some((report.term, *at))
         };
@@ -467,14 +310,6 @@ impl<M: StateMachine> World<M> {
     pub(super) fn longest_wait(&self) -> TrueTime {
         let (patience, attempts) = self.profile.patience;
         u64::from(attempts + 1) * nanos(patience)
-    }
-}
-
-/// Who waits for what the input in hand proposes; nobody for a change of members.
-fn askers_of(held: &mut Option<(PayloadId, Held)>) -> Vec<Asker> {
-    match held {
-        Some((_, Held::Commands { askers, .. })) => std::mem::take(askers),
-        Some((_, Held::Cargo { .. })) | None => Vec::new(),
     }
 }
 

@@ -4,6 +4,7 @@
 //! host must say that it is damaged. Terms and votes are written twice, so that one copy may be
 //! damaged on any host at any time.
 
+use kotoba_db_cluster::host::engine::log_id;
 use kotoba_db_cluster::storage::wal::{
     MemDisk, ReadDisk,
     codec::{ALIGNMENT, Mark, Seal},
@@ -14,6 +15,7 @@ use super::{
     World,
     event::Event,
     host::{Damage, LastBatch},
+    lifecycle::CLUSTER,
 };
 use crate::{choice::Topic, machine::StateMachine, situations::Situation, trace::Kind};
 
@@ -64,8 +66,8 @@ impl<M: StateMachine> World<M> {
     fn disk_mut(&mut self, at: usize) -> &mut MemDisk {
         let host = &mut self.hosts[at];
         match &mut host.process {
-            Some(process) => process.writer.disk_mut(),
-            None => &mut host.disk,
+            Some(process) => process.storage.log.writer.disk_mut(),
+            None => &mut host.disks.log,
         }
     }
 
@@ -119,7 +121,7 @@ impl<M: StateMachine> World<M> {
         let chance = if self.profile.disk.damage > 0 { DAMAGE_IN_CRASH } else { 0 };
         let Some(segment) = segment else { return };
         let name = segment_name(segment);
-        let seal = Seal::new(self.hosts[at].log_id, segment);
+        let seal = Seal::new(log_id(CLUSTER, self.hosts[at].peer), segment);
         // Where the next batch's own header is there too, that tells more than the mark.
         let marked = begin > 0
             && disk.contents(&name).is_some_and(|file| {
@@ -160,7 +162,7 @@ impl<M: StateMachine> World<M> {
         let host = &mut self.hosts[at];
         let life = host.life;
         if let Some(process) = &mut host.process {
-            process.writer.disk_mut().flip_bit(
+            process.storage.log.writer.disk_mut().flip_bit(
                 &name,
                 usize::try_from(offset).expect("files are small"),
                 u32::try_from(bit).expect("below 8"),

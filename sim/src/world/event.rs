@@ -2,28 +2,31 @@
 
 use bytes::Bytes;
 use kotoba_db_cluster::{
+    host::engine::{Outcome, Step},
     multiraft::GroupMessage,
-    raft::{GroupId, Index, Input, PeerId, Position},
+    raft::{GroupId, Index, PeerId},
 };
 
-use super::{host::Asker, packet::Packet};
-use crate::history::TrueTime;
+use super::{adapter::Adapter, host::Asker, packet::Packet, tasks::Job};
+use crate::{history::TrueTime, machine::StateMachine};
 
 /// Something planned. What belongs to a process names its life: a later life knows nothing of it.
 #[derive(Clone, Debug)]
-pub(crate) enum Event<A> {
+pub(crate) enum Event<M: StateMachine> {
     /// A message arrives.
     Deliver { from: usize, to: usize, peer: PeerId, sent: TrueTime, packet: Packet },
     /// A disk has done what it was doing.
     DiskDone { host: usize, life: u64, batch: u64 },
-    /// Committed entries are applied.
-    Apply { host: usize, life: u64, group: GroupId },
+    /// A step of the host layer is due.
+    Step { host: usize, life: u64, step: Step },
+    /// A task runs.
+    Task { host: usize, life: u64, job: Job<M> },
+    /// A task's result is reported.
+    TaskDone { host: usize, life: u64, outcome: Box<Outcome<Adapter<M>>> },
     /// Entries are read for a message.
     Gather { host: usize, life: u64, peer: PeerId, message: Box<GroupMessage> },
     /// A snapshot is built.
     Build { host: usize, life: u64, group: GroupId, at_least: Index },
-    /// A chunk is stored.
-    Stored { host: usize, life: u64, group: GroupId, position: Position, next_offset: u64 },
     /// A state is on disk.
     Flushed { host: usize, life: u64, group: GroupId },
     /// A completion of an earlier life comes while a write is under way.
@@ -32,8 +35,8 @@ pub(crate) enum Event<A> {
     Probe { host: usize, life: u64, group: GroupId },
     /// An operator wants members changed without waiting.
     Hasty { host: usize, life: u64, group: GroupId },
-    /// An input is due.
-    Input { host: usize, life: u64, group: GroupId, input: Box<Input> },
+    /// A replica is told to stand for election.
+    Campaign { host: usize, life: u64, group: GroupId },
     /// A host hears which nodes are listed.
     Listed { host: usize, life: u64 },
     /// A host hears that a connection was closed.
@@ -51,7 +54,7 @@ pub(crate) enum Event<A> {
     /// Another operation under a client's used id arrives at a host.
     Reuse { host: usize, group: GroupId, payload: Bytes },
     /// An answer arrives at a client; `None`: ask elsewhere.
-    Reply { host: usize, asker: Asker, answer: Option<(Index, A)> },
+    Reply { host: usize, asker: Asker, answer: Option<(Index, M::Answer)> },
     /// A client has waited long enough.
     Timeout { asker: Asker, attempt: u32 },
     /// An operator looks after members.

@@ -52,7 +52,7 @@ impl<M: StateMachine> World<M> {
             Some(Fault::Full(at, length)) => self.fill_disk(at, length),
             Some(Fault::FailedFlush(at)) => {
                 if let Some(process) = &mut self.hosts[at].process {
-                    process.writer.disk_mut().fail_sync_after(0);
+                    process.storage.log.writer.disk_mut().fail_sync_after(0);
                     self.situations.count(Situation::FlushFailed);
                 }
             }
@@ -93,6 +93,7 @@ impl<M: StateMachine> World<M> {
             return;
         }
         self.situations.count(Situation::StaleCompletion);
+        self.stale_task(at);
         self.group_input(at, group, Input::Persisted { token, result: Ok(()) });
         self.look_at_group(at, group);
     }
@@ -148,8 +149,7 @@ impl<M: StateMachine> World<M> {
         self.crash(heir);
         let (life, back) = (self.hosts[heir].life + 1, self.now + faults::DOWN_MIN);
         self.agenda.plan(back, Event::Start { host: heir });
-        let input = Box::new(Input::Campaign);
-        self.agenda.plan(back + 1, Event::Input { host: heir, life, group, input });
+        self.agenda.plan(back + 1, Event::Campaign { host: heir, life, group });
     }
 
     fn lose_answers(&mut self, lost: LostAnswers) {
@@ -203,7 +203,7 @@ impl<M: StateMachine> World<M> {
     fn fill_disk(&mut self, at: usize, length: TrueTime) {
         let host = &mut self.hosts[at];
         let Some(process) = &mut host.process else { return };
-        process.writer.disk_mut().refuse_writes(true);
+        process.storage.log.writer.disk_mut().refuse_writes(true);
         host.full_until = self.now + length;
         self.agenda.plan(self.now + length, Event::Room { host: at });
         self.situations.count(Situation::DiskFull);
@@ -215,7 +215,7 @@ impl<M: StateMachine> World<M> {
         let host = &mut self.hosts[at];
         host.full_until = 0;
         if let Some(process) = &mut host.process {
-            process.writer.disk_mut().refuse_writes(false);
+            process.storage.log.writer.disk_mut().refuse_writes(false);
         }
     }
 

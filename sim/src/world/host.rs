@@ -1,22 +1,23 @@
 //! A host: a disk that outlives its processes, and the process that runs on it, if one does.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kotoba_db_cluster::{
+    host::{
+        Disks, Storage,
+        engine::{self, Group, Origin},
+    },
     multiraft::Node,
     raft::{
-        BootEpoch, GroupId, HardState, Index, Instant, Now, PeerId, Position, ReadId, Replica, ReplicaId,
-        SnapshotId, SnapshotMeta, Term, WriteToken,
+        BootEpoch, GroupId, Index, Instant, Now, PeerId, Position, Replica, ReplicaId, SnapshotId, WriteToken,
     },
-    storage::wal::{Entry, GroupWrite, LogId, LogIndex, MemDisk, SegmentNumber, WalWriter},
+    storage::wal::{GroupWrite, MemDisk, SegmentNumber},
 };
 
 use super::{
+    adapter::Adapter,
     clock::HostClock,
-    packet::{Cargo, Received, Snapshot},
+    outcomes::{TicketId, Tickets},
 };
 use crate::{
     check::{answers::Answers, monotonicity::Marks, recovery::Kept},
@@ -24,21 +25,25 @@ use crate::{
     machine::StateMachine,
 };
 
+/// The host layer as the simulator runs it.
+pub(crate) type Engine<M> = engine::Engine<Adapter<M>, TicketId>;
+
 /// A host.
 #[derive(Clone, Debug)]
 pub(crate) struct Host<M: StateMachine> {
     pub(crate) number: u32,
     /// Its data directory's identity; another one after a wipe.
     pub(crate) peer: PeerId,
-    pub(crate) log_id: LogId,
     pub(crate) clock: HostClock,
     /// How often its directory's log was opened.
     pub(crate) boot: BootEpoch,
     /// Grows with every start and every crash: what was planned for an earlier life is void.
     pub(crate) life: u64,
     pub(crate) process: Option<Process<M>>,
-    /// The disk, while no process has it.
-    pub(crate) disk: MemDisk,
+    /// The disks, while no process has them.
+    pub(crate) disks: Disks<MemDisk>,
+    /// The identity of the previous process's tasks.
+    pub(crate) earlier_origin: Option<Origin>,
     pub(crate) groups: BTreeMap<GroupId, Stored<M>>,
     pub(crate) paused_until: TrueTime,
     /// Its timers go off then at the earliest: after standing still, a process may be given what
@@ -105,10 +110,8 @@ pub(crate) enum Damage {
 pub(crate) struct Stored<M: StateMachine> {
     /// The replica it runs.
     pub(crate) replica: ReplicaId,
-    /// The state that is surely on disk; none for a replica that never had one.
+    /// The state in the machine's own storage, if it has any.
     pub(crate) durable: Option<(Position, M)>,
-    /// Snapshots that arrived in full: one may be there before another one is installed.
-    pub(crate) received: BTreeMap<Index, Received>,
     /// Whether the log knows of the group yet.
     pub(crate) begun: bool,
 }
@@ -116,32 +119,48 @@ pub(crate) struct Stored<M: StateMachine> {
 /// A running process.
 #[derive(Clone, Debug)]
 pub(crate) struct Process<M: StateMachine> {
-    pub(crate) node: Node,
-    pub(crate) writer: WalWriter<MemDisk>,
-    pub(crate) log: LogIndex,
+    pub(crate) engine: Engine<M>,
+    pub(crate) storage: Storage<MemDisk>,
     pub(crate) groups: BTreeMap<GroupId, Hosted<M>>,
-    /// Writes of this turn.
-    pub(crate) turn: Submission,
-    /// Submissions that wait for the disk.
-    pub(crate) queue: VecDeque<Submission>,
+    /// Writes that wait for the disk.
+    pub(crate) queued: Vec<Submitted>,
     /// What the disk is writing.
     pub(crate) writing: Option<Submission>,
     /// Counts what the disk was given.
     pub(crate) batch: u64,
-    /// Who waits for which entry.
-    pub(crate) waiting: BTreeMap<(GroupId, Index), (Term, Asker)>,
-    /// Who waits for which read, and what was committed when it was asked for.
-    pub(crate) reads: BTreeMap<ReadId, (Option<Asker>, Index)>,
-    pub(crate) snapshots: BTreeMap<SnapshotId, Arc<Snapshot>>,
-    pub(crate) names: u64,
+    /// Other tasks that have not completed.
+    pub(crate) tasks: usize,
+    pub(crate) tickets: Tickets,
+    /// The snapshots that the core was told of.
+    pub(crate) built: BTreeSet<SnapshotId>,
+    /// Bytes of snapshot files that this process reads wrong.
+    pub(crate) cached_flips: Vec<(String, usize)>,
 }
 
 impl<M: StateMachine> Process<M> {
+    pub(crate) fn node(&self) -> &Node {
+        self.engine.node()
+    }
+
+    /// The applied index of a group; zero if it does not run.
+    pub(crate) fn applied(&self, group: GroupId) -> Index {
+        self.engine.group(group).map_or(Index::ZERO, |group| group.applied().index)
+    }
+
+    /// The state of a group, and its position.
+    pub(crate) fn state(&self, group: GroupId) -> Option<(Position, &M)> {
+        let group = self.engine.group(group).filter(|group| group.applied().index > Index::ZERO)?;
+        Some((group.applied(), group.machine()?.state.as_ref()?))
+    }
+
+    pub(crate) fn copy_of(&self, group: GroupId) -> Option<(Position, M)> {
+        self.state(group).map(|(position, state)| (position, state.clone()))
+    }
+
     /// When the oldest write of a group was asked for that the disk has not done.
     pub(crate) fn oldest_write(&self, group: GroupId) -> Option<Instant> {
-        let submissions = self.writing.iter().chain(&self.queue).chain([&self.turn]);
-        let own = submissions.flat_map(|submission| &submission.tokens).find(|write| write.group == group);
-        own.map(|write| write.asked)
+        let mut writes = self.writing.iter().flat_map(|batch| &batch.tokens).chain(&self.queued);
+        writes.find(|write| write.group == group).map(|write| write.asked)
     }
 }
 
@@ -159,15 +178,6 @@ pub(crate) struct Submission {
     pub(crate) tokens: Vec<Submitted>,
 }
 
-impl Submission {
-    /// Both as one request.
-    pub(crate) fn and(mut self, later: Self) -> Self {
-        self.writes.extend(later.writes);
-        self.tokens.extend(later.tokens);
-        self
-    }
-}
-
 /// A plan of the core that is part of a submission.
 #[derive(Clone, Debug)]
 pub(crate) struct Submitted {
@@ -175,24 +185,15 @@ pub(crate) struct Submitted {
     pub(crate) token: WriteToken,
     /// When it was asked for, by the host's clock.
     pub(crate) asked: Instant,
-    pub(crate) install: Option<SnapshotMeta>,
 }
 
-/// What a process holds of a group besides its replica.
+/// What the checks and faults remember of a running replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Hosted<M: StateMachine> {
-    pub(crate) machine: Option<M>,
-    pub(crate) applied: Position,
     /// The state that is being made durable.
     pub(crate) flushing: Option<(Position, M)>,
-    /// Entries up to here were handed to be applied.
-    pub(crate) dispatched: Index,
-    pub(crate) queue: VecDeque<Entry>,
-    /// Whether an apply is planned.
-    pub(crate) applying: bool,
-    /// Confirmed reads that wait for the state to get there, and up to where nothing more touches them.
-    pub(crate) ready: Vec<(Index, Index, Asker)>,
-    pub(crate) incoming: Option<Incoming>,
+    /// Committed entries up to here were compared with the ledger.
+    pub(crate) checked: Index,
     pub(crate) marks: Marks,
     /// The start of the log.
     pub(crate) start: Index,
@@ -202,18 +203,6 @@ pub(crate) struct Hosted<M: StateMachine> {
     pub(crate) answered: BTreeMap<ReplicaId, TrueTime>,
     /// What it owes those who asked it for something.
     pub(crate) answers: Answers,
-    /// Its log is damaged: it takes no writes.
-    pub(crate) damaged: bool,
-}
-
-/// A snapshot that is arriving.
-#[derive(Clone, Debug)]
-pub(crate) struct Incoming {
-    pub(crate) meta: SnapshotMeta,
-    pub(crate) snapshot: Arc<Snapshot>,
-    pub(crate) next_offset: u64,
-    /// Chunks of different builds with different contents came together.
-    pub(crate) mixed: bool,
 }
 
 impl<M: StateMachine> Host<M> {
@@ -225,14 +214,13 @@ impl<M: StateMachine> Host<M> {
     /// Its replica of a group, where that runs and has a part in decisions, and what its clock shows.
     pub(crate) fn replica(&self, group: GroupId, now: TrueTime) -> Option<(&Replica, Now)> {
         let process = self.process.as_ref().filter(|_| !self.is_damaged(group))?;
-        let replica = process.node.replica(group)?;
+        let replica = process.node().replica(group)?;
         Some((replica, self.clock.now(now)))
     }
 
     /// Whether its replica of a group runs with a log that is damaged.
     pub(crate) fn is_damaged(&self, group: GroupId) -> bool {
-        let hosted = self.process.as_ref().and_then(|process| process.groups.get(&group));
-        hosted.is_some_and(|hosted| hosted.damaged)
+        self.process.as_ref().and_then(|process| process.engine.group(group)).is_some_and(Group::is_damaged)
     }
 
     /// Whether its replica of a group holds a position durably, in its log or as part of its state.
@@ -244,35 +232,8 @@ impl<M: StateMachine> Host<M> {
         let Some(process) = &self.process else {
             return self.kept.as_ref().is_some_and(|(kept, _)| kept.holds(group, position));
         };
-        process.writer.durable(group).is_some_and(|(_, start, entries)| {
+        process.storage.log.writer.durable(group).is_some_and(|(_, start, entries)| {
             start.position.index >= position.index || entries.holds(position)
         })
     }
-}
-
-impl<M: StateMachine> Process<M> {
-    /// A name that was not used yet in this life.
-    pub(crate) fn name(&mut self) -> u64 {
-        self.names += 1;
-        self.names
-    }
-}
-
-/// Bytes a process was given with an input.
-#[derive(Clone, Debug)]
-pub(crate) enum Held {
-    /// What is proposed, and who waits for it.
-    Commands {
-        askers: Vec<Asker>,
-        commands: Vec<bytes::Bytes>,
-    },
-    Cargo {
-        first: Index,
-        cargo: Cargo,
-    },
-}
-
-/// Term and vote of a replica that begins in `term`.
-pub(crate) fn fresh(term: Term) -> HardState {
-    HardState { term, ..HardState::default() }
 }

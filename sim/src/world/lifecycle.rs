@@ -1,22 +1,29 @@
 //! Processes begin, end, and begin again; directories are lost.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kotoba_db_cluster::{
-    multiraft::{Node, NodeInput},
-    raft::{
-        BootEpoch, ConfigurationEntry, GroupId, Index, PeerId, Position, Replica, ReplicaId, Restored,
-        Settings, SnapshotMeta, Term, Timing,
+    host::{
+        ClusterId, Config, Disks, GroupConfig, Start,
+        engine::{self, Recovered},
     },
-    storage::wal::{GroupWrite, LogId, LogIndex, MemDisk, Recovery, WalOptions, WalWriter},
+    multiraft::NodeInput,
+    raft::{
+        BootEpoch, ConfigurationEntry, GroupId, HardState, Index, PeerId, Position, ReplicaId, Restored,
+        SnapshotMeta, Term, Timing,
+    },
+    storage::wal::{MemDisk, Recovery},
 };
 
 use super::{
     World,
+    adapter::Adapter,
     aimed::changes_in,
     event::Event,
-    host::{Damage, Host, Hosted, LastBatch, Process, Stored, Submission, fresh},
+    host::{Damage, Host, Hosted, LastBatch, Process, Stored},
+    outcomes::{TicketId, Tickets},
     storage::OLD_TOKENS_MAX,
+    tasks::{Durability, without_flips},
 };
 use crate::{
     atlas::InForce,
@@ -38,6 +45,7 @@ use crate::{
 
 /// Where every group begins.
 pub(super) const GENESIS: Position = Position::new(Index(1), Term(1));
+pub(super) const CLUSTER: ClusterId = ClusterId(0);
 /// One process in this many dies without its machine.
 const DIES_ALONE_ONE_IN: u64 = 3;
 
@@ -47,38 +55,94 @@ impl<M: StateMachine> World<M> {
         if self.hosts[at].process.is_some() || self.hosts[at].damage == Damage::Known {
             return;
         }
+        let config = self.config(at);
+        let groups: Vec<_> =
+            self.hosts[at].groups.keys().map(|&group| self.group_config(at, group)).collect();
         let host = &mut self.hosts[at];
         host.life += 1;
-        let options = WalOptions {
-            segment_bytes: self.profile.segment_bytes,
-            rewrite_bytes_max: self.profile.segment_bytes / 4,
-            ..WalOptions::new(host.log_id)
+        let disks = std::mem::take(&mut host.disks);
+        let untouched = (host.damage != Damage::None).then(|| disks.clone());
+        // Founders may include witnesses, which `Start::Bootstrap` cannot say.
+        let first_state = |config: &GroupConfig<Adapter<M>>| match config.start {
+            Start::Bootstrap(_) => Some(Restored {
+                hard_state: HardState { term: GENESIS.term, ..HardState::default() },
+                start: SnapshotMeta { position: GENESIS, configuration: self.genesis[&config.group].clone() },
+                ..Restored::default()
+            }),
+            Start::Join => Some(Restored::default()),
+            Start::Resume => None,
         };
-        let disk = std::mem::take(&mut host.disk);
-        let untouched = (host.damage != Damage::None).then(|| disk.clone());
-        let (mut writer, mut recovery) = match WalWriter::open(disk, options) {
-            Ok(opened) => opened,
-            Err(error) if host.damage != Damage::None => {
-                host.disk = untouched.expect("kept for damaged disks");
+        let recovered = match (engine::open(config, host.peer, disks, &groups, first_state), untouched) {
+            (Ok(recovered), _) => recovered,
+            (Err(error), Some(untouched)) => {
+                host.disks = untouched;
                 return self.know_damage(at, &error.to_string());
             }
-            Err(error) => return self.fail(Check::Recovery, format!("host {at}: {error}")),
+            (Err(error), None) => return self.fail(Check::Recovery, format!("host {at}: {error}")),
         };
-        if recovery.torn.is_some() {
+        let found = recovered.log_before.as_ref().unwrap_or(&recovered.log);
+        if found.torn.is_some() {
             self.situations.count(Situation::TornTail);
         }
-        let verdict = self.check_recovery(at, &recovery);
+        let verdict = self.check_recovery(at, found);
         self.judge(verdict);
         let host = &mut self.hosts[at];
-        let before = std::mem::replace(&mut host.boot, recovery.boot);
-        let verdict = recovery::opened(host.number, before, recovery.boot);
+        let before = std::mem::replace(&mut host.boot, recovered.log.boot);
+        let verdict = recovery::opened(host.number, before, found.boot);
         self.judge(verdict);
-        if self.begin_groups(at, &mut writer) {
-            let disk = writer.close().expect("a sound disk is written");
-            (writer, recovery) = WalWriter::open(disk, options).expect("a log that was just closed opens");
-            self.hosts[at].boot = recovery.boot;
+        self.launch(at, recovered, groups);
+    }
+
+    fn config(&self, at: usize) -> Config {
+        let profile = &self.profile;
+        let mut config = Config::new("");
+        config.cluster = CLUSTER;
+        config.timing = Timing {
+            heartbeat: profile.heartbeat,
+            election: profile.election,
+            hesitation: profile.hesitation * (self.hosts[at].number % 2),
+            hibernation: profile.hibernation,
+            lease: profile.clock.lease,
+            ..Timing::default()
+        };
+        config.limits = profile.limits;
+        config.request_timeout = self.hosting.request_timeout;
+        config.catch_up_timeout = self.hosting.request_timeout;
+        config.compact_after_bytes = self.hosting.compact_after_bytes;
+        config.retain_bytes = profile.retained_bytes;
+        config.cache_bytes = profile.cache_bytes;
+        config.segment_bytes = profile.segment_bytes;
+        config.apply_batch = usize::try_from(profile.apply_batch).expect("small");
+        config
+    }
+
+    fn group_config(&self, at: usize, group: GroupId) -> GroupConfig<Adapter<M>> {
+        let (stored, founders) = (&self.hosts[at].groups[&group], &self.genesis[&group]);
+        let is_founder = founders.is_voter(stored.replica);
+        let start = match (stored.begun, is_founder) {
+            (true, _) => Start::Resume,
+            (false, true) => Start::Bootstrap(founders.voters.clone()),
+            (false, false) => Start::Join,
+        };
+        let mut config = GroupConfig::witness(group, stored.replica, start);
+        config.routes = Some(self.routes(group));
+        config.danger_discard = !stored.begun && self.hosts[at].boot > BootEpoch(0);
+        if !self.is_witness_host(at) {
+            let (applied, state) = match &stored.durable {
+                Some((position, state)) => (position.index, Some(state.restarted())),
+                None => (Index::ZERO, (is_founder || M::HOST_FAULTS).then(|| M::create(group, GENESIS))),
+            };
+            config.machine = Some(Adapter {
+                group,
+                state,
+                applied,
+                durable: (self.hosting.durability != Durability::InMemory).then_some(applied),
+                flushes_restores: self.hosting.durability == Durability::OwnStorage,
+                padding: self.profile.snapshot_padding / 2,
+                fails: false,
+            });
         }
-        self.launch(at, writer, &recovery);
+        config
     }
 
     fn check_recovery(&mut self, at: usize, recovery: &Recovery) -> crate::check::Verdict {
@@ -91,68 +155,38 @@ impl<M: StateMachine> World<M> {
         verdict
     }
 
-    /// Makes the first state of groups durable that the log does not know yet. Returns whether
-    /// there was one.
-    fn begin_groups(&mut self, at: usize, writer: &mut WalWriter<MemDisk>) -> bool {
-        let witness = self.is_witness_host(at);
-        let host = &mut self.hosts[at];
-        let mut writes = Vec::new();
-        for (&group, stored) in &mut host.groups {
-            if std::mem::replace(&mut stored.begun, true) {
-                continue;
-            }
-            let configuration = &self.genesis[&group];
-            let founder = configuration.is_voter(stored.replica);
-            let start = SnapshotMeta { position: GENESIS, configuration: configuration.clone() };
-            writes.push(GroupWrite {
-                remove: true,
-                hard_state: Some(fresh(if founder { GENESIS.term } else { Term(0) })),
-                install: founder.then_some(start),
-                ..GroupWrite::of(group)
-            });
-            stored.durable = (founder && !witness).then(|| (GENESIS, M::create(group, GENESIS)));
-        }
-        if writes.is_empty() {
-            return false;
-        }
-        writer.write(&writes).expect("a sound disk is written");
-        true
-    }
-
-    fn launch(&mut self, at: usize, mut writer: WalWriter<MemDisk>, recovery: &Recovery) {
+    fn launch(
+        &mut self,
+        at: usize,
+        mut recovered: Recovered<Adapter<M>, TicketId, MemDisk>,
+        groups: Vec<GroupConfig<Adapter<M>>>,
+    ) {
         if self.hosts[at].damage == Damage::Spoilt {
             self.hosts[at].damage = Damage::Mending;
         }
-        let now = self.hosts[at].clock.now(self.now);
-        let mut node = Node::new();
         let mut hosted = BTreeMap::new();
-        let groups: Vec<_> = self.hosts[at].groups.keys().copied().collect();
-        for group in groups {
-            if let Some((replica, state)) = self.recover_group(at, group, (recovery, &mut writer), now) {
-                node.add_group(group, replica, self.routes(group));
-                hosted.insert(group, state);
-            }
+        for config in groups {
+            let group = config.group;
+            hosted.extend(self.recover_group(at, &mut recovered, config).map(|state| (group, state)));
             self.configurations.remove(&(at, group));
             self.orphans.remove(&(at, group));
             self.checks.pre_votes.remove(&(at, group));
         }
         let host = &mut self.hosts[at];
         host.process = Some(Process {
-            node,
-            log: LogIndex::of_recovery(recovery, self.profile.cache_bytes),
-            writer,
+            engine: recovered.engine,
+            storage: recovered.storage,
             groups: hosted,
-            turn: Submission::default(),
-            queue: VecDeque::new(),
+            queued: Vec::new(),
             writing: None,
             batch: 0,
-            waiting: BTreeMap::new(),
-            reads: BTreeMap::new(),
-            snapshots: BTreeMap::new(),
-            names: 0,
+            tasks: 0,
+            tickets: Tickets::default(),
+            built: BTreeSet::new(),
+            cached_flips: Vec::new(),
         });
         for (&group, stored) in &host.groups {
-            let replica = host.process.as_ref().and_then(|process| process.node.replica(group));
+            let replica = host.process.as_ref().and_then(|process| process.node().replica(group));
             if replica.is_some_and(|replica| replica.lacking().next().is_some()) || host.is_damaged(group) {
                 self.forgetful.insert((group, stored.replica));
             }
@@ -161,8 +195,8 @@ impl<M: StateMachine> World<M> {
             && let Some(process) = &host.process
         {
             // No more was damaged than what others have.
-            let lacking = process.node.groups().flat_map(|(group, replica)| {
-                let term = move |index| process.log.term_at(group, index);
+            let lacking = process.node().groups().flat_map(|(group, replica)| {
+                let term = move |index| process.engine.log().term_at(group, index);
                 replica.lacking().filter_map(move |index| Some((group, Position::new(index, term(index)?))))
             });
             host.spoilt.extend(lacking);
@@ -171,140 +205,71 @@ impl<M: StateMachine> World<M> {
         host.kept = None;
         host.paused_until = 0;
         host.timers_from = 0;
-        let (number, boot) = (host.number, recovery.boot);
+        let (number, boot) = (host.number, host.boot);
         self.show(Kind::Process, at, Detail::Started, || format!("starts, life {}", boot.0));
         self.show_first_roles(at);
         self.trace.event(self.now, number, &("start", boot));
         let process = self.hosts[at].process.as_mut().expect("just made");
-        let log = &mut process.log;
-        for (&group, hosted) in &process.groups {
-            log.applied(group, hosted.applied.index);
-        }
         let configurations = process.groups.keys().filter_map(|&group| {
-            let status = process.node.replica(group)?.status();
+            let status = process.node().replica(group)?.status();
             let (index, configuration) = (status.configuration_index, status.configuration);
             Some(((at, group), ConfigurationEntry { index, configuration }))
         });
         self.configurations.extend(configurations);
         for group in self.genesis.keys().copied().collect::<Vec<_>>() {
             self.check_members(at, group);
+            self.check_state(at, group);
+            if let applied @ Index(1..) = self.process(at).applied(group) {
+                self.check_durable_state(at, group, applied);
+            }
         }
         if self.hosts[at].full_until > self.now {
-            self.hosts[at].process.as_mut().expect("just made").writer.disk_mut().refuse_writes(true);
+            self.process(at).storage.log.writer.disk_mut().refuse_writes(true);
         }
         // Wakes it, and plans its first deadline.
-        self.input(at, NodeInput::Tick, None);
+        self.call(at, |_, _| Some(NodeInput::Tick));
         self.look_for_mended(at);
     }
 
     fn recover_group(
         &mut self,
         at: usize,
-        group: GroupId,
-        (recovery, writer): (&Recovery, &mut WalWriter<MemDisk>),
-        now: kotoba_db_cluster::raft::Now,
-    ) -> Option<(Replica, Hosted<M>)> {
-        let seed = self.choices.below(Topic::Seed, self.hosts[at].number, u64::MAX);
-        let witness = self.is_witness_host(at);
-        let host = &self.hosts[at];
-        let found = recovery.groups.get(&group);
-        let damaged = host.damage != Damage::None;
-        let spoilt_nothing = host.spoilt.is_empty();
-        // Where only bytes of entries are lost, others have them.
-        let lacking = writer.mend(group);
-        let is_closed = lacking.is_none();
-        if found.is_none() || is_closed {
-            if !damaged {
-                let message =
-                    format!("host {} {group}: damaged or gone, yet nothing was broken", host.number);
-                self.fail(Check::Recovery, message);
-                return None;
-            }
-            self.know_damage(at, &format!("{group}: {:?}", found.and_then(|found| found.damage)));
+        recovered: &mut Recovered<Adapter<M>, TicketId, MemDisk>,
+        config: GroupConfig<Adapter<M>>,
+    ) -> Option<Hosted<M>> {
+        let (group, host) = (config.group, &mut self.hosts[at]);
+        let (number, now) = (host.number, host.clock.now(self.now));
+        let (damaged, spoilt) = (host.damage != Damage::None, !host.spoilt.is_empty());
+        host.groups.get_mut(&group).expect("asked for its groups").begun = true;
+        let before = config.machine.as_ref().map(|machine| machine.applied);
+        match recovered.start(now, config, self.choices.below(Topic::Seed, number, u64::MAX)) {
+            Ok(()) => {}
+            Err(error) if damaged => self.know_damage(at, &format!("{group}: {error}")),
+            Err(error) => self.fail(Check::Recovery, format!("host {number} {group}: {error}")),
         }
-        let (found, lacking) = (found?, lacking.unwrap_or_default());
-        let host = &mut self.hosts[at];
-        let stored = host.groups.get_mut(&group).expect("asked for its groups");
-        // An installation that a crash interrupted is finished.
-        let applied = stored.durable.as_ref().map_or(Position::ZERO, |(position, _)| *position);
-        if let Some(received) =
-            stored.received.get(&found.start.position.index).filter(|received| received.meta == found.start)
-            && applied.index < found.start.position.index
-            && let data = &received.snapshot.data
-            && let Ok(machine) = match &stored.durable {
-                Some((_, before)) => before.replaced(group, found.start.position, data),
-                None => M::restore(group, found.start.position, data),
-            }
-        {
-            stored.durable = Some((found.start.position, machine));
-            self.situations.count(Situation::InstallFinished);
+        let (replica, running) = (recovered.engine.node().replica(group)?, recovered.engine.group(group)?);
+        if !damaged && !spoilt && replica.lacking().next().is_some() {
+            self.fail(Check::Recovery, format!("host {number} {group}: entries are spoilt, yet nothing was"));
         }
-        let applied = stored.durable.as_ref().map_or(Position::ZERO, |(position, _)| *position);
-        let applied = if witness { found.start.position } else { applied };
-        let restored = Restored {
-            hard_state: found.hard_state,
-            start: found.start.clone(),
-            runs: found.runs.iter().map(|run| (run.last, run.bytes)).collect(),
-            configurations: found.configurations.clone(),
-            applied: applied.index,
-            damaged: is_closed,
-        };
-        let settings = Settings {
-            id: stored.replica,
-            boot: recovery.boot,
-            seed,
-            timing: Timing {
-                heartbeat: self.profile.heartbeat,
-                election: self.profile.election,
-                hesitation: self.profile.hesitation * (host.number % 2),
-                hibernation: self.profile.hibernation,
-                lease: self.profile.clock.lease,
-                ..Timing::default()
-            },
-            limits: self.profile.limits,
-            witness,
-        };
-        let mut hosted = Hosted {
-            machine: stored.durable.as_ref().map(|(_, machine)| machine.restarted()),
-            applied,
+        if running.is_damaged() {
+            self.situations.count(Situation::BeganDamaged);
+            self.judge(promise::begins_damaged(group, replica.clone(), now));
+        }
+        if let Some(machine) = running.machine().filter(|_| Some(running.applied().index) > before) {
+            if machine.durable.is_some() && Some(machine.applied) > before {
+                self.situations.count(Situation::InstallFinished);
+            }
+            self.keep_restored(at, running.applied(), machine);
+        }
+        Some(Hosted {
             flushing: None,
-            dispatched: applied.index,
-            queue: VecDeque::new(),
-            applying: false,
-            ready: Vec::new(),
-            incoming: None,
+            checked: running.applied().index,
             marks: Marks::default(),
-            start: found.start.position.index,
+            start: replica.status().start.index,
             led_at: self.now,
             answered: BTreeMap::new(),
             answers: Answers::default(),
-            damaged: is_closed,
-        };
-        match Replica::recover_lacking(settings, restored, lacking, now) {
-            Ok(replica) if !damaged && spoilt_nothing && replica.lacking().next().is_some() => {
-                let message =
-                    format!("host {} {group}: entries are spoilt, yet nothing was", self.hosts[at].number);
-                self.fail(Check::Recovery, message);
-                None
-            }
-            Ok(replica) => {
-                if is_closed {
-                    self.situations.count(Situation::BeganDamaged);
-                    self.judge(promise::begins_damaged(group, replica.clone(), now));
-                }
-                hosted.start = replica.status().start.index;
-                Some((replica, hosted))
-            }
-            Err(error) if damaged => {
-                self.know_damage(at, &format!("{group}: {error}"));
-                None
-            }
-            Err(error) => {
-                let message = format!("host {} {group}: {error}", self.hosts[at].number);
-                self.fail(Check::Recovery, message);
-                None
-            }
-        }
+        })
     }
 
     /// A restart found damage: an operator will wipe the directory.
@@ -321,9 +286,7 @@ impl<M: StateMachine> World<M> {
         } else {
             self.know_damage(at, &format!("{group}: committed entries cannot be read"));
         }
-        let process = self.hosts[at].process.as_mut().expect("it found the damage");
-        process.node.remove_group(group);
-        process.groups.remove(&group);
+        self.process(at).groups.remove(&group);
     }
 
     /// Kills a process. With its machine: what was not flushed may be lost, sector by sector. Alone: the
@@ -339,10 +302,10 @@ impl<M: StateMachine> World<M> {
             host.earlier.pop_front();
         }
         let groups: Vec<_> = host.groups.keys().copied().collect();
-        let before = Kept::of(&process.writer, groups.iter().copied());
+        let before = Kept::of(&process.storage.log.writer, groups.iter().copied());
         let mut after = before.clone().with(&std::mem::take(&mut host.in_doubt));
         self.situations.count(Situation::Crashed);
-        let unreported = process.queue.iter().chain(&process.writing).flat_map(|batch| &batch.tokens);
+        let unreported = process.queued.iter().chain(process.writing.iter().flat_map(|batch| &batch.tokens));
         host.old_tokens.extend(unreported.map(|plan| (plan.group, plan.token)).take(OLD_TOKENS_MAX));
         if let Some(batch) = process.writing.take() {
             self.situations.count(Situation::CrashedWriting);
@@ -354,38 +317,44 @@ impl<M: StateMachine> World<M> {
             let most = [12, 5][usize::from(self.choices.below(Topic::Crash, number, 2) == 1)];
             let mut reached = self.choices.below(Topic::Crash, number, most);
             if std::mem::take(&mut host.torn) {
-                let (changes, situation) = changes_in(&process.writer, &batch.writes);
+                let (changes, situation) = changes_in(&process.storage.log.writer, &batch.writes);
                 situation.into_iter().for_each(|situation| self.situations.count(situation));
                 reached = 1 + self.choices.below(Topic::Tear, number, changes);
             }
             if reached > 0 {
-                process.writer.disk_mut().cut_power_at(reached - 1);
+                process.storage.log.writer.disk_mut().cut_power_at(reached - 1);
                 // Whether it failed or was done in time: nobody is told.
-                let _unreported = process.writer.write(&batch.writes);
+                let _unreported = process.storage.log.writer.write(&batch.writes);
             }
         }
-        let disk = std::mem::take(process.writer.disk_mut());
+        let disk = std::mem::take(process.storage.log.writer.disk_mut());
+        let snapshots =
+            without_flips(std::mem::take(&mut process.storage.snapshots.disk), &process.cached_flips);
         let choices = &mut self.choices;
-        let disk = if choices.below(Topic::Crash, number, DIES_ALONE_ONE_IN) == 1 {
+        let disks = if choices.below(Topic::Crash, number, DIES_ALONE_ONE_IN) == 1 {
             self.situations.count(Situation::DiedAlone);
-            disk.process_died()
+            Disks { log: disk.process_died(), snapshots: snapshots.process_died() }
         } else {
             let mut disk = disk.crash(|versions| {
                 usize::try_from(choices.below(Topic::Crash, number, versions as u64)).expect("few versions")
             });
             self.damage_in_crash(at, &mut disk);
-            disk
+            Disks { log: disk, snapshots: self.crash_snapshots(at, snapshots) }
         };
         // The store may have kept more than it was asked to.
-        for (&group, hosted) in &process.groups {
+        for &group in process.groups.keys() {
             let lucky = self.choices.below(Topic::Crash, number, 3) == 1;
-            if lucky && let Some(machine) = &hosted.machine {
+            if lucky
+                && self.hosting.durability != Durability::InMemory
+                && let Some(copy) = process.copy_of(group)
+            {
                 let stored = self.hosts[at].groups.get_mut(&group).expect("hosts know their groups");
-                stored.durable = Some((hosted.applied, machine.clone()));
+                stored.durable = Some(copy);
             }
         }
         let host = &mut self.hosts[at];
-        host.disk = disk;
+        host.disks = disks;
+        host.earlier_origin = Some(process.engine.origin());
         host.kept = Some((before, after));
         host.disk_full = false;
         host.torn = false;
@@ -420,9 +389,8 @@ impl<M: StateMachine> World<M> {
         let host = &mut self.hosts[at];
         host.life += 1;
         host.peer = peer;
-        host.log_id = LogId(u128::from(peer.0).to_be_bytes());
         host.boot = BootEpoch(0);
-        host.disk = MemDisk::new();
+        host.disks = Disks::in_memory();
         let kept = host.kept.take().map(|(kept, _)| kept).unwrap_or_default();
         let kept = (host.damage == Damage::None).then_some(kept);
         host.damage = Damage::None;
@@ -459,7 +427,7 @@ impl<M: StateMachine> World<M> {
         let replica = ReplicaId(*count);
         let peer = self.hosts[at].peer;
         self.places.entry(group).or_default().push((replica, peer));
-        let stored = Stored { replica, durable: None, received: BTreeMap::new(), begun: false };
+        let stored = Stored { replica, durable: None, begun: false };
         self.hosts[at].groups.insert(group, stored);
         replica
     }
@@ -493,12 +461,12 @@ impl<M: StateMachine> World<M> {
             self.hosts.push(Host {
                 number,
                 peer,
-                log_id: LogId(u128::from(peer.0).to_be_bytes()),
                 clock: super::clock::HostClock::new(offset, drift, wall),
                 boot: BootEpoch(0),
                 life: 0,
                 process: None,
-                disk: MemDisk::new(),
+                disks: Disks::in_memory(),
+                earlier_origin: None,
                 groups: BTreeMap::new(),
                 paused_until: 0,
                 timers_from: 0,

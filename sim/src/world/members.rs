@@ -2,7 +2,7 @@
 
 use kotoba_db_cluster::{
     placement::next_step_towards,
-    raft::{ConfigurationChange, GroupId, Input, PayloadId, Replica, ReplicaId},
+    raft::{ConfigurationChange, GroupId, Input, Replica, ReplicaId},
 };
 
 use super::World;
@@ -35,13 +35,13 @@ impl<M: StateMachine> World<M> {
             && host
                 .process
                 .as_ref()
-                .and_then(|process| process.node.replica(group))
+                .and_then(|process| process.node().replica(group))
                 .is_some_and(|replica| replica.role().role == kotoba_db_cluster::raft::RoleKind::Leader)
     }
 
     fn take_step(&mut self, at: usize, group: GroupId) {
         let process = self.hosts[at].process.as_ref().expect("it leads");
-        let replica = process.node.replica(group).expect("it leads");
+        let replica = process.node().replica(group).expect("it leads");
         let desired = self.wanted[&group].clone();
         let mut change = self.next_step(replica, group, &desired);
         // An impatient operator promotes whoever is there.
@@ -67,15 +67,6 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    pub(super) fn ask_for(&mut self, at: usize, group: GroupId, change: ConfigurationChange) {
-        self.say(Kind::Members, Some(at), || format!("{group}: asked for {change:?}"));
-        let payload = PayloadId(u64::MAX);
-        let input = Input::Reconfigure { change, payload };
-        self.owe(at, group, |answers| answers.propose(payload));
-        self.group_input(at, group, input);
-        self.look_at_group(at, group);
-    }
-
     fn next_step(
         &self,
         leader: &Replica,
@@ -90,7 +81,7 @@ impl<M: StateMachine> World<M> {
     /// An operator who does not wait for the step before: the leader must refuse.
     fn take_next_step(&mut self, at: usize, group: GroupId, desired: &[ReplicaId]) {
         let Some(process) = &self.hosts[at].process else { return };
-        let Some(replica) = process.node.replica(group) else { return };
+        let Some(replica) = process.node().replica(group) else { return };
         let change = self.next_step(replica, group, desired);
         if let Some(change) = change {
             self.ask_for(at, group, change);
@@ -104,7 +95,7 @@ impl<M: StateMachine> World<M> {
         {
             return;
         }
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
+        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         let members = replica.map(|replica| replica.configuration().members()).unwrap_or_default();
         let chosen = self.choices.below(Topic::Transfer, group.0, members.len() as u64 + 1);
         let to = usize::try_from(chosen).ok().and_then(|chosen| members.get(chosen.checked_sub(1)?)).copied();
@@ -135,7 +126,7 @@ impl<M: StateMachine> World<M> {
     pub(super) fn is_settled(&self, group: GroupId) -> bool {
         let Some(leader) = self.leader_of(group) else { return false };
         let process = self.hosts[leader].process.as_ref().expect("it leads");
-        let status = process.node.replica(group).expect("it leads").status();
+        let status = process.node().replica(group).expect("it leads").status();
         status.configuration_committed
             && status.configuration == self.members_of(group, &self.wanted[&group])
             // One that was removed hands over.
@@ -146,10 +137,11 @@ impl<M: StateMachine> World<M> {
 
     fn knows_latest(&self, group: GroupId, leader: usize) -> bool {
         let term = |at: usize| {
-            let replica = self.hosts[at].process.as_ref()?.node.replica(group)?;
+            let replica = self.hosts[at].process.as_ref()?.node().replica(group)?;
             Some(replica.role().term)
         };
-        let Some(leading) = self.hosts[leader].process.as_ref().and_then(|it| it.node.replica(group)) else {
+        let Some(leading) = self.hosts[leader].process.as_ref().and_then(|it| it.node().replica(group))
+        else {
             return false;
         };
         let configuration = leading.configuration();
@@ -204,7 +196,7 @@ impl<M: StateMachine> World<M> {
         // A removed replica may not know it yet; its number is never used again.
         if let Some(old) = stored {
             let member = |host: &super::host::Host<M>| {
-                let replica = host.process.as_ref().and_then(|process| process.node.replica(group));
+                let replica = host.process.as_ref().and_then(|process| process.node().replica(group));
                 replica.is_some_and(|replica| replica.configuration().is_member(old))
             };
             if self.hosts.iter().any(member)

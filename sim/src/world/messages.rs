@@ -1,20 +1,19 @@
 //! Messages on their way: checked when they are sent, given what they stand for, lost or late, and heard.
 
-use bytes::Bytes;
 use kotoba_db_cluster::{
-    multiraft::{GroupMessage, NodeInput},
-    raft::{
-        Body, Configuration, ConfigurationEntry, GroupId, Index, Input, Message, PayloadId, PeerId, ReplicaId,
-    },
-    storage::wal::{Entry, EntryKind, GatherError, LogReader},
+    host::engine::{Content, Envelope},
+    multiraft::{GroupMessage, NodeOutput},
+    raft::{Body, GroupId, Index, Message, PeerId, Position, ReplicaId},
+    storage::wal::{Entry, GatherError},
 };
 
 use super::{
     World,
     event::Event,
-    host::{Damage, Held},
+    host::Damage,
+    lifecycle::CLUSTER,
     network::{Fate, nanos},
-    packet::{Cargo, Packet},
+    packet::Packet,
 };
 use crate::{
     check::{
@@ -42,24 +41,24 @@ impl<M: StateMachine> World<M> {
         self.checks.said.note(group, message);
         let host = &self.hosts[at];
         let process = host.process.as_ref().expect("it has just been stepped");
-        let encouraged = process.node.replica(group).map_or(Ok(()), |replica| {
+        let encouraged = process.node().replica(group).map_or(Ok(()), |replica| {
             let since = |asked| host.clock.now(self.now).monotonic.since(asked);
             let waits = || process.oldest_write(group).map(since);
             pre_vote::encouraged(group, replica, message, waits)?;
             pre_vote::asked(group, replica, message, waits)
         });
-        let verdict = match process.writer.durable(group) {
+        let verdict = match process.storage.log.writer.durable(group) {
             Some(durable) => promise::sent(group, message, durable),
             None => Ok(()),
         };
-        let start = process.node.replica(group).map(|replica| replica.status().start.index);
-        let acknowledged = match (start, process.writer.durable(group)) {
+        let start = process.node().replica(group).map(|replica| replica.status().start.index);
+        let acknowledged = match (start, process.storage.log.writer.durable(group)) {
             (Some(start), Some((_, _, entries))) if host.damage != Damage::None => {
                 promise::acknowledged(group, message, start, entries)
             }
             _ => Ok(()),
         };
-        let replica = process.node.replica(group);
+        let replica = process.node().replica(group);
         let offered = replica.map_or(Ok(()), |replica| transfer::offered(group, replica, message));
         let relied_on = if host.is_damaged(group) { promise::damaged(group, message) } else { Ok(()) };
         let has_room = if host.disk_full { pre_vote::asked_without_room(group, message) } else { Ok(()) };
@@ -93,78 +92,57 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Attaches bytes to a message and sends it.
+    /// Has the layer attach a message's entries or chunk, and send it.
     pub(super) fn gather(&mut self, at: usize, peer: PeerId, message: GroupMessage) {
-        let GroupMessage { group, message } = message;
-        let process = self.hosts[at].process.as_ref().expect("it has just been stepped");
-        let cargo = match &message.body {
+        let (group, process) = (message.group, self.process(at));
+        match &message.message.body {
             Body::Append(append) if !append.entries.is_empty() => {
-                let first = append.entries.first;
-                let gathered = match process.log.gather(group, first, &append.entries.runs) {
-                    Err(GatherError::OnDisk(plan)) => {
-                        self.situations.count(Situation::ReadFromDisk);
-                        LogReader::new(process.writer.disk(), process.writer.log_id()).read(&plan).ok()
+                let positions: Option<Vec<Position>> =
+                    match process.engine.log().gather(group, append.entries.first, &append.entries.runs) {
+                        Ok(entries) => Some(entries.iter().map(Entry::position).collect()),
+                        Err(GatherError::OnDisk(plan)) => {
+                            let on_disk = plan.reads.iter().map(|read| read.position);
+                            Some(on_disk.chain(plan.tail.iter().map(Entry::position)).collect())
+                        }
+                        Err(GatherError::Gone | GatherError::Damaged) => None,
+                    };
+                match positions {
+                    Some(positions) => {
+                        self.judge(log_matching::gathered(group, &append.entries.runs, &positions))
                     }
-                    Err(GatherError::Gone | GatherError::Damaged) => None,
-                    Ok(entries) => Some(entries),
-                };
-                let Some(entries) = gathered else {
-                    self.restart_spoilt(at);
-                    return self.report_gather_failed(at, group, message.to, first);
-                };
-                let positions: Vec<_> = entries.iter().map(Entry::position).collect();
-                let verdict = log_matching::gathered(group, &append.entries.runs, &positions);
-                if verdict.is_err() {
-                    return self.judge(verdict);
+                    None => self.restart_spoilt(at),
                 }
-                let bytes_of = |entry: Entry| match entry.kind {
-                    EntryKind::Normal if append.without_payloads => Bytes::new(),
-                    EntryKind::Normal | EntryKind::Empty | EntryKind::Configuration => entry.payload,
-                };
-                Cargo::Entries(entries.into_iter().map(|entry| (entry.kind, bytes_of(entry))).collect())
             }
-            Body::SnapshotChunk(chunk) => match process.snapshots.get(&chunk.snapshot.id) {
-                Some(snapshot) => {
-                    if chunk.delegated {
-                        self.situations.count(Situation::SnapshotDelegated);
-                    }
-                    Cargo::Chunk(snapshot.clone())
-                }
-                // Too many others were built meanwhile: it was removed.
-                None if chunk.snapshot.id.0 <= process.names => {
-                    return self.report_gather_failed(
-                        at,
-                        group,
-                        message.to,
-                        chunk.snapshot.meta.position.index,
-                    );
-                }
-                None => return self.fail(Check::Assertion, "a chunk is sent of a snapshot nobody built"),
-            },
-            Body::Append(_)
-            | Body::VoteAsk(_)
-            | Body::VoteReply(_)
-            | Body::AppendReply(_)
-            | Body::Beat(_)
-            | Body::BeatReply(_)
-            | Body::SnapshotReply(_)
-            | Body::Delegate(_)
-            | Body::LogStart(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
-            | Body::TimeoutNow(_) => Cargo::None,
-        };
-        self.transmit(at, peer, Packet::Message(Box::new(GroupMessage { group, message }), cargo));
+            Body::SnapshotChunk(chunk) if !process.built.contains(&chunk.snapshot.id) => {
+                return self.fail(Check::Assertion, "a chunk is sent of a snapshot nobody built");
+            }
+            Body::SnapshotChunk(chunk) if chunk.delegated => {
+                self.situations.count(Situation::SnapshotDelegated)
+            }
+            _ => {}
+        }
+        self.pass_on(at, NodeOutput::Send { peer, message });
     }
 
-    fn report_gather_failed(&mut self, at: usize, group: GroupId, to: ReplicaId, index: Index) {
-        self.situations.count(Situation::GatherFailed);
-        let life = self.hosts[at].life;
-        let input = Input::GatherFailed { to, index };
-        self.agenda.plan(self.now + 1, Event::Input { host: at, life, group, input: Box::new(input) });
+    /// Sends a packet through the codec. Without host faults only entries take that way, which finds the configurations
+    /// among them, and keep their sender's estimate of their size, as with an embedder that has no codec.
+    pub(super) fn send_envelope(&mut self, at: usize, mut envelope: Envelope) {
+        let estimate = appended_bytes(&mut envelope).copied();
+        if M::HOST_FAULTS || estimate.is_some() {
+            envelope = match Envelope::decode(envelope.encode(CLUSTER).into(), CLUSTER, envelope.to) {
+                Ok(decoded) => decoded,
+                Err(error) => return self.fail(Check::Assertion, format!("{error}: {envelope:?}")),
+            };
+        }
+        if let Some((bytes, estimate)) =
+            appended_bytes(&mut envelope).zip(estimate).filter(|_| !M::HOST_FAULTS)
+        {
+            *bytes = estimate;
+        }
+        self.transmit(at, envelope.to, Packet { from: envelope.from, content: envelope.content });
     }
 
-    pub(super) fn transmit(&mut self, from: usize, peer: PeerId, packet: Packet) {
+    fn transmit(&mut self, from: usize, peer: PeerId, packet: Packet) {
         let Some(&to) = self.peers.get(&peer) else { return };
         if packet.replicates() && self.replication_fails(from, to) {
             self.situations.count(Situation::MessageLost);
@@ -213,39 +191,31 @@ impl<M: StateMachine> World<M> {
         self.show_packet(Kind::Message, (from, to), sent, &packet);
         self.checks.said.forget();
         self.network.hear(self.now, from, to);
-        match packet {
-            Packet::Pulse(peer, pulse) => {
+        let envelope = Envelope { from: packet.from, to: self.hosts[to].peer, content: packet.content };
+        match &envelope.content {
+            Content::Heartbeats(pulse) => {
                 let mut heard = std::mem::take(&mut self.heard);
                 for GroupMessage { group, message } in &pulse.messages {
                     heard.push((*group, self.begin_hearing(to, *group, message)));
                 }
-                self.input(to, NodeInput::Pulse { peer, pulse }, None);
+                self.call(to, |engine, _| engine.receive(envelope));
                 for (group, hearing) in heard.drain(..) {
                     self.check_heard(to, group, hearing);
                     self.look_at_group(to, group);
                 }
                 self.heard = heard;
             }
-            Packet::Message(message, cargo) => {
-                let GroupMessage { group, mut message } = *message;
-                let mut first = Index::ZERO;
-                if let (Body::Append(append), Cargo::Entries(entries)) = (&mut message.body, &cargo) {
-                    first = append.entries.first;
-                    append.configurations = configurations_of(first, entries).into();
-                }
+            Content::Message(message, _) => {
+                let (group, message) = (message.group, &message.message);
                 let aimed = matters(&message.body);
-                let hearing = self.begin_hearing(to, group, &message);
+                let hearing = self.begin_hearing(to, group, message);
                 let said = message.from;
                 let answers = matches!(message.body, Body::AppendReply(_));
                 let counted = answers.then(|| self.counted(to, group, said)).flatten();
                 let repeats = counted.is_some() && self.profile.disk.damage > 0;
-                let again = repeats.then(|| Box::new(GroupMessage { group, message: message.clone() }));
-                let process =
-                    self.hosts[to].process.as_mut().expect("only running processes are given messages");
-                let payload = (!matches!(cargo, Cargo::None)).then(|| PayloadId(process.name()));
-                let held = payload.map(|payload| (payload, Held::Cargo { first, cargo }));
-                let input = Input::Message { message, payload };
-                self.input(to, NodeInput::Group { group, input }, held);
+                let again =
+                    repeats.then(|| Packet { from: envelope.from, content: envelope.content.clone() });
+                self.call(to, |engine, _| engine.receive(envelope));
                 self.check_heard(to, group, hearing);
                 if let Some(counted) = counted {
                     self.check_losses(to, group, (said, counted), sent);
@@ -265,8 +235,8 @@ impl<M: StateMachine> World<M> {
         let process = host.process.as_mut()?;
         let answers = matches!(message.body, Body::VoteReply(_));
         let pre_vote = answers.then(|| self.checks.pre_votes.entry((at, group)).or_default());
-        let hearing = Hearing::begin(&process.node, group, message, pre_vote)?;
-        let (replica, hosted) = (process.node.replica(group)?, process.groups.get_mut(&group)?);
+        let hearing = Hearing::begin(process.node(), group, message, pre_vote)?;
+        let (replica, hosted) = (process.engine.node().replica(group)?, process.groups.get_mut(&group)?);
         if comes_from_leader(&message.body) || replica.is_at_rest() {
             hosted.led_at = self.now;
         }
@@ -283,7 +253,7 @@ impl<M: StateMachine> World<M> {
 
     /// It was handled.
     fn check_heard(&mut self, at: usize, group: GroupId, hearing: Option<Hearing>) {
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
+        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         if let (Some(hearing), Some(replica)) = (hearing, replica) {
             let verdict =
                 hearing.end(group, replica, self.checks.pre_votes.get(&(at, group)), &self.checks.said);
@@ -293,7 +263,7 @@ impl<M: StateMachine> World<M> {
 
     /// Up to where a host's replica, which leads, takes a follower's log for durable.
     pub(super) fn counted(&self, at: usize, group: GroupId, follower: ReplicaId) -> Option<Index> {
-        counted(self.hosts[at].process.as_ref()?.node.replica(group)?, follower)
+        counted(self.hosts[at].process.as_ref()?.node().replica(group)?, follower)
     }
 
     /// A leader has heard an answer that was sent at `sent`; before, it had `counted` so much.
@@ -307,7 +277,7 @@ impl<M: StateMachine> World<M> {
         if self.counted(at, group, from) == Some(counted) {
             return;
         }
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
+        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         let Some(leader) = replica else { return };
         let forgot = self.forgetful.contains(&(group, from));
         let mut repeated = Ok(());
@@ -368,13 +338,11 @@ fn comes_from_leader(body: &Body) -> bool {
     }
 }
 
-fn configurations_of(first: Index, entries: &[(EntryKind, Bytes)]) -> Vec<ConfigurationEntry> {
-    (first.0..)
-        .zip(entries)
-        .filter(|(_, (kind, _))| *kind == EntryKind::Configuration)
-        .filter_map(|(index, (_, payload))| {
-            let configuration = Configuration::decode(payload).ok()?;
-            Some(ConfigurationEntry { index: Index(index), configuration })
-        })
-        .collect()
+/// The size that a packet states for its entries, if it has any.
+fn appended_bytes(envelope: &mut Envelope) -> Option<&mut u64> {
+    let Content::Message(message, _) = &mut envelope.content else { return None };
+    match &mut message.message.body {
+        Body::Append(append) if !append.entries.is_empty() => Some(&mut append.entries.bytes),
+        _ => None,
+    }
 }

@@ -2,27 +2,29 @@
 //! everything that breaks them. Driven by hand, event by event, in one thread; a [`World`] can be
 //! cloned in the middle of a run.
 //!
-//! The code under test is the engine as it ships: `multiraft` with its replicas, the log with its
-//! codec and recovery on a simulated disk, and the state machine with its sessions. What surrounds
-//! it in production (sockets, threads, files) is what this module stands for.
+//! The code under test is the engine as it ships: the `host` layer, `multiraft` with its replicas, the log and the snapshot
+//! files on simulated disks, and the state machine with its sessions. What surrounds it in production (sockets, threads, the
+//! order in which work is done) is what this module stands for.
 //!
 //! | file | subject |
 //! |---|---|
 //! | `agenda`, `event` | what will happen, in order |
 //! | `host`, `lifecycle` | disks and processes: starting, crashing, wiping |
-//! | `process` | inputs and outputs of the core |
+//! | `scheduler`, `adapter` | driving the host layer, and the state machine in it |
+//! | `process` | checks of what the core does |
 //! | `messages` | what cores tell each other, on its way |
 //! | `aimed` | crashes where they hurt most |
 //! | `damage`, `harm` | what disks do to what they hold, and which ones may |
 //! | `spoilt` | entries that replicas have back from each other |
-//! | `storage`, `apply` | writing, applying, snapshots |
+//! | `storage`, `tasks`, `apply` | log writes, snapshot files, states |
 //! | `routes` | who is told where replicas live |
 //! | `network`, `packet`, `clock` | links, messages, clocks |
-//! | `clients` | who asks, and what they are told |
+//! | `clients`, `outcomes` | who asks, and what they are told |
 //! | `faults`, `members` | what goes wrong, and what operators do |
 //! | `phases` | a run from beginning to end |
 //! | `picture` | what a picture of the run shows |
 
+mod adapter;
 mod agenda;
 mod aimed;
 mod apply;
@@ -37,13 +39,16 @@ mod lifecycle;
 mod members;
 mod messages;
 mod network;
+mod outcomes;
 mod packet;
 mod phases;
 mod picture;
 mod process;
 mod routes;
+mod scheduler;
 mod spoilt;
 mod storage;
+mod tasks;
 mod witnesses;
 
 use std::{
@@ -52,8 +57,8 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    multiraft::{GroupMessage, NodeInput},
-    raft::{Configuration, ConfigurationEntry, GroupId, Index, PeerId, ReplicaId, Term},
+    multiraft::NodeInput,
+    raft::{Configuration, ConfigurationEntry, GroupId, Index, Input, PeerId, ReplicaId, Term},
 };
 
 use crate::{
@@ -88,6 +93,7 @@ use clients::Clients;
 use event::Event;
 use host::Host;
 use network::Network;
+use tasks::Hosting;
 
 /// Steps of one run, at most: beyond it something spins.
 const STEPS_MAX: u64 = 2_000_000;
@@ -120,13 +126,14 @@ struct Checks<A> {
 #[derive(Clone, Debug)]
 pub struct World<M: StateMachine> {
     profile: Profile,
+    hosting: Hosting,
     choices: Chooser,
     now: TrueTime,
     /// Moments at which something happened.
     steps: u64,
-    agenda: Agenda<Event<M::Answer>>,
+    agenda: Agenda<Event<M>>,
     /// What happens next, at the same moment.
-    at_once: VecDeque<Event<M::Answer>>,
+    at_once: VecDeque<Event<M>>,
     hosts: Vec<Host<M>>,
     /// When each host's process wants to be woken.
     wakes: Vec<TrueTime>,
@@ -145,7 +152,7 @@ pub struct World<M: StateMachine> {
     /// When connections were last reported as closed ahead of what came over them.
     closed: BTreeMap<u32, TrueTime>,
     /// The last acknowledgement of each replica to whoever leads, and when it was sent, where disks lose something.
-    acknowledged: BTreeMap<(GroupId, ReplicaId), (TrueTime, Box<GroupMessage>)>,
+    acknowledged: BTreeMap<(GroupId, ReplicaId), (TrueTime, packet::Packet)>,
     /// Replicas of which the disk has lost something that they had acknowledged.
     forgetful: BTreeSet<(GroupId, ReplicaId)>,
     genesis: BTreeMap<GroupId, Configuration>,
@@ -185,7 +192,8 @@ pub struct World<M: StateMachine> {
 impl<M: StateMachine> World<M> {
     /// A world at its beginning.
     pub fn new(mut choices: Chooser, setup: impl Into<Setup>, trace: Trace) -> Self {
-        let profile = Profile::of(&mut choices, setup.into());
+        let mut profile = Profile::of(&mut choices, setup.into());
+        let hosting = if M::HOST_FAULTS { Hosting::draw(&mut choices, &mut profile) } else { Hosting::PLAIN };
         let spare = if profile.administration.resizes > 0 { 2 } else { 0 };
         let mut world = Self {
             now: 0,
@@ -235,6 +243,7 @@ impl<M: StateMachine> World<M> {
             operators: true,
             excluded: BTreeSet::new(),
             profile,
+            hosting,
             choices,
         };
         world.found(world.profile.hosts, spare);
@@ -326,7 +335,7 @@ impl<M: StateMachine> World<M> {
     }
 
     fn tick(&mut self, at: usize) {
-        self.input(at, NodeInput::Tick, None);
+        self.input(at, NodeInput::Tick);
         self.look_at_groups(at);
         self.look_at_transfers(at);
     }
@@ -344,18 +353,19 @@ impl<M: StateMachine> World<M> {
     }
 
     /// The host and the life an event belongs to, where it belongs to a process.
-    fn process_of(event: &Event<M::Answer>) -> Option<(usize, Option<u64>)> {
+    fn process_of(event: &Event<M>) -> Option<(usize, Option<u64>)> {
         match event {
             Event::DiskDone { host, life, .. }
             | Event::Flushed { host, life, .. }
             | Event::Stale { host, life }
             | Event::Probe { host, life, .. }
             | Event::Hasty { host, life, .. }
-            | Event::Apply { host, life, .. }
+            | Event::Step { host, life, .. }
             | Event::Gather { host, life, .. }
             | Event::Build { host, life, .. }
-            | Event::Stored { host, life, .. }
-            | Event::Input { host, life, .. }
+            | Event::Task { host, life, .. }
+            | Event::TaskDone { host, life, .. }
+            | Event::Campaign { host, life, .. }
             | Event::Listed { host, life }
             | Event::End { host, life }
             | Event::Kill { host, life } => Some((*host, Some(*life))),
@@ -376,7 +386,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    fn happen(&mut self, event: Event<M::Answer>) {
+    fn happen(&mut self, event: Event<M>) {
         if let Event::Deliver { from, to, peer, .. } = &event {
             let (from, to, peer) = (*from, *to, *peer);
             let through = self.network.arrives(from, to)
@@ -407,13 +417,15 @@ impl<M: StateMachine> World<M> {
             Event::Stale { host, .. } => self.stale_completion(host),
             Event::Probe { host, group, .. } => self.begin_read(host, group, None),
             Event::Hasty { host, group, .. } => self.hasty(host, group),
-            Event::Apply { host, group, .. } => self.apply(host, group),
+            Event::Step { host, step, .. } => self.run_step(host, step),
+            Event::Task { host, job, .. } => self.run_task(host, job),
+            Event::TaskDone { host, outcome, .. } => self.finish_task(host, outcome),
             Event::Gather { host, peer, message, .. } => self.gather(host, peer, *message),
             Event::Build { host, group, at_least, .. } => self.build(host, group, at_least),
-            Event::Stored { host, group, position, next_offset, .. } => {
-                self.stored(host, group, position, next_offset);
+            Event::Campaign { host, group, .. } => {
+                self.group_input(host, group, Input::Campaign);
+                self.look_at_group(host, group);
             }
-            Event::Input { host, group, input, .. } => self.late_input(host, group, *input),
             Event::Listed { host, .. } => self.hear_routes(host),
             Event::Hint { host, about } => {
                 self.close(host, about);
@@ -428,7 +440,7 @@ impl<M: StateMachine> World<M> {
             Event::End { host, .. } => self.end(host),
             Event::Wake { client } => self.wake(client),
             Event::Request { host, askers } => self.request(host, askers),
-            Event::Reuse { host, group, payload } => self.reuse(host, group, payload),
+            Event::Reuse { host, group, payload } => self.propose(host, group, vec![None], vec![payload]),
             Event::Reply { host, asker, answer } => self.on_reply(host, asker, answer),
             Event::Timeout { asker, attempt } => self.timeout(asker, attempt),
             Event::Administer => {
@@ -450,7 +462,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// A process that stands still gets to it later.
-    fn postpone(&mut self, at: usize, event: Event<M::Answer>) {
+    fn postpone(&mut self, at: usize, event: Event<M>) {
         let until = self.hosts[at].paused_until;
         if let Event::Deliver { from, to, .. } = &event {
             self.network.keep(*from, *to);

@@ -164,7 +164,7 @@ impl<M: StateMachine> World<M> {
         }
         let (before, hosts) = (self.now.saturating_sub(answers::PATIENCE), &self.hosts);
         let verdict = hosts.iter().filter_map(|host| host.process.as_ref()).try_for_each(|process| {
-            let mut replicas = process.node.groups();
+            let mut replicas = process.node().groups();
             replicas.try_for_each(|(group, replica)| {
                 let hosted = process.groups.get(&group);
                 hosted.map_or(Ok(()), |hosted| hosted.answers.settled(group, replica.id(), before))
@@ -174,22 +174,16 @@ impl<M: StateMachine> World<M> {
         // Every member's state in full, not only where digests were due.
         for group in self.genesis.keys().copied().collect::<Vec<_>>() {
             for at in 0..self.hosts.len() {
-                let Some(hosted) =
-                    self.hosts[at].process.as_ref().and_then(|process| process.groups.get(&group))
-                else {
-                    continue;
-                };
-                let Some(machine) = &hosted.machine else { continue };
-                let verdict =
-                    self.ledgers[&group].state(self.hosts[at].number, hosted.applied.index, machine);
-                let audit = machine.audit();
-                self.judge(verdict);
+                let state = self.hosts[at].process.as_ref().and_then(|process| process.state(group));
+                let audit = state.map_or(Ok(()), |(_, machine)| machine.audit());
+                self.check_state(at, group);
                 if let Err(what) = audit {
                     let host = self.hosts[at].number;
                     self.fail(Check::Invariant, format!("{group}: the state of host {host}: {what}"));
                 }
             }
         }
+        (0..self.hosts.len()).for_each(|at| self.check_files(at));
         if let Err(anomaly) = sessions::check::<M::Model>(&self.clients.history) {
             self.fail(Check::SessionGuarantees, anomaly.to_string());
         }
@@ -309,9 +303,9 @@ impl<M: StateMachine> World<M> {
     fn reached(&self, at: usize, group: GroupId) -> Index {
         let Some(process) = &self.hosts[at].process else { return Index::ZERO };
         if self.is_witness_host(at) {
-            return process.node.replica(group).map_or(Index::ZERO, |replica| replica.commit());
+            return process.node().replica(group).map_or(Index::ZERO, |replica| replica.commit());
         }
-        process.groups.get(&group).map_or(Index::ZERO, |hosted| hosted.applied.index)
+        process.applied(group)
     }
 
     /// The replicas in a line each, for a message.
@@ -322,7 +316,7 @@ impl<M: StateMachine> World<M> {
                 text.push_str(&format!("\n  host {} is down ({:?})", host.number, host.damage));
                 continue;
             };
-            for (group, replica) in process.node.groups() {
+            for (group, replica) in process.node().groups() {
                 text.push_str(&format!("\n  host {} {group} {}", host.number, replica.status()));
             }
         }

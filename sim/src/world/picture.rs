@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use kotoba_db_cluster::{
+    host::engine::Content,
     multiraft::{GroupMessage, Pulse},
     raft::{AppendOutcome, Ballot, Body, CampaignReason, Delegate, GroupId, Message, RoleKind},
 };
@@ -27,7 +28,7 @@ impl<M: StateMachine> World<M> {
 
     /// The role of a group's replica on a host, as it is now.
     pub(super) fn role_detail(&self, at: usize, group: GroupId) -> Detail {
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
+        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         let Some(replica) = replica else { return Detail::None };
         let report = replica.role();
         let role = match report.role {
@@ -70,7 +71,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Tells that a message does not arrive: its link is cut, or its receiver gone.
-    pub(super) fn show_lost(&mut self, event: &Event<M::Answer>) {
+    pub(super) fn show_lost(&mut self, event: &Event<M>) {
         if let Event::Deliver { from, to, sent, packet, .. } = event {
             self.show_packet(Kind::Lost, (*from, *to), *sent, packet);
         }
@@ -87,9 +88,9 @@ impl<M: StateMachine> World<M> {
         if !self.trace.is_read() {
             return;
         }
-        let (detail, text) = match packet {
-            Packet::Message(message, _) => (detail_of(message), told(message)),
-            Packet::Pulse(_, Pulse { messages, .. }) => {
+        let (detail, text) = match &packet.content {
+            Content::Message(message, _) => (detail_of(message), told(message)),
+            Content::Heartbeats(Pulse { messages, .. }) => {
                 let detail = match messages.as_slice() {
                     [message] => detail_of(message),
                     messages => Detail::Message {

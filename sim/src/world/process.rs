@@ -1,25 +1,23 @@
-//! Handing inputs to a process, and carrying out what its core wants.
+//! Checks of what the core of a process does, on the way to the host layer.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use kotoba_db_cluster::{
+    host::engine::Group,
     multiraft::{GroupMessage, NodeInput, NodeOutput},
     raft::{
-        AppendPlan, Body, Configuration, ConfigurationEntry, EntrySource, GroupId, Index, Input, Message,
-        Output, PayloadId, PeerId, Replica, RoleKind, RoleReport, SnapshotMeta, Term, TransferOutcome,
-        WriteFault, WritePlan,
+        Body, Configuration, ConfigurationEntry, GroupId, Index, Message, Output, PeerId, Replica, RoleKind,
+        RoleReport, Term, TransferOutcome, WritePlan,
     },
-    storage::wal::{Entry, EntryKind, GatherError, GroupWrite, LogReader},
+    storage::wal::Entry,
 };
 
 use super::{
     World,
     event::Event,
-    host::{Held, Process, Submitted},
+    host::{Process, Submitted},
     lifecycle::GENESIS,
     network::nanos,
-    packet::{Cargo, Packet},
 };
 use crate::{
     check::{
@@ -32,64 +30,29 @@ use crate::{
     trace::Kind,
 };
 
-/// Payload bytes taken from the log at once to be applied.
-const DISPATCH_BYTES_MAX: u64 = 4 << 20;
-
 impl<M: StateMachine> World<M> {
-    /// Gives a process an input, and carries out everything that follows from it at once.
-    pub(super) fn input(&mut self, at: usize, input: NodeInput, held: Option<(PayloadId, Held)>) {
-        let host = &mut self.hosts[at];
-        let now = host.clock.now(self.now);
-        let Some(process) = &mut host.process else { return };
-        self.trace.event(self.now, host.number, &input);
-        process.node.handle(now, input);
-        let mut held = held;
-        while let Some(output) =
-            self.hosts[at].process.as_mut().and_then(|process| process.node.poll_output())
-        {
-            self.carry_out(at, output, &mut held);
-        }
-        self.submit(at);
-        self.rewake(at);
-    }
-
-    /// Gives an input to one group of a process.
-    pub(super) fn group_input(&mut self, at: usize, group: GroupId, input: Input) {
-        self.input(at, NodeInput::Group { group, input }, None);
-    }
-
-    /// Notes when the process wants to be woken.
-    pub(super) fn rewake(&mut self, at: usize) {
-        let host = &mut self.hosts[at];
-        let Some(process) = &mut host.process else { return };
-        self.wakes[at] = match process.node.deadline() {
-            Some(deadline) => {
-                host.clock.when(deadline, self.now).max(host.paused_until).max(host.timers_from)
-            }
-            None => u64::MAX,
-        };
-    }
-
     /// Looks at one group's replica after a step that may have moved it.
     pub(super) fn look_at_group(&mut self, at: usize, group: GroupId) {
         let host = &mut self.hosts[at];
         let Some(process) = &mut host.process else { return };
-        let (Some(replica), Some(hosted)) = (process.node.replica(group), process.groups.get_mut(&group))
+        let applied = process.applied(group);
+        let (Some(replica), Some(hosted)) =
+            (process.engine.node().replica(group), process.groups.get_mut(&group))
         else {
             return;
         };
         let leads = replica.role().role == RoleKind::Leader;
         let counted = (leads && hosted.marks.has_committed_as_leader(replica)).then(|| {
-            let held = process.log.term_at(group, replica.commit());
+            let held = process.engine.log().term_at(group, replica.commit());
             current_term_commit::committed(group, replica.id(), replica.role().term, replica.commit(), held)
         });
-        let verdict = hosted.marks.look(group, replica, hosted.applied.index, hosted.start);
+        let verdict = hosted.marks.look(group, replica, applied, hosted.start);
         let answered = hosted.answers.look(group, replica, host.clock.now(self.now).monotonic);
         // Whatever its role: a leader that commits its own removal is none any more after that step.
         let decided = self.decided.entry(group).or_default();
         let before = std::mem::replace(decided, replica.commit().max(*decided));
         let committed = (leads && replica.commit() > before).then(|| {
-            let term = process.log.term_at(group, replica.commit());
+            let term = process.engine.log().term_at(group, replica.commit());
             (replica.id(), replica.configuration().clone(), replica.commit(), term)
         });
         self.judge(verdict);
@@ -120,7 +83,7 @@ impl<M: StateMachine> World<M> {
         let now = host.clock.now(self.now).monotonic;
         let Some(process) = &mut host.process else { return };
         let verdict = process.groups.iter_mut().try_for_each(|(&group, hosted)| {
-            let replica = process.node.replica(group);
+            let replica = process.engine.node().replica(group);
             replica.map_or(Ok(()), |replica| hosted.answers.ticked(group, replica, now))
         });
         self.judge(verdict);
@@ -129,7 +92,7 @@ impl<M: StateMachine> World<M> {
     /// Whether a replica hibernates under a leader that is gone.
     fn look_for_orphans(&mut self, at: usize, group: GroupId) {
         let host = &self.hosts[at];
-        let Some(replica) = host.process.as_ref().and_then(|process| process.node.replica(group)) else {
+        let Some(replica) = host.process.as_ref().and_then(|process| process.node().replica(group)) else {
             return;
         };
         let report = replica.role();
@@ -153,7 +116,7 @@ impl<M: StateMachine> World<M> {
         let process = leader.and_then(|leader| self.hosts[leader].process.as_ref());
         let leads =
             |replica: &Replica| replica.role().role == RoleKind::Leader && replica.role().term == report.term;
-        process.and_then(|process| process.node.replica(group)).is_some_and(leads)
+        process.and_then(|process| process.node().replica(group)).is_some_and(leads)
     }
 
     /// A leader is compared with all others that believe to lead its group.
@@ -161,7 +124,7 @@ impl<M: StateMachine> World<M> {
         if self.profile.clock.lease.is_none() {
             return;
         }
-        let stepped = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
+        let stepped = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         let stepped = stepped.filter(|_| !self.hosts[at].is_damaged(group));
         let Some(stepped) = stepped.map(|replica| (replica, self.hosts[at].clock.now(self.now))) else {
             return;
@@ -177,9 +140,9 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict);
     }
 
-    fn carry_out(&mut self, at: usize, output: NodeOutput, held: &mut Option<(PayloadId, Held)>) {
+    pub(super) fn on_output(&mut self, at: usize, output: NodeOutput) {
         match output {
-            NodeOutput::Group { group, output } => self.carry_out_for(at, group, output, held),
+            NodeOutput::Group { group, output } => self.on_group_output(at, group, output),
             NodeOutput::Send { peer, message } => self.send(at, peer, message),
             NodeOutput::Pulse { peer, pulse } => {
                 for GroupMessage { group, message } in &pulse.messages {
@@ -190,16 +153,25 @@ impl<M: StateMachine> World<M> {
                     }
                     self.check_promise(at, *group, message);
                 }
-                let own = self.hosts[at].peer;
-                self.transmit(at, peer, Packet::Pulse(own, pulse));
+                self.pass_on(at, NodeOutput::Pulse { peer, pulse });
             }
+        }
+    }
+
+    /// Lets the host layer act on an output.
+    pub(super) fn pass_on(&mut self, at: usize, output: NodeOutput) {
+        let now = self.hosts[at].clock.now(self.now);
+        self.process(at).engine.process(now, output);
+        while let Some(effect) = self.process(at).engine.next_effect() {
+            self.on_effect(at, effect);
         }
     }
 
     /// A leader announces a silence.
     fn check_hibernation(&mut self, at: usize, group: GroupId, message: &Message) {
         let Some(process) = &self.hosts[at].process else { return };
-        let (Some(replica), Some(hosted)) = (process.node.replica(group), process.groups.get(&group)) else {
+        let (Some(replica), Some(hosted)) = (process.node().replica(group), process.groups.get(&group))
+        else {
             return;
         };
         // A clock that jumps or runs fast makes somebody look gone who is not.
@@ -219,43 +191,29 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Takes note of an answer.
-    fn note(&mut self, at: usize, group: GroupId, note: impl FnOnce(&mut Answers) -> Verdict) {
+    pub(super) fn note(&mut self, at: usize, group: GroupId, note: impl FnOnce(&mut Answers) -> Verdict) {
         let hosted = self.hosts[at].process.as_mut().and_then(|process| process.groups.get_mut(&group));
         let verdict = hosted.map_or(Ok(()), |hosted| note(&mut hosted.answers));
         self.judge(verdict);
     }
 
-    fn carry_out_for(
-        &mut self,
-        at: usize,
-        group: GroupId,
-        output: Output,
-        held: &mut Option<(PayloadId, Held)>,
-    ) {
+    fn on_group_output(&mut self, at: usize, group: GroupId, output: Output) {
         match output {
-            Output::Write(plan) => self.begin_write(at, group, plan, held),
-            Output::Send(_) => unreachable!("multiraft routes messages to peers"),
-            Output::Commit(index) => self.dispatch(at, group, index),
+            Output::Write(plan) => return self.on_write(at, group, plan),
+            Output::Commit(index) => return self.on_commit(at, group, index),
             Output::Proposed { payload, first, last } => {
                 self.note(at, group, |answers| answers.proposed(group, payload));
-                self.on_proposed(at, group, first, last, held);
+                self.on_proposed(at, group, first, last);
             }
             Output::ProposalRefused { payload, reason } => {
                 self.note(at, group, |answers| answers.proposed(group, payload));
-                self.on_proposal_refused(at, group, payload, reason, held);
+                self.on_proposal_refused(at, group, reason);
             }
-            Output::ReadReady { read, index } => {
-                self.note(at, group, |answers| answers.has_read(group, read));
-                self.on_read_ready(at, group, read, index);
-            }
+            Output::ReadReady { read, index } => self.on_read_index(at, group, read, Some((index, None))),
             Output::ReadInherited { read, index, limbo } => {
-                self.note(at, group, |answers| answers.has_read(group, read));
-                self.on_read_inherited(at, group, read, (index, limbo));
+                self.on_read_index(at, group, read, Some((index, Some(limbo))))
             }
-            Output::ReadRefused { read, reason } => {
-                self.note(at, group, |answers| answers.has_read(group, read));
-                self.on_read_refused(at, read, reason);
-            }
+            Output::ReadRefused { read, .. } => self.on_read_index(at, group, read, None),
             Output::TransferRefused(_) => {
                 self.owe(at, group, |answers| answers.transfer_refused());
                 self.situations.count(Situation::KeptLeadership);
@@ -268,67 +226,36 @@ impl<M: StateMachine> World<M> {
                 });
             }
             Output::RoleChanged(report) => self.on_role(at, group, report),
-            Output::Members(members) => self.on_members(at, group, &members),
-            Output::Purge(meta) => self.purge(at, group, *meta),
+            Output::Members(ref members) => self.on_members(at, group, members),
+            Output::Purge(ref meta) => self.on_purge(at, group, meta.position.index),
             Output::BuildSnapshot { at_least } => {
                 let life = self.hosts[at].life;
-                self.later(at, Event::Build { host: at, life, group, at_least });
+                return self.later(at, Event::Build { host: at, life, group, at_least });
             }
-            Output::StoreChunk { chunk, .. } => {
-                let Some((_, Held::Cargo { cargo: Cargo::Chunk(bytes), .. })) = held.take() else {
-                    return self.fail(Check::Assertion, "a chunk is stored that nobody sent");
-                };
-                self.store_chunk(at, group, &chunk, bytes);
-            }
-            Output::Faulted(fault) => {
-                self.say(Kind::Disk, Some(at), || format!("{group} is faulted: {fault:?}"));
-            }
+            Output::Send(_) | Output::StoreChunk { .. } | Output::Faulted(_) => {}
         }
+        self.pass_on(at, NodeOutput::Group { group, output });
     }
 
-    fn begin_write(
-        &mut self,
-        at: usize,
-        group: GroupId,
-        plan: WritePlan,
-        held: &mut Option<(PayloadId, Held)>,
-    ) {
-        if self.hosts[at].is_damaged(group) {
-            // Its log takes nothing any more.
-            let (life, result) = (self.hosts[at].life, Err(WriteFault::Damaged));
-            let input = Box::new(Input::Persisted { token: plan.token, result });
-            return self.agenda.plan(self.now + REFUSED_NANOS, Event::Input { host: at, life, group, input });
-        }
-        let WritePlan { token, hard_state, install, truncate_from, append } = plan;
-        let install = install.map(|meta| *meta);
-        let entries = match append {
-            Some(append) => match entries_of(append, held) {
-                Some(entries) => entries,
-                None => return self.fail(Check::Assertion, "entries are written that nobody gave"),
-            },
-            None => Vec::new(),
-        };
-        self.in_force.get_mut(&group).expect("every group has members").wrote(&entries);
-        self.hosts[at].asked.insert(group, token);
-        let asked = self.hosts[at].clock.now(self.now).monotonic;
+    fn on_write(&mut self, at: usize, group: GroupId, plan: WritePlan) {
+        let engine = &self.process(at).engine;
+        let (token, queued) = (plan.token, engine.queued_writes().len());
+        let held = plan.install.as_ref().and_then(|meta| engine.log().term_at(group, meta.position.index));
+        self.pass_on(at, NodeOutput::Group { group, output: Output::Write(plan) });
         let witness = self.is_witness_host(at);
-        let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-        if truncate_from.is_some() {
+        let host = &mut self.hosts[at];
+        let process = host.process.as_mut().expect("it has just been stepped");
+        // A damaged log takes nothing.
+        let Some(write) = process.engine.queued_writes().get(queued) else { return };
+        self.in_force.get_mut(&group).expect("every group has members").wrote(&write.entries);
+        host.asked.insert(group, token);
+        if write.truncate_from.is_some() {
             self.situations.count(Situation::Truncated);
         }
-        let write = GroupWrite {
-            hard_state: hard_state.map(|state| *state),
-            install: install.clone(),
-            truncate_from,
-            entries,
-            ..GroupWrite::of(group)
-        };
-        let held = install.as_ref().and_then(|meta| process.log.term_at(group, meta.position.index));
-        let installed = recovery::installed(group, &write, held);
-        process.log.submitted(&write);
+        let installed = recovery::installed(group, write, held);
         let whole = !witness;
         let verdict = match write.entries.first() {
-            Some(first) => match process.log.term_at(group, first.index.previous()) {
+            Some(first) => match process.engine.log().term_at(group, first.index.previous()) {
                 Some(before) => self.checks.log_matching.appended(group, before, &write.entries, whole),
                 None => {
                     Err(Violation::new(Check::LogMatching, format!("{group}: a gap before {}", first.index)))
@@ -336,9 +263,8 @@ impl<M: StateMachine> World<M> {
             },
             None => Ok(()),
         };
-        process.turn.writes.push(write);
-        let installs = install.is_some();
-        process.turn.tokens.push(Submitted { group, token, asked, install });
+        let installs = write.install.is_some();
+        process.queued.push(Submitted { group, token, asked: host.clock.now(self.now).monotonic });
         let aimed = 20 * self.profile.process.aimed_crashes;
         if installs && self.choices.chance(Topic::AimAtWrite, self.hosts[at].number, aimed) {
             // Killed between the log's record of a snapshot and the state that it stands for.
@@ -349,71 +275,44 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict);
     }
 
-    fn purge(&mut self, at: usize, group: GroupId, meta: SnapshotMeta) {
-        if self.hosts[at].is_damaged(group) {
+    fn on_purge(&mut self, at: usize, group: GroupId, index: Index) {
+        let host = &self.hosts[at];
+        if host.is_damaged(group) {
             return;
         }
-        let witness = self.is_witness_host(at);
-        let host = &mut self.hosts[at];
-        let state = host.groups.get(&group).and_then(|stored| stored.durable.as_ref());
-        let state = state.map_or(Index::ZERO, |(position, _)| position.index);
-        // A witness has no state that could lack anything.
-        let state = if witness { meta.position.index } else { state };
-        let verdict = recovery::purged(group, host.number, meta.position.index, state);
-        let process = host.process.as_mut().expect("it has just been stepped");
-        if let Some(hosted) = process.groups.get_mut(&group) {
-            hosted.start = meta.position.index;
-            if witness {
-                hosted.applied = meta.position;
-                process.log.applied(group, meta.position.index);
-            }
+        // With host faults the state may be in a snapshot file, and a witness has none.
+        if M::HOST_FAULTS {
+            self.check_durable_state(at, group, index);
+        } else if !self.is_witness_host(at) {
+            let state = host.groups.get(&group).and_then(|stored| stored.durable.as_ref());
+            let state = state.map_or(Index::ZERO, |(position, _)| position.index);
+            self.judge(recovery::purged(group, host.number, index, state));
         }
-        let write = GroupWrite { purge: Some(meta), ..GroupWrite::of(group) };
-        process.log.submitted(&write);
-        process.turn.writes.push(write);
+        self.note_start(at, group, index);
         self.situations.count(Situation::Purged);
-        self.judge(verdict);
     }
 
-    /// Hands committed entries over to be applied.
-    fn dispatch(&mut self, at: usize, group: GroupId, index: Index) {
-        loop {
-            let number = self.hosts[at].number;
-            let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-            let Some(hosted) = process.groups.get_mut(&group) else { return };
-            let first = hosted.dispatched.next();
-            if first > index {
-                break;
-            }
-            let entries = match process.log.entries(group, first, index, DISPATCH_BYTES_MAX) {
-                Ok(entries) => entries,
-                Err(GatherError::OnDisk(plan)) => {
-                    self.situations.count(Situation::ReadFromDisk);
-                    match LogReader::new(process.writer.disk(), process.writer.log_id()).read(&plan) {
-                        Ok(entries) => entries,
-                        // Damage that nobody had met before: the group cannot go on here.
-                        Err(_) if self.hosts[at].damage != super::host::Damage::None => {
-                            return self.refuse_group(at, group);
-                        }
-                        Err(error) => return self.fail(Check::Assertion, format!("{group}: {error}")),
-                    }
-                }
-                Err(_) if self.hosts[at].is_damaged(group) => return self.refuse_group(at, group),
-                Err(error) => {
-                    let message = format!("host {number} {group}: committed {first} to {index}: {error}");
-                    return self.fail(Check::Assertion, message);
-                }
-            };
-            hosted.dispatched = entries.last().expect("at least one is gathered").index;
-            for entry in &entries {
-                self.committed(at, group, entry);
-            }
-            let process = self.hosts[at].process.as_mut().expect("it has just been stepped");
-            let hosted = process.groups.get_mut(&group).expect("looked at above");
-            hosted.queue.extend(entries);
+    fn on_commit(&mut self, at: usize, group: GroupId, index: Index) {
+        if self.process(at).engine.group(group).is_some_and(Group::is_installing) {
+            let what = format!("{group}: {index} is to be applied before the snapshot below it is restored");
+            return self.fail(Check::StateMachineSafety, what);
         }
+        self.pass_on(at, NodeOutput::Group { group, output: Output::Commit(index) });
+        self.note_committed(at, group);
         self.say(Kind::Commit, Some(at), || format!("{group} commits up to {index}"));
-        self.plan_apply(at, group);
+    }
+
+    /// Compares the committed entries that the layer has loaded with the ledger.
+    pub(super) fn note_committed(&mut self, at: usize, group: GroupId) {
+        let process = self.process(at);
+        let (Some(running), Some(hosted)) = (process.engine.group(group), process.groups.get_mut(&group))
+        else {
+            return;
+        };
+        let known = running.unapplied().partition_point(|entry| entry.index <= hosted.checked);
+        let entries: Vec<_> = running.unapplied().range(known..).cloned().collect();
+        hosted.checked = entries.last().map_or(hosted.checked, |last| last.index);
+        entries.iter().for_each(|entry| self.committed(at, group, entry));
     }
 
     fn committed(&mut self, at: usize, group: GroupId, entry: &Entry) {
@@ -452,7 +351,7 @@ impl<M: StateMachine> World<M> {
 
     fn on_role(&mut self, at: usize, group: GroupId, report: RoleReport) {
         let Some(process) = &self.hosts[at].process else { return };
-        let Some(replica) = process.node.replica(group).map(kotoba_db_cluster::raft::Replica::id) else {
+        let Some(replica) = process.node().replica(group).map(kotoba_db_cluster::raft::Replica::id) else {
             return;
         };
         let detail = self.role_detail(at, group);
@@ -478,14 +377,15 @@ impl<M: StateMachine> World<M> {
         self.check_votes(at, group, report.term);
         self.after_election(at, group);
         let process = self.hosts[at].process.as_ref().expect("looked at above");
-        let complete = leader_completeness::elected(group, replica, report.term, &process.log, committed);
+        let complete =
+            leader_completeness::elected(group, replica, report.term, process.engine.log(), committed);
         let safe = self.checks.election_safety.leads(group, report.term, replica);
         self.judge(safe);
         self.judge(complete);
     }
 
     fn check_votes(&mut self, at: usize, group: GroupId, term: Term) {
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node.replica(group));
+        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         let Some(replica) = replica else { return };
         let votes = &self.checks.vote_quorum;
         let verdict = votes.elected(group, term, replica.id(), replica.configuration());
@@ -504,8 +404,8 @@ impl<M: StateMachine> World<M> {
         else {
             return;
         };
-        let Some(replica) = process.node.replica(group) else { return };
-        let term = process.log.term_at(group, *index);
+        let Some(replica) = process.node().replica(group) else { return };
+        let term = process.engine.log().term_at(group, *index);
         if replica.status().start.index != *index && (term.is_none() || term != ledger.term_at(*index)) {
             return;
         }
@@ -515,11 +415,11 @@ impl<M: StateMachine> World<M> {
 
     fn on_members(&mut self, at: usize, group: GroupId, members: &Configuration) {
         let process = self.hosts[at].process.as_ref().expect("it has just been stepped");
-        let Some(replica) = process.node.replica(group) else { return };
+        let Some(replica) = process.node().replica(group) else { return };
         let (leads, place) =
             (replica.role().role == RoleKind::Leader, (replica.last().index, replica.role().term));
         let (id, commit) = (replica.id(), replica.commit());
-        let committed = (commit, process.log.term_at(group, commit));
+        let committed = (commit, process.engine.log().term_at(group, commit));
         let new = ConfigurationEntry {
             index: replica.status().configuration_index,
             configuration: members.clone(),
@@ -569,15 +469,15 @@ impl<M: StateMachine> World<M> {
     /// A host hears that another one's connections are closed.
     pub(super) fn close(&mut self, at: usize, peer: PeerId) {
         let follows = |process: &Process<M>, group| {
-            let leader = process.node.replica(group)?.role().leader?;
-            (process.node.peer_of(group, leader) == Some(peer)).then_some(group)
+            let leader = process.node().replica(group)?.role().leader?;
+            (process.node().peer_of(group, leader) == Some(peer)).then_some(group)
         };
         let process = self.hosts[at].process.as_ref();
         let bereaved: Vec<GroupId> = process
             .into_iter()
             .flat_map(|process| process.groups.keys().filter_map(|&group| follows(process, group)))
             .collect();
-        self.input(at, NodeInput::PeerClosed(peer), None);
+        self.input(at, NodeInput::PeerClosed(peer));
         for group in bereaved {
             let Some((replica, now)) = self.hosts[at].replica(group, self.now) else { continue };
             let verdict = pre_vote::told_of_end(group, replica, now.monotonic);
@@ -605,37 +505,7 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// How long a log that is damaged takes to refuse a write.
-const REFUSED_NANOS: u64 = 100_000;
 /// A crash that is aimed at a write under way comes this much later.
 const AIMED_NANOS: u64 = 90_000;
 /// What follows an election at once comes this much later at most.
 const MOMENTS_NANOS: u64 = 3_000_000;
-
-fn entries_of(append: AppendPlan, held: &mut Option<(PayloadId, Held)>) -> Option<Vec<Entry>> {
-    let AppendPlan { range, source } = append;
-    let entry = |index: u64, kind, payload| {
-        let index = Index(index);
-        let term = range.runs.term_at(index).expect("a range names the term of each of its entries");
-        Entry { index, term, kind, payload }
-    };
-    let entries: Vec<Entry> = match source {
-        EntrySource::Empty => vec![entry(range.first.0, EntryKind::Empty, Bytes::new())],
-        EntrySource::Configuration(configuration) => {
-            vec![entry(range.first.0, EntryKind::Configuration, configuration.encode().into())]
-        }
-        EntrySource::Payload(id) => match held {
-            Some((name, Held::Commands { commands, .. })) if *name == id => (range.first.0..)
-                .zip(commands.iter().cloned())
-                .map(|(index, payload)| entry(index, EntryKind::Normal, payload))
-                .collect(),
-            Some((name, Held::Cargo { first, cargo: Cargo::Entries(entries) })) if *name == id => (first.0..)
-                .zip(entries.iter().cloned())
-                .skip_while(|(index, _)| *index < range.first.0)
-                .map(|(index, (kind, payload))| entry(index, kind, payload))
-                .collect(),
-            Some(_) | None => return None,
-        },
-    };
-    (entries.len() as u64 == range.count()).then_some(entries)
-}

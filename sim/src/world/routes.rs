@@ -44,10 +44,10 @@ impl<M: StateMachine> World<M> {
             let routes = self.routes(group);
             let host = &mut self.hosts[at];
             let Some(process) = &mut host.process else { return };
-            let was_watched = hibernation::is_watched(group, &process.node);
-            process.node.set_routes(group, routes);
-            if was_watched && !hibernation::is_watched(group, &process.node) {
-                let verdict = hibernation::unwatched(group, process.node.clone(), host.clock.now(self.now));
+            let was_watched = hibernation::is_watched(group, process.node());
+            process.engine.set_routes(group, routes);
+            if was_watched && !hibernation::is_watched(group, process.node()) {
+                let verdict = hibernation::unwatched(group, process.node().clone(), host.clock.now(self.now));
                 self.judge(verdict);
             }
         }

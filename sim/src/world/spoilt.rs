@@ -2,7 +2,8 @@
 //! each other, and nobody is replaced.
 
 use kotoba_db_cluster::{
-    raft::{GroupId, Index, Input, Position, Replica, RoleKind},
+    host::engine::Retention,
+    raft::{GroupId, Index, Position, Replica, RoleKind},
     storage::wal::{
         EntryKind, Place,
         codec::{RECORD_HEADER_BYTES, RecordHeader, RecordKind, Seal},
@@ -42,7 +43,11 @@ impl<M: StateMachine> World<M> {
         let offset = u64::from(place.offset) + RECORD_HEADER_BYTES as u64 + within;
         let host = &mut self.hosts[at];
         let process = host.process.as_mut().expect("it has the entry");
-        process.writer.disk_mut().flip_bit(&name, usize::try_from(offset).expect("files are small"), 0);
+        process.storage.log.writer.disk_mut().flip_bit(
+            &name,
+            usize::try_from(offset).expect("files are small"),
+            0,
+        );
         host.spoilt.push((group, position));
         self.situations.count(Situation::Spoilt);
         if (0..self.hosts.len()).any(|other| other != at && !self.hosts[other].spoilt.is_empty()) {
@@ -67,28 +72,25 @@ impl<M: StateMachine> World<M> {
     fn forget_log(&mut self, at: usize, group: GroupId) {
         let host = &mut self.hosts[at];
         let process = host.process.as_mut().filter(|_| host.paused_until <= self.now);
-        let Some(hosted) = process.and_then(|process| process.groups.get_mut(&group)) else { return };
-        let (position, Some(machine)) = (hosted.applied, hosted.machine.clone()) else { return };
+        let Some(process) = process else { return };
+        let Some(copy) = process.copy_of(group) else { return };
         // What was being made durable is older.
-        hosted.flushing = None;
-        host.groups.get_mut(&group).expect("it runs").durable = Some((position, machine));
-        let input = Input::Compact { index: position.index, keep_bytes: 0, most_bytes: u64::MAX };
-        self.group_input(at, group, input);
-        self.look_at_group(at, group);
+        process.groups.entry(group).and_modify(|hosted| hosted.flushing = None);
+        self.compact(at, group, copy, Retention { entries: 0, keep_bytes: 0, most_bytes: u64::MAX });
     }
 
     /// A command that a host's log holds, so many entries before the last, and not in its last batch.
     fn entry_to_spoil(&self, at: usize, group: GroupId, back: u64) -> Option<(Position, Place)> {
         let host = &self.hosts[at];
         let process = host.process.as_ref()?;
-        let (_, start, entries) = process.writer.durable(group)?;
+        let (_, start, entries) = process.storage.log.writer.durable(group)?;
         let index = Index(entries.last().index.0.checked_sub(back)?);
         let (position, place) = entries.range(index, index).next()?;
         let segment = place.segment?;
         let older =
             Some(segment) != host.last_batch.segment || u64::from(place.offset) < host.last_batch.begin;
-        let file = process.writer.disk().contents(&segment_name(segment))?;
-        let seal = Seal::new(host.log_id, segment);
+        let file = process.storage.log.writer.disk().contents(&segment_name(segment))?;
+        let seal = Seal::new(process.storage.log.writer.log_id(), segment);
         let record = file.get(usize::try_from(place.offset).ok()?..)?;
         let header = RecordHeader::decode(record, place.offset.into(), &seal)?;
         let is_command = header.kind == RecordKind::Entry(position, EntryKind::Normal) && place.length > 0;
@@ -110,12 +112,12 @@ impl<M: StateMachine> World<M> {
         let has_it = |other: usize| {
             let host = &self.hosts[other];
             let member = host.groups.get(&group).is_some_and(|stored| members.is_member(stored.replica));
-            let held = host.process.as_ref().and_then(|process| process.writer.durable(group));
+            let held = host.process.as_ref().and_then(|process| process.storage.log.writer.durable(group));
             // A log that begins behind it has a state with its effect.
             let held = held.is_some_and(|(_, start, entries)| {
                 start.position.index >= position.index || entries.holds(position)
             });
-            let replica = host.process.as_ref().and_then(|process| process.node.replica(group));
+            let replica = host.process.as_ref().and_then(|process| process.node().replica(group));
             let lacks = replica.is_some_and(|replica| replica.lacking().any(|index| index == position.index));
             other != at && member && held && !lacks && !host.spoilt.contains(&(group, position))
         };
@@ -149,11 +151,11 @@ impl<M: StateMachine> World<M> {
         // What is on its way to the disk may be lost with it, and what it refused is not there.
         let is_written = |(group, _): &(GroupId, Position)| {
             let has_failed =
-                process.node.replica(*group).is_some_and(|it| it.role().role == RoleKind::Faulted);
+                process.node().replica(*group).is_some_and(|it| it.role().role == RoleKind::Faulted);
             process.oldest_write(*group).is_none() && !has_failed
         };
-        if !process.node.groups().any(lacks) && host.spoilt.iter().all(is_written) {
-            let whole = process.node.groups().all(|(_, replica)| replica.lacking().next().is_none());
+        if !process.node().groups().any(lacks) && host.spoilt.iter().all(is_written) {
+            let whole = process.node().groups().all(|(_, replica)| replica.lacking().next().is_none());
             let host = &mut self.hosts[at];
             host.damage = Damage::None;
             host.spoilt.retain(|_| !whole);

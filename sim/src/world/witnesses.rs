@@ -125,7 +125,7 @@ fn order(position: &Position) -> (u64, u64) {
 
 /// Where the log of a host's replica ends. Of what a crash may have torn `most` or least counts.
 fn last_of<M: StateMachine>(host: &Host<M>, group: GroupId, most: bool) -> Position {
-    if let Some(replica) = host.process.as_ref().and_then(|process| process.node.replica(group)) {
+    if let Some(replica) = host.process.as_ref().and_then(|process| process.node().replica(group)) {
         // What a disk that failed was given may be gone.
         let sure = most || replica.role().role != RoleKind::Faulted;
         return if sure { replica.last() } else { Position::ZERO };

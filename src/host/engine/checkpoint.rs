@@ -192,8 +192,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         if snapshots.served.take_if(|(served, _)| *served == file).is_none() {
             return;
         }
-        self.effects
-            .warn(id, format!("cannot read {}: {error}; taking a new snapshot", file.name.complete()));
+        self.effects.warn(id, format!("cannot read {}: {error}; taking a new snapshot", file.path()));
         if snapshots.checkpoint == Some(file) && !mutant!(M237) {
             snapshots.unreadable = Some(file.name);
             self.compact(id, self.retention());

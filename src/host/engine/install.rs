@@ -176,7 +176,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let machine = match machine {
             Ok(machine) => machine,
             Err(reason) => {
-                return self.stop(id, ReplicaError::Restore { file: file.name.complete(), reason });
+                return self.stop(id, ReplicaError::Restore { file: file.path(), reason });
             }
         };
         let index = file.position.index;

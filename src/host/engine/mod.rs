@@ -31,7 +31,7 @@ use bytes::Bytes;
 pub use self::{
     checkpoint::Retention,
     group::Group,
-    recovery::{Recovered, open},
+    recovery::{Recovered, log_id, open},
 };
 use super::{Action, Completion, Config, Event, LogTask, ReplicaError, SnapshotTask, StateMachine, Task};
 pub use super::{

@@ -16,7 +16,7 @@ use crate::{
         StartError, StateMachine, Storage,
     },
     multiraft::Node,
-    raft::{GroupId, Index, Now, PeerId, Position, Replica, Restored, Settings},
+    raft::{Configuration, GroupId, Index, Now, PeerId, Position, Replica, Restored, Settings},
     storage::{
         disk::{AppendDisk, DiskError, ReadDisk},
         wal::{GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter},
@@ -50,7 +50,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
 ) -> Result<Recovered<M, T, D>, StartError> {
     let cluster = config.cluster;
     let options = WalOptions {
-        log_id: LogId((u128::from(cluster.0) << 64 | u128::from(peer.0)).to_be_bytes()),
+        log_id: log_id(cluster, peer),
         segment_bytes: config.segment_bytes,
         rewrite_bytes_max: config.segment_bytes / 4,
     };
@@ -87,6 +87,12 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
     let snapshots = SnapshotStore { disk: snapshots, cluster, origin };
     let storage = Storage { log: LogStore::new(writer, origin), snapshots };
     Ok(Recovered { engine, storage, log, log_before, files })
+}
+
+/// The id of a peer's log, which records whose it is.
+#[must_use]
+pub fn log_id(cluster: ClusterId, peer: PeerId) -> LogId {
+    LogId((u128::from(cluster.0) << 64 | u128::from(peer.0)).to_be_bytes())
 }
 
 fn check_owner(log: LogId, cluster: ClusterId, peer: PeerId) -> Result<(), StartError> {
@@ -138,6 +144,13 @@ impl<M: StateMachine, T, D: AppendDisk> Recovered<M, T, D> {
         let lacking = lacking.filter(|_| !mutant!(M242)).unwrap_or_default();
         let own = Replica::recover_lacking(settings, restored, lacking, now)
             .map_err(|error| damage.clone().unwrap_or(ReplicaError::Inconsistent(error)))?;
+        let later = found.configurations.iter().map(|entry| &entry.configuration);
+        let members: Vec<_> =
+            [&found.start.configuration].into_iter().chain(later).flat_map(Configuration::members).collect();
+        if let Some(index) = own.lacking().next().filter(|_| members.iter().all(|member| *member == replica))
+        {
+            return Err(ReplicaError::LastCopyDamaged(index));
+        }
         if let count @ 1.. = own.lacking().count() {
             engine.effects.event(Event::Repairing(id, count));
         }
@@ -148,11 +161,7 @@ impl<M: StateMachine, T, D: AppendDisk> Recovered<M, T, D> {
         engine.groups.insert(id, group);
         engine.node.add_group(id, own, routes.unwrap_or_default());
         engine.log.applied(id, applied);
-        engine.learn_route(id, replica);
-        let later = found.configurations.iter().map(|entry| &entry.configuration);
-        for members in [&found.start.configuration].into_iter().chain(later) {
-            members.members().into_iter().for_each(|member| engine.learn_route(id, member));
-        }
+        [replica].into_iter().chain(members).for_each(|member| engine.learn_route(id, member));
         damage.map_or(Ok(()), Err)?;
         engine.collect_garbage(id);
         Ok(())
@@ -170,7 +179,7 @@ impl<M: StateMachine, T> Engine<M, T> {
     ) -> Result<Index, ReplicaError> {
         let (durable, start) = (machine.durable_index(), log.start.position.index);
         let applied = log.start.covering(durable.unwrap_or_default());
-        if durable.is_some() && applied >= start {
+        if durable >= Some(start) {
             return Ok(applied);
         }
         let mut unreadable = Vec::new();

@@ -67,7 +67,7 @@ impl<M: StateMachine, T> Effects<M, T> {
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
-    /// The input that proposes these commands. The first ones are answered, one for each tag.
+    /// The input that proposes these commands. Each has a tag.
     pub fn propose(&mut self, id: GroupId, commands: Vec<Bytes>, tags: Vec<T>) -> Option<NodeInput> {
         if self.group(id).is_none() {
             tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(RequestError::Unavailable)));

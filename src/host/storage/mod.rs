@@ -17,7 +17,7 @@ pub use log::{LogJob, LogOutcome, LogStore, LogTask, ReadPurpose};
 pub use shared::SharedStorage;
 pub use snapshot_file::{FileName, FileWriter, SnapshotFile};
 pub use snapshots::{Progress, SnapshotJob, SnapshotOutcome, SnapshotStore, SnapshotTask};
-pub use stream::{SnapshotReader, SnapshotWriter};
+pub use stream::{SnapshotReader, SnapshotWriter, restore_from_slice, snapshot_to_vec};
 
 use super::StateMachine;
 use crate::{

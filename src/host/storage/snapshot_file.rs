@@ -24,7 +24,7 @@ const MAGIC: u64 = u64::from_le_bytes(*b"KDBsnap1");
 const BLOCKS_PER_SYNC: u64 = 128;
 
 /// The name of a snapshot file. It is never reused, so a late removal cannot hit a newer file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct FileName {
     pub(in crate::host) group: GroupId,
     pub(in crate::host) boot: BootEpoch,
@@ -82,6 +82,21 @@ impl SnapshotFile {
         } else {
             Err(DiskError::Failed("its footer is damaged, or of another cluster or version".into()))
         }
+    }
+
+    /// The undamaged files of a group, for the simulator's checks.
+    pub fn all_intact(disk: &dyn ReadDisk, group: GroupId, cluster: ClusterId) -> Vec<Self> {
+        let names = disk.list().unwrap_or_default();
+        let own = names.iter().filter_map(|name| FileName::parse(name)).filter(|name| name.group == group);
+        own.filter_map(|name| Self::open(disk, name, cluster).ok())
+            .filter(|file| file.verify(disk).is_ok())
+            .collect()
+    }
+
+    /// Its name in the directory.
+    #[must_use]
+    pub fn path(&self) -> String {
+        self.name.complete()
     }
 
     fn footer(&self, cluster: ClusterId) -> Vec<u8> {

@@ -5,11 +5,11 @@ use core::fmt;
 
 use bytes::{Buf as _, Bytes};
 
-use super::{FileWriter, SnapshotFile};
+use super::{FileName, FileWriter, SnapshotFile};
 use crate::{
     host::{ClusterId, Snapshot, SnapshotError, StateMachine},
     raft::Position,
-    storage::disk::{AppendDisk, DiskError, ReadDisk},
+    storage::disk::{AppendDisk, DiskError, MemDisk, ReadDisk},
 };
 
 /// The first byte of every stream. It also keeps the snapshot of an empty state from being empty, which Raft cannot send.
@@ -154,6 +154,35 @@ impl<'a> SnapshotReader<'a> {
         let mut bytes = vec![0; fitting.ok_or_else(too_long)?];
         self.fill(&mut bytes).map(|()| bytes)
     }
+}
+
+/// The bytes that a view writes, for tests of a state machine.
+///
+/// # Errors
+/// Those of [`Snapshot::write`].
+pub fn snapshot_to_vec(view: impl Snapshot, position: Position) -> Result<Vec<u8>, SnapshotError> {
+    let (disk, file) = save_in_memory(view, position)?;
+    Ok(file.read_range(&disk, 1..file.bytes)?.into())
+}
+
+/// Restores a state machine from the bytes of [`snapshot_to_vec`].
+///
+/// # Errors
+/// Those of [`StateMachine::restore`], or if it leaves bytes unread.
+pub fn restore_from_slice(
+    machine: &mut impl StateMachine,
+    position: Position,
+    bytes: &[u8],
+) -> Result<(), SnapshotError> {
+    let (disk, file) = save_in_memory(bytes.to_vec(), position)?;
+    SnapshotReader::restore(&disk, file, machine)
+}
+
+fn save_in_memory(view: impl Snapshot, position: Position) -> Result<(MemDisk, SnapshotFile), SnapshotError> {
+    let mut disk = MemDisk::new();
+    let file =
+        SnapshotWriter::save(&mut disk, FileWriter::new(FileName::default(), position), ClusterId(0), view)?;
+    Ok((disk, file))
 }
 
 impl fmt::Debug for SnapshotWriter<'_> {

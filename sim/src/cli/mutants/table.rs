@@ -161,6 +161,7 @@ fn plan(arguments: &Arguments) -> Result<Plan, CommandError> {
 fn machine_for(mutant: Mutant) -> MachineName {
     match mutant.layer() {
         Layer::Graph => MachineName::Graph,
+        Layer::Host => MachineName::Embedded,
         Layer::Placement => MachineName::Upgrades,
         Layer::Transactions => MachineName::Transactions,
         Layer::Raft | Layer::MultiRaft | Layer::Log => MachineName::Registers,
