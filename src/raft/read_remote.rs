@@ -6,6 +6,9 @@
 //!
 //! A question has a name that no other one has, of this life or an earlier one, so that an answer that comes late
 //! confirms no read that came after it.
+//!
+//! An index that the follower's log does not reach yet may come with a snapshot, which no [`Output::Commit`] follows. An
+//! embedder that looks at its waiting reads at each commit would miss that, so such a read is held until the log has its index.
 
 use alloc::vec::Vec;
 
@@ -14,8 +17,9 @@ use super::{
     message::{Body, Question, ReadAsk, ReadReply},
     replica::Replica,
     role::{Follower, Reader, Role},
-    types::{Instant, Now, ReadId, ReplicaId, Term},
+    types::{Index, Instant, Now, ReadId, ReplicaId, Term},
 };
+use crate::limits::READS_WAITING_MAX;
 
 /// After the time of so many heartbeats without an answer the question, or its answer, counts as lost.
 const PATIENCE_BEATS: u32 = 2;
@@ -31,6 +35,8 @@ pub(super) struct AskedReads {
     /// For the next question, and what all of them allow it to rest on.
     waiting: Vec<ReadId>,
     mode: ReadMode,
+    /// Confirmed reads whose index the log does not reach.
+    held: Vec<(ReadId, Index)>,
 }
 
 /// A question that was asked.
@@ -48,7 +54,7 @@ impl AskedReads {
 
     /// Whether nothing waits.
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.under_way.is_none()
+        self.waiting.is_empty() && self.under_way.is_none() && self.held.is_empty()
     }
 }
 
@@ -124,22 +130,55 @@ impl Replica {
                 continue;
             }
             self.outputs.push_back(match reply.index {
-                Some(index) => Output::ReadReady { read, index },
-                None => Output::ReadRefused { read, reason: Refusal::Busy(BusyReason::ReadsWaiting) },
+                Some(index) if index > self.reached() && self.asked.held.len() < READS_WAITING_MAX => {
+                    self.asked.held.push((read, index));
+                    continue;
+                }
+                Some(index) if index <= self.reached() => Output::ReadReady { read, index },
+                Some(_) | None => {
+                    Output::ReadRefused { read, reason: Refusal::Busy(BusyReason::ReadsWaiting) }
+                }
             });
         }
         self.ask_for_index(now);
     }
 
-    /// Gives up reads whose leader is followed no more.
-    pub(super) fn give_up_asked_reads(&mut self) {
-        if self.asked.is_empty() || self.asked.leader == self.followed() {
+    /// The last entry that needs no snapshot to be applied here.
+    fn reached(&self) -> Index {
+        if self.durability.is_installing() {
+            return self.applied;
+        }
+        let is_receiving = self.snapshots.incoming.is_some();
+        let matching =
+            if is_receiving { Index::ZERO } else { self.verified().min(self.durability.whole_to()) };
+        matching.max(self.announced)
+    }
+
+    /// Releases the held reads that the log has reached, and gives up those whose leader is followed no more.
+    #[inline]
+    pub(super) fn settle_asked_reads(&mut self) {
+        if !self.asked.is_empty() {
+            self.release_held_reads();
+            self.give_up_asked_reads();
+        }
+    }
+
+    fn release_held_reads(&mut self) {
+        let reached = self.reached();
+        for (read, index) in self.asked.held.extract_if(.., |(_, index)| *index <= reached) {
+            self.outputs.push_back(Output::ReadReady { read, index });
+        }
+    }
+
+    fn give_up_asked_reads(&mut self) {
+        if self.asked.leader == self.followed() {
             return;
         }
+        let held = core::mem::take(&mut self.asked.held).into_iter().map(|(read, _)| read);
         let under_way = self.asked.under_way.take().map(|under_way| under_way.reads);
         let mut waiting = core::mem::take(&mut self.asked.waiting);
         waiting.retain(|_| !mutant!(M131));
-        for read in under_way.into_iter().flatten().chain(waiting) {
+        for read in under_way.into_iter().flatten().chain(waiting).chain(held) {
             self.outputs.push_back(Output::ReadRefused { read, reason: Refusal::LeadershipLost });
         }
     }
@@ -160,7 +199,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn answer_read_ask(&mut self, to: ReplicaId, question: Question, index: Option<super::Index>) {
+    pub(super) fn answer_read_ask(&mut self, to: ReplicaId, question: Question, index: Option<Index>) {
         self.send_in_term(to, Body::ReadReply(ReadReply { question, index }));
     }
 }

@@ -136,9 +136,11 @@ impl Replica {
         lacking: impl IntoIterator<Item = Index>,
         now: Now,
     ) -> Result<Self, RecoverError> {
-        let mut replica = Self::recover(settings, restored, now)?;
+        let marked =
+            restored.runs.windows(2).filter(|pair| pair[0].0 == pair[1].0).map(|pair| pair[0].0.index);
         let mut entries: Vec<_> =
-            lacking.into_iter().filter(|entry| *entry > replica.log.start().index).collect();
+            marked.chain(lacking).filter(|entry| *entry > restored.start.position.index).collect();
+        let mut replica = Self::of_restored(settings, restored, now)?;
         entries.sort_unstable();
         entries.dedup();
         if entries.last().is_some_and(|last| *last > replica.log.last().index) {

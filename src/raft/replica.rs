@@ -95,7 +95,8 @@ pub struct Restored {
     /// What stands for the log's purged part. For a replica that joins a group, and never held anything: zero and empty.
     /// For those who found one: 1/t1 with the members, the same for all of them.
     pub start: SnapshotMeta,
-    /// The entries behind it: last position and payload bytes of each run, in order.
+    /// The entries behind it: last position and payload bytes of each run, in order. A run of no entries and no bytes,
+    /// which repeats the position before it, marks that entry as damaged: see [`Replica::recover_lacking`].
     pub runs: Vec<(Position, u64)>,
     /// The configurations among them, in order.
     pub configurations: Vec<ConfigurationEntry>,
@@ -244,6 +245,15 @@ impl Replica {
     /// # Errors
     /// Where the parts contradict each other.
     pub fn recover(settings: Settings, restored: Restored, now: Now) -> Result<Self, RecoverError> {
+        Self::recover_lacking(settings, restored, [], now)
+    }
+
+    /// A replica that takes all its entries for readable.
+    pub(super) fn of_restored(
+        settings: Settings,
+        restored: Restored,
+        now: Now,
+    ) -> Result<Self, RecoverError> {
         let log = restored_log(&restored)?;
         let last = log.last();
         if restored.hard_state.term < last.term {
@@ -336,7 +346,7 @@ impl Replica {
             Input::TransferLeadership(to) => self.transfer(now, to),
             Input::DiskFull(full) => self.set_disk_full(now, full),
         }
-        self.give_up_asked_reads();
+        self.settle_asked_reads();
         self.report_role();
         self.check_invariants();
         self.check_monotone(&before);
@@ -347,6 +357,7 @@ impl Replica {
     pub fn written(&mut self, now: Now, token: WriteToken) {
         if !matches!(self.role, Role::Faulted(_)) {
             self.persisted(now, token, Ok(()));
+            self.settle_asked_reads();
             if self.role.kind() != self.reported.role {
                 self.report_role();
             }
@@ -620,6 +631,9 @@ fn restored_log(restored: &Restored) -> Result<LogMeta, RecoverError> {
     let mut log = LogMeta::starting_at(restored.start.position);
     for &(last, bytes) in &restored.runs {
         let before = log.last();
+        if (last, bytes) == (before, 0) && last != restored.start.position {
+            continue;
+        }
         if last.index <= before.index || last.term < before.term {
             return Err(RecoverError::Malformed);
         }

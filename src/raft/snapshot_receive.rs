@@ -32,7 +32,15 @@ impl Replica {
             return;
         };
         if self.durability.is_installing() {
-            // It is acknowledged when it is there.
+            // It is acknowledged when it is there. Meanwhile the leader must not take a long restore for a failure of the
+            // follower that sent it, and begin again with another snapshot.
+            let is_slow = self
+                .durability
+                .oldest()
+                .is_some_and(|asked| now.monotonic.since(asked) >= self.settings.timing.heartbeat);
+            if is_slow && chunk.delegated && chunk.end() == bytes && position == self.log.start() {
+                self.tell_progress(position, bytes);
+            }
             return;
         }
         if position.index <= self.commit {

@@ -122,6 +122,11 @@ impl Replica {
         if snapshot.meta.position != reply.position || reply.next_offset > snapshot.bytes {
             return;
         }
+        if reply.next_offset == snapshot.bytes {
+            // It is installing, and reminders reach it.
+            (sending.doublings, sending.moved) = (0, again);
+            return;
+        }
         if reply.next_offset > sending.acknowledged {
             sending.acknowledged = reply.next_offset;
             if reply.next_offset > sending.sent {

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::raft::{
     AppendPlan, Body, BootEpoch, EntrySource, GroupId, Index, Input, Message, MessageError, PayloadId,
-    Proposal, ReplicaId, Restored, SnapshotMeta, WritePlan, WriteToken,
+    Position, Proposal, ReplicaId, Restored, SnapshotMeta, Term, WritePlan, WriteToken,
 };
 
 /// The only group of such a log.
@@ -40,6 +40,24 @@ impl RecoveredGroup {
             applied,
             damaged: self.damage.is_some(),
         }
+    }
+
+    /// [`Restored::runs`] with these entries marked as damaged.
+    fn runs_marking(&self, damaged: &BTreeSet<Index>) -> Vec<(Position, u64)> {
+        let (mut runs, mut first) = (Vec::new(), self.index.base().index.next());
+        for run in &self.runs {
+            let mut left = run.bytes;
+            for &index in damaged.range(first..=run.last.index) {
+                let bytes: u64 =
+                    self.index.range(first, index).map(|(_, place)| u64::from(place.length)).sum();
+                let position = Position::new(index, run.last.term);
+                runs.extend([(position, bytes), (position, 0)]);
+                (first, left) = (index.next(), left - bytes);
+            }
+            runs.extend((first <= run.last.index).then_some((run.last, left)));
+            first = run.last.index.next();
+        }
+        runs
     }
 }
 
@@ -118,8 +136,8 @@ impl<D: Disk> GroupLog<D> {
     /// Opens the log on a disk, or begins it, and says what its replica starts from. On a new disk that is `first`:
     /// [`Restored::founder`] for the first members of a group, [`Restored::default`] for one that joins.
     ///
-    /// The state machine counts as empty at a restart, so that [`committed`](Self::committed) hands out the whole log. One
-    /// that is on disk as well sets [`Restored::applied`] to its last entry, and tells it to [`resume`](Self::resume).
+    /// This call takes the state machine to be where the log begins, which after a [purge](Self::purge) is not the empty
+    /// state. Prefer [`open_at`](Self::open_at), which lets that be checked.
     ///
     /// # Errors
     /// Where the disk fails, or holds something else.
@@ -132,6 +150,7 @@ impl<D: Disk> GroupLog<D> {
                 restored = found.restored(found.start.position.index);
                 // Where only entries are lost, the log takes writes again: others have them.
                 if let Some(lost) = wal.mend(GROUP) {
+                    restored.runs = found.runs_marking(&lost);
                     (restored.damaged, lacking) = (false, lost);
                 }
             }
@@ -152,14 +171,39 @@ impl<D: Disk> GroupLog<D> {
         Ok((Self { wal, index, boot: recovery.boot, lacking, held: Payload::None, handed }, restored))
     }
 
+    /// [`open`](Self::open) beside a state machine that has applied the entries up to `applied`; zero for an empty one.
+    /// [`Replica::recover`](crate::raft::Replica::recover) then refuses a state that is behind the purged log or ahead of
+    /// its end, and [`committed`](Self::committed) continues after `applied`.
+    ///
+    /// # Errors
+    /// Where the disk fails, or holds something else.
+    pub fn open_at(
+        disk: D,
+        options: WalOptions,
+        first: Restored,
+        applied: Index,
+    ) -> Result<(Self, Restored), OpenError> {
+        let (mut log, mut restored) = Self::open(disk, options, first)?;
+        restored.applied = restored.start.covering(applied);
+        log.resume(restored.applied);
+        Ok((log, restored))
+    }
+
+    /// The term of the entry at `index`, of whatever kind; `None` outside the log. A proposal took effect if its index is
+    /// committed with the term that it was appended in. If a snapshot has taken its place, the outcome is unknown.
+    #[must_use]
+    pub fn term_at(&self, index: Index) -> Option<Term> {
+        self.index.term_at(GROUP, index)
+    }
+
     /// How often this log was opened, for [`Settings`](crate::raft::Settings).
     #[must_use]
     pub const fn boot(&self) -> BootEpoch {
         self.boot
     }
 
-    /// Entries whose bytes the disk has lost, for [`Replica::recover_lacking`](crate::raft::Replica::recover_lacking).
-    /// Nearly always none.
+    /// Entries whose bytes the disk has lost; nearly always none. They are marked in what `open` returns, so the replica
+    /// fetches them from others.
     #[must_use]
     pub const fn lacking(&self) -> &BTreeSet<Index> {
         &self.lacking
