@@ -26,7 +26,7 @@ pub enum Action<M: StateMachine, T, To = ReplicaId> {
         /// Its outcome.
         result: Result<Response<M::Reply>, RequestError>,
     },
-    /// A membership change has ended.
+    /// A membership change or a leadership transfer has ended.
     Reconfigured {
         /// The request's tag.
         tag: T,

@@ -39,7 +39,7 @@ pub struct Config {
     pub request_timeout: Duration,
     /// How long `add_voter` waits for the new member to catch up. Default: 10 minutes.
     pub catch_up_timeout: Duration,
-    /// The log is compacted after this many bytes were applied, or the size of the last snapshot if that is more, so that
+    /// The log is compacted after this many bytes were applied, or the size of the last snapshot up to 1 GiB, so that
     /// snapshots cost a bounded share of the writes. An entry counts as its command plus 64 bytes. Default: 16 MiB.
     pub compact_after_bytes: u64,
     /// Bytes of log that a leader keeps for lagging followers when it compacts. Default: 16 MiB.
@@ -129,7 +129,8 @@ pub struct GroupConfig<M> {
     pub machine: Option<M>,
     /// The peer of each replica. With `None`, replica `n` is on peer `n`.
     pub routes: Option<Routes>,
-    /// Deletes what is stored of the group. Set it for one start only, with a new replica id, to replace a damaged replica.
+    /// Deletes what is stored of the group. Set it for one start only, with a new replica id and routes,
+    /// to replace a damaged replica.
     pub danger_discard: bool,
 }
 

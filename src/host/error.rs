@@ -27,6 +27,8 @@ pub enum RequestError {
     TooLarge,
     /// The membership change is not possible now.
     Membership(ReconfigurationRefusal),
+    /// Leadership cannot be transferred: the target is no other voter, or no other voter has caught up.
+    NoSuccessor,
     /// The replica is stopped or absent, or a read timed out. Retry at another member.
     Unavailable,
     /// The request may have taken effect, or may still: it timed out, a snapshot overtook it, or the replica stopped. Retry
@@ -42,6 +44,7 @@ impl fmt::Display for RequestError {
             Self::Busy => f.write_str("busy; retry after a pause"),
             Self::TooLarge => f.write_str("the command exceeds limits.uncommitted_bytes; split it"),
             Self::Membership(refusal) => write!(f, "the membership change is refused: {refusal}"),
+            Self::NoSuccessor => f.write_str("no such voter can take over the leadership"),
             Self::Unavailable => f.write_str("this replica is unavailable; retry at another member"),
             Self::Unknown => f.write_str("unknown outcome: the request may or may not take effect"),
         }
@@ -100,6 +103,8 @@ pub enum ReplicaError {
     Inconsistent(RecoverError),
     /// Committed entries from this one on cannot be read.
     EntriesUnreadable(Index),
+    /// The state machine's storage failed with this error.
+    Apply(String),
     /// A write to the log failed.
     Write(WriteFault),
     /// A snapshot could not be restored.
@@ -139,6 +144,9 @@ impl fmt::Display for ReplicaError {
                 "the log cannot be read from entry {} on; next: restart, which repairs it from the peers",
                 first.0
             ),
+            Self::Apply(reason) => {
+                write!(f, "the state machine failed: {reason}; next: check its storage and restart")
+            }
             Self::Write(fault) => {
                 write!(f, "{}; next: check the disk and restart", WriteError::Fault(*fault))
             }

@@ -10,6 +10,9 @@ use crate::raft::{Index, Position};
 /// Why a snapshot could not be written or restored.
 pub type SnapshotError = Box<dyn core::error::Error + Send + Sync>;
 
+/// Why a machine's own storage could not apply a batch.
+pub type ApplyError = Box<dyn core::error::Error + Send + Sync>;
+
 /// A replicated state machine.
 ///
 /// It must be deterministic: equal commands in equal order give equal states and replies on every replica.
@@ -30,8 +33,8 @@ pub trait StateMachine {
     /// Answers a query from the current state.
     fn query(&self, query: &Self::Query) -> Self::Reply;
 
-    /// Freezes the current state. A task writes the view while further commands are applied, and those must not change it.
-    /// The replica waits for this call, so a large state should be copy-on-write.
+    /// Freezes the current state. A task writes the view while commands are applied or another snapshot is restored,
+    /// and neither may change it. The replica waits for this call, so a large state should be copy-on-write.
     fn snapshot(&self) -> Self::Snapshot;
 
     /// Replaces the whole state with what [`Snapshot::write`] wrote. All bytes have passed a checksum.
@@ -50,8 +53,16 @@ pub trait StateMachine {
     }
 
     /// Applies several commands, and pushes one reply for each. Override it to use one storage transaction.
-    fn apply_batch(&mut self, commands: &[(Position, Bytes)], replies: &mut Vec<Self::Reply>) {
+    ///
+    /// # Errors
+    /// If the machine's own storage fails. The replica then stops.
+    fn apply_batch(
+        &mut self,
+        commands: &[(Position, Bytes)],
+        replies: &mut Vec<Self::Reply>,
+    ) -> Result<(), ApplyError> {
         replies.extend(commands.iter().map(|(position, command)| self.apply(*position, command)));
+        Ok(())
     }
 
     /// Whether a command may change the reply to a query; `true` is always safe. Only a new leader that reads under an

@@ -74,9 +74,10 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.reconfigure(GROUP, change, tag);
     }
 
-    /// At the leader: tries to hand leadership to this voter, or to the best one. Success shows as [`Event::Role`].
-    pub fn transfer_leadership(&mut self, to: Option<ReplicaId>) {
-        self.host.transfer_leadership(GROUP, to);
+    /// At the leader: hands leadership to this voter, or to the best one. Ends with [`Action::Reconfigured`] when this member
+    /// has stepped down.
+    pub fn transfer_leadership(&mut self, to: Option<ReplicaId>, tag: T) {
+        self.host.transfer_leadership(GROUP, to, tag);
     }
 
     /// Compacts the log without waiting for [`Config::compact_after_bytes`].
@@ -129,7 +130,7 @@ impl<M: StateMachine, T> Member<M, T> {
                 }
             }));
         }
-        self.failure.clone().map_or(Ok(None), Err)
+        self.failure.clone().filter(|_| !self.host.has_work()).map_or(Ok(None), Err)
     }
 
     /// How long the next poll may wait, after one has returned `None`.

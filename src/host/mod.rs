@@ -29,7 +29,7 @@ pub use bytes::Bytes;
 pub use config::{ClusterId, Config, GroupConfig, Start};
 pub use envelope::PACKET_BYTES_MAX;
 pub use error::{PacketError, ReplicaError, RequestError, StartError};
-pub use machine::{Snapshot, SnapshotError, StateMachine};
+pub use machine::{ApplyError, Snapshot, SnapshotError, StateMachine};
 pub use member::Member;
 pub use scheduler::Host;
 #[cfg(feature = "disk")]

@@ -16,11 +16,13 @@ use super::{
 };
 use crate::{
     multiraft::{NodeInput, Routes},
-    raft::{
-        ConfigurationChange, GroupId, Input, Instant, Now, PeerId, ReadMode, Replica, ReplicaId, Restored,
-    },
+    raft::{ConfigurationChange, GroupId, Instant, Now, PeerId, ReadMode, Replica, ReplicaId, Restored},
     storage::disk::AppendDisk,
 };
+
+/// Pieces of work in one round of polls, beyond a few for each that was queued when it began. Then the caller gets its turn, so
+/// that replaying a long log delays neither packets nor the flush.
+const ROUND_WORK: usize = 64;
 
 /// The replicas of many groups on one peer. They share one log, one flush and one heartbeat packet per peer.
 ///
@@ -37,8 +39,10 @@ pub struct Host<M: StateMachine, T> {
     timers: BTreeMap<Instant, Vec<Step>>,
     /// The latest time seen. The core must never see it go back.
     clock: Instant,
-    /// When a tick was last queued, while the queue has not run empty since.
+    /// When a tick was last queued in this round.
     ticked: Option<Instant>,
+    /// The work left in this round; `None` between rounds.
+    budget: Option<usize>,
 }
 
 enum Work<M: StateMachine, T> {
@@ -49,6 +53,8 @@ enum Work<M: StateMachine, T> {
     Read(GroupId, M::Query, ReadMode, T),
     Reconfigure(GroupId, ConfigurationChange, T),
     AddVoter(GroupId, ReplicaId, T),
+    Transfer(GroupId, Option<ReplicaId>, T),
+    ShutDown,
 }
 
 struct Batch<T> {
@@ -98,6 +104,7 @@ impl<M: StateMachine, T> Host<M, T> {
             timers: BTreeMap::new(),
             clock: now.monotonic,
             ticked: None,
+            budget: None,
         };
         Ok((host, recovered.storage))
     }
@@ -124,22 +131,23 @@ impl<M: StateMachine, T> Host<M, T> {
 
     /// Adds a voter.
     pub fn add_voter(&mut self, group: GroupId, replica: ReplicaId, tag: T) {
-        self.work.push_back(Work::AddVoter(group, replica, tag));
+        self.after_proposals(Work::AddVoter(group, replica, tag));
     }
 
     /// Changes the membership.
     pub fn reconfigure(&mut self, group: GroupId, change: ConfigurationChange, tag: T) {
-        self.work.push_back(Work::Reconfigure(group, change, tag));
+        self.after_proposals(Work::Reconfigure(group, change, tag));
     }
 
     /// Transfers leadership.
-    pub fn transfer_leadership(&mut self, group: GroupId, to: Option<ReplicaId>) {
-        self.input(NodeInput::Group { group, input: Input::TransferLeadership(to) });
+    pub fn transfer_leadership(&mut self, group: GroupId, to: Option<ReplicaId>, tag: T) {
+        self.after_proposals(Work::Transfer(group, to, tag));
     }
 
     /// Compacts a group's log now.
     pub fn compact(&mut self, group: GroupId) {
-        self.engine.compact(group, self.engine.retention());
+        let retention = self.engine.retention(group);
+        self.engine.compact(group, retention);
     }
 
     /// Says on which peers a group's replicas are.
@@ -170,7 +178,7 @@ impl<M: StateMachine, T> Host<M, T> {
 
     /// Stops all replicas.
     pub fn shut_down(&mut self) {
-        self.engine.shut_down();
+        self.after_proposals(Work::ShutDown);
     }
 
     /// Does the pending work up to the next action.
@@ -195,12 +203,17 @@ impl<M: StateMachine, T> Host<M, T> {
             return Some(Action::Event(Box::new(Event::Failed(group, error))));
         }
         // The flush comes last, so that it covers all that was pending.
-        self.engine.take_batch().map(|task| Action::Task(Task::Log(task)))
+        let batch = self.engine.take_batch();
+        self.budget = self.budget.filter(|_| batch.is_some());
+        batch.map(|task| Action::Task(Task::Log(task)))
     }
 
     /// When to poll again if nothing else happens.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
+        if self.has_work() {
+            return Some(self.clock);
+        }
         self.engine.node().deadline().into_iter().chain(self.timers.keys().next().copied()).min()
     }
 
@@ -216,6 +229,22 @@ impl<M: StateMachine, T> Host<M, T> {
         self.engine.group(group)?.machine()
     }
 
+    pub(super) fn has_work(&self) -> bool {
+        !self.work.is_empty() || !self.batches.is_empty()
+    }
+
+    fn close_batches(&mut self) {
+        while let Some((group, batch)) = self.batches.pop_first() {
+            self.work.push_back(Work::Propose(group, batch));
+        }
+    }
+
+    /// Queues work that must not overtake earlier proposals.
+    fn after_proposals(&mut self, work: Work<M, T>) {
+        self.close_batches();
+        self.work.push_back(work);
+    }
+
     fn input(&mut self, input: NodeInput) {
         self.work.push_back(Work::Step(Step::Input(Box::new(input))));
     }
@@ -226,18 +255,18 @@ impl<M: StateMachine, T> Host<M, T> {
         if let Some(due) = self.timers.first_entry().filter(|first| *first.key() <= now.monotonic) {
             self.work.extend(due.remove().into_iter().map(Work::Step));
         }
-        while let Some((group, batch)) = self.batches.pop_first() {
-            self.work.push_back(Work::Propose(group, batch));
-        }
+        self.close_batches();
         // The tick queues behind the packets that have arrived, and ahead of later ones: neither starves the other.
         if self.engine.node().deadline().is_some_and(|due| due <= now.monotonic && self.ticked < Some(due)) {
             self.ticked = Some(now.monotonic);
             self.input(NodeInput::Tick);
         }
-        let Some(work) = self.work.pop_front() else {
+        let budget = self.budget.get_or_insert(ROUND_WORK + 4 * self.work.len());
+        let Some(work) = self.work.pop_front_if(|_| *budget > 0) else {
             self.ticked = None;
             return false;
         };
+        *budget -= 1;
         if let Some(input) = self.prepare(now, work) {
             self.engine.handle(now, input);
             while let Some(output) = self.engine.next_output() {
@@ -256,6 +285,8 @@ impl<M: StateMachine, T> Host<M, T> {
             }
             Work::Read(group, query, mode, tag) => return self.engine.read(now, group, (query, mode), tag),
             Work::Reconfigure(group, change, tag) => return self.engine.reconfigure(group, change, tag),
+            Work::Transfer(group, to, tag) => return self.engine.transfer(group, to, tag),
+            Work::ShutDown => self.engine.shut_down(),
             Work::AddVoter(group, replica, tag) => self.engine.add_voter(now, group, replica, tag),
             Work::Completion(completion) => self.engine.complete(now, completion),
         }

@@ -87,7 +87,9 @@ impl<W: Workload> Machine for Embedded<W> {
         let Call::Propose(command) = W::call(operation) else { unreachable!("reads are not applied") };
         self.commands += 1;
         let mut replies = Vec::with_capacity(1);
-        self.machine.apply_batch(&[(position(self.commands), command)], &mut replies);
+        self.machine
+            .apply_batch(&[(position(self.commands), command)], &mut replies)
+            .expect("the state machine applies its command");
         format!("{:?}", replies.pop().expect("apply_batch must push one reply for each command"))
     }
 

@@ -41,17 +41,22 @@ impl<M: StateMachine> host::StateMachine for Adapter<M> {
 
     fn apply(&mut self, position: Position, command: &Bytes) -> Self::Reply {
         let mut replies = Vec::new();
-        self.apply_batch(&[(position, command.clone())], &mut replies);
+        self.apply_batch(&[(position, command.clone())], &mut replies).expect("it has no storage that fails");
         replies.pop().flatten()
     }
 
-    fn apply_batch(&mut self, commands: &[(Position, Bytes)], replies: &mut Vec<Self::Reply>) {
+    fn apply_batch(
+        &mut self,
+        commands: &[(Position, Bytes)],
+        replies: &mut Vec<Self::Reply>,
+    ) -> Result<(), host::ApplyError> {
         // Client sessions would hide an entry that is applied twice.
         for (position, _) in commands {
             assert!(position.index > self.applied, "{position} is applied to the state at {}", self.applied);
             self.applied = position.index;
         }
         *replies = self.state.as_mut().expect("entries are applied to a state").apply_batch(commands);
+        Ok(())
     }
 
     fn query(&self, query: &Self::Query) -> Self::Reply {

@@ -133,6 +133,8 @@ pub(crate) struct Process<M: StateMachine> {
     pub(crate) tickets: Tickets,
     /// The snapshots that the core was told of.
     pub(crate) built: BTreeSet<SnapshotId>,
+    /// How often each snapshot file could not be read.
+    pub(crate) failed_reads: BTreeMap<String, usize>,
     /// Bytes of snapshot files that this process reads wrong.
     pub(crate) cached_flips: Vec<(String, usize)>,
 }

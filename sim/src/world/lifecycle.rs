@@ -183,6 +183,7 @@ impl<M: StateMachine> World<M> {
             tasks: 0,
             tickets: Tickets::default(),
             built: BTreeSet::new(),
+            failed_reads: BTreeMap::new(),
             cached_flips: Vec::new(),
         });
         for (&group, stored) in &host.groups {

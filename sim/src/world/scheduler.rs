@@ -152,6 +152,7 @@ impl<M: StateMachine> World<M> {
                 self.situations.count(Situation::GatherFailed);
                 Some(1)
             }
+            (Step::Apply(_), _) if M::HOST_FAULTS => return self.delay(at, self.step_event(at, step)),
             (Step::Apply(_) | Step::ChunksStored(..), _) => return self.later(at, self.step_event(at, step)),
             _ if M::HOST_FAULTS && group.is_some() => return self.later(at, self.step_event(at, step)),
             // Without host faults, clients' timeouts and drawn compactions come before the layer's own.

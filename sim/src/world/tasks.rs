@@ -74,6 +74,11 @@ impl Hosting {
         // Checkpoints are frequent, and a few blocks show as much as many.
         let padding = choices.one_of(Topic::Profile, 1, &[600, 600, 600, 600, 600, 600, 600, 140 << 10]);
         profile.snapshot_padding = profile.snapshot_padding.min(padding);
+        // In half of the runs a follower that lags at all needs a snapshot.
+        if choices.below(Topic::Profile, 1, 2) == 1 {
+            (profile.retained_bytes, profile.cache_bytes) = (0, 0);
+            (profile.administration.compactions, profile.administration.kept_entries) = (300, 0);
+        }
         let mut millis = |list: &[u64]| Duration::from_millis(choices.one_of(Topic::Profile, 1, list));
         let (request_timeout, longest) = (millis(&[10_000, 1_000, 300]), millis(&[5, 300, 2_000]));
         Self {
@@ -108,7 +113,8 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    fn delay(&mut self, at: usize, event: Event<M>) {
+    /// Plans work that the host faults may make slow.
+    pub(super) fn delay(&mut self, at: usize, event: Event<M>) {
         let (number, (chance, longest)) = (self.hosts[at].number, self.hosting.slow);
         if !self.calm && self.choices.chance(Topic::Tardy, number, chance) {
             let wait = self.choices.below(Topic::Scheduling, number, nanos(longest));
@@ -140,6 +146,15 @@ impl<M: StateMachine> World<M> {
                     }
                     (Outcome::Snapshot(_, SnapshotOutcome::Removed(..)), _) => {
                         self.check_recoverable(at, group)
+                    }
+                    (Outcome::Snapshot(_, SnapshotOutcome::ChunkRead(file, _, Err(_))), _) => {
+                        self.count_failed_read(at, file.path())
+                    }
+                    // The layer survives a state machine that panics, but its author must hear of it.
+                    (Outcome::Snapshot(_, SnapshotOutcome::Saved(Err(error))), _)
+                        if error.contains("panicked") =>
+                    {
+                        self.fail(Check::Assertion, format!("{group}: writing a snapshot: {error}"));
                     }
                     _ => {}
                 }
@@ -177,6 +192,19 @@ impl<M: StateMachine> World<M> {
         }
     }
 
+    /// An unreadable file fails the reads that are under way, one for each peer, and is not offered again.
+    fn count_failed_read(&mut self, at: usize, file: String) {
+        let peers = self.peers.len();
+        let failures = self.process(at).failed_reads.entry(file).or_default();
+        *failures += 1;
+        if *failures > peers {
+            self.fail(
+                Check::Liveness,
+                format!("host {} keeps sending an unreadable snapshot", self.hosts[at].number),
+            );
+        }
+    }
+
     /// Records a restored state that its machine has flushed.
     pub(super) fn keep_restored(&mut self, at: usize, position: Position, machine: &Adapter<M>) {
         if machine.flushes_restores {
@@ -208,7 +236,7 @@ impl<M: StateMachine> World<M> {
             }
             (1, SnapshotJob::StoreChunks(_, chunks, _)) => {
                 let mut bytes = chunks[0].to_vec();
-                *bytes.last_mut().expect("a chunk is not empty") ^= 1;
+                bytes[chunks[0].len() * usize::try_from(place).expect("small") / 8] ^= 1;
                 chunks[0] = bytes.into();
                 "stores a chunk with a flipped bit"
             }
@@ -224,7 +252,7 @@ impl<M: StateMachine> World<M> {
     /// A flush of the previous process is reported to this one.
     pub(super) fn stale_task(&mut self, at: usize) {
         if let Some(origin) = self.hosts[at].earlier_origin.filter(|_| M::HOST_FAULTS) {
-            let outcome = Box::new(Outcome::Log(LogOutcome::Written(WriteReceipt::default())));
+            let outcome = Box::new(Outcome::Log(LogOutcome::Written(WriteReceipt::default(), Vec::new())));
             self.tell(at, |engine, now| engine.complete(now, Completion { origin, outcome }));
         }
     }

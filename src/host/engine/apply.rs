@@ -1,6 +1,6 @@
 //! Loading committed entries from the log and applying them.
 
-use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
+use alloc::{boxed::Box, collections::VecDeque, string::ToString as _, vec::Vec};
 use core::mem;
 
 use super::{Engine, LogJob, ReadPurpose, Step, known};
@@ -139,7 +139,10 @@ impl<M: StateMachine, T> Engine<M, T> {
             }
         }
         let mut replies = Vec::with_capacity(commands.len());
-        machine.apply_batch(&commands, &mut replies);
+        if let Err(error) = machine.apply_batch(&commands, &mut replies) {
+            self.stop(id, ReplicaError::Apply(error.to_string()));
+            return None;
+        }
         assert_eq!(replies.len(), commands.len(), "apply_batch must push one reply for each command");
         group.queue.bytes -= bytes;
         let before = mem::replace(&mut group.applied, last);

@@ -3,18 +3,25 @@
 //! The log is compacted only up to a state that survives a crash: the *checkpoint* file of a machine in memory, or the
 //! durable index of a machine with its own storage. A checkpoint is deleted only after its successor is durable.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::{mem, time::Duration};
 
 use super::{Engine, FileName, FileWriter, Origin, SnapshotFile, SnapshotJob, known};
 use crate::{
-    host::StateMachine,
-    raft::{GroupId, Index, Input, Instant, Now, SnapshotDescriptor},
+    host::{Config, StateMachine},
+    raft::{GroupId, Index, Input, Instant, Now, ReplicaId, SnapshotDescriptor},
     storage::wal::DiskError,
 };
 
 /// An outdated snapshot is kept for this long after a chunk of it was last sent.
 const SERVE_IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// A larger snapshot does not postpone compaction further: repairing an entry rewrites all the log behind it in one batch.
+const POSTPONED_BYTES_MAX: u64 = 1 << 30;
+/// A member that was sent a snapshot may lag by this many times its size before another snapshot is cheaper than the log.
+const CATCH_UP_FACTOR: u64 = 4;
+/// After a failed snapshot for a follower, the next waits this many times as long as the attempt took.
+const BACKOFF_FACTOR: u32 = 4;
 
 /// What a compaction leaves of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,20 +48,31 @@ pub(super) struct Snapshots {
     files_created: u64,
     /// Applied since the last compaction began.
     applied_bytes: u64,
+    /// The log keeps too many segments, and is compacted after the next batch is applied at the latest.
+    overdue: bool,
+    /// No snapshot is written for a follower before this time.
+    backoff_until: Instant,
+    /// Members that were sent a snapshot and may not have caught up since, with its size.
+    pub(super) receivers: BTreeMap<ReplicaId, u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Saving {
     name: FileName,
     retention: Retention,
-    /// The core waits for it, to send it.
-    requested: bool,
+    /// Since when the core waits for it, to send it.
+    requested: Option<Instant>,
 }
 
 impl Snapshots {
     pub(super) fn new_name(&mut self, group: GroupId, origin: Origin) -> FileName {
         self.files_created += 1;
         FileName { group, boot: origin.1, serial: self.files_created }
+    }
+
+    /// The applied bytes between two compactions.
+    fn threshold(&self, config: &Config) -> u64 {
+        config.compact_after_bytes.max(self.checkpoint.map_or(0, |file| file.bytes.min(POSTPONED_BYTES_MAX)))
     }
 
     /// The file of a snapshot that is being sent, if it is still there.
@@ -66,9 +84,20 @@ impl Snapshots {
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
-    /// The retention of the settings.
-    pub fn retention(&self) -> Retention {
-        Retention { entries: 0, keep_bytes: self.config.retain_bytes, most_bytes: u64::MAX }
+    /// The retention of the settings, raised for members that are catching up after a snapshot.
+    pub fn retention(&mut self, id: GroupId) -> Retention {
+        let mut keep_bytes = self.config.retain_bytes;
+        if let (Some(group), Some(own)) = (self.groups.get_mut(&id), self.node.replica(id)) {
+            let receivers = &mut group.snapshots.receivers;
+            receivers.retain(|&member, _| {
+                own.followers().any(|(id, _)| id == member) && !own.has_caught_up(member)
+            });
+            keep_bytes = receivers
+                .values()
+                .map(|bytes| bytes.saturating_mul(CATCH_UP_FACTOR))
+                .fold(keep_bytes, u64::max);
+        }
+        Retention { entries: 0, keep_bytes, most_bytes: u64::MAX }
     }
 
     /// Compacts the log, after writing a checkpoint if the machine needs one.
@@ -96,17 +125,31 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Compacts without keeping entries for lagging followers.
     pub(super) fn compact_all(&mut self, id: GroupId) {
-        self.compact(id, Retention { keep_bytes: 0, ..self.retention() });
+        self.compact(id, Retention { entries: 0, keep_bytes: 0, most_bytes: u64::MAX });
     }
 
     /// Compacts the log when enough has been applied.
     pub(super) fn count_applied(&mut self, id: GroupId, bytes: u64) {
         let snapshots = &mut known(&mut self.groups, id).snapshots;
         snapshots.applied_bytes += bytes;
-        let threshold =
-            self.config.compact_after_bytes.max(snapshots.checkpoint.map_or(0, |file| file.bytes));
-        if snapshots.applied_bytes >= threshold && snapshots.saving.is_none() {
-            self.compact(id, self.retention());
+        if mem::take(&mut snapshots.overdue) {
+            self.compact_all(id);
+        } else if snapshots.applied_bytes >= snapshots.threshold(&self.config) && snapshots.saving.is_none() {
+            let retention = self.retention(id);
+            self.compact(id, retention);
+        }
+    }
+
+    /// Compacts a group whose oldest entry keeps far more segments than its own log would fill. Other groups' writes, or
+    /// restarts, would otherwise let the files grow without bound.
+    pub(super) fn release_segments(&mut self, id: GroupId, segments: u32) {
+        let kept = self.retention(id).keep_bytes;
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let expected = group.snapshots.threshold(&self.config).saturating_add(kept);
+        if u64::from(segments) / 2 > expected.div_ceil(self.config.segment_bytes) {
+            // After a restart, the entries may not be applied yet.
+            group.snapshots.overdue = self.log.last(id) != Some(group.applied);
+            self.compact_all(id);
         }
     }
 
@@ -122,7 +165,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let can_begin = group.snapshots.saving.is_none() && group.applied.index > Index::ZERO;
         let Some(machine) = group.machine.as_ref().filter(|_| can_begin) else { return };
         let name = group.snapshots.new_name(id, self.effects.origin);
-        group.snapshots.saving = Some(Saving { name, retention, requested: false });
+        group.snapshots.saving = Some(Saving { name, retention, requested: None });
         if machine.durable_index().is_none() {
             group.snapshots.applied_bytes = 0;
         }
@@ -154,7 +197,11 @@ impl<M: StateMachine, T> Engine<M, T> {
             let index = if mutant!(M216) { group.applied.index } else { file.position.index };
             self.allow_purge(id, index, retention);
         }
-        if requested {
+        if let Some(since) = requested {
+            if file.is_none() {
+                known(&mut self.groups, id).snapshots.backoff_until =
+                    now.monotonic + now.monotonic.since(since) * BACKOFF_FACTOR;
+            }
             self.offer(now, id, file);
         }
         self.collect_garbage(id);
@@ -167,10 +214,14 @@ impl<M: StateMachine, T> Engine<M, T> {
             file.position.index >= at_least && group.snapshots.unreadable != Some(file.name)
         };
         let checkpoint = group.snapshots.checkpoint.filter(is_usable);
-        if checkpoint.is_none() && group.applied.index >= at_least {
-            self.save(id, self.retention());
+        if checkpoint.is_none()
+            && group.applied.index >= at_least
+            && now.monotonic >= group.snapshots.backoff_until
+        {
+            let retention = self.retention(id);
+            self.save(id, retention);
             if let Some(saving) = &mut known(&mut self.groups, id).snapshots.saving {
-                saving.requested = true;
+                saving.requested = Some(now.monotonic);
                 return;
             }
         }
@@ -195,7 +246,8 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.effects.warn(id, format!("cannot read {}: {error}; taking a new snapshot", file.path()));
         if snapshots.checkpoint == Some(file) && !mutant!(M237) {
             snapshots.unreadable = Some(file.name);
-            self.compact(id, self.retention());
+            let retention = self.retention(id);
+            self.compact(id, retention);
         }
         self.collect_garbage(id);
     }

@@ -1,4 +1,4 @@
-//! Membership changes, and adding a voter by way of a learner.
+//! Membership changes, adding a voter by way of a learner, and leadership transfers.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -19,6 +19,8 @@ pub(super) struct Changes<T> {
     /// One that is at or below the applied index waits for the end of its joint configuration.
     pub(super) appended: Vec<Appended<T>>,
     promotions: Vec<Promotion<T>>,
+    /// The transfer under way, and behind it for a moment one that the core is about to refuse.
+    transfers: Vec<T>,
     /// A `Step::Promote` is outstanding.
     scheduled: bool,
 }
@@ -55,7 +57,7 @@ impl<T> Promotion<T> {
 
 impl<T> Default for Changes<T> {
     fn default() -> Self {
-        Self { appended: Vec::new(), promotions: Vec::new(), scheduled: false }
+        Self { appended: Vec::new(), promotions: Vec::new(), transfers: Vec::new(), scheduled: false }
     }
 }
 
@@ -90,9 +92,10 @@ impl<T> Changes<T> {
         self.promotions[place].was_member = true;
     }
 
-    pub(super) fn abandon_promotions<M: StateMachine>(&mut self, effects: &mut Effects<M, T>) {
-        for promotion in self.promotions.drain(..) {
-            effects.reconfigured(promotion.tag, Err(RequestError::Unknown));
+    /// Ends the requests that have no log entry of their own.
+    pub(super) fn abandon<M: StateMachine>(&mut self, effects: &mut Effects<M, T>) {
+        for tag in self.promotions.drain(..).map(|promotion| promotion.tag).chain(self.transfers.drain(..)) {
+            effects.reconfigured(tag, Err(RequestError::Unknown));
         }
     }
 }
@@ -112,6 +115,23 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
         self.staged = Staged::Change(tag);
         Some(NodeInput::Group { group: id, input: Input::Reconfigure { change, payload: STAGED } })
+    }
+
+    /// The input that transfers leadership.
+    pub fn transfer(&mut self, id: GroupId, to: Option<ReplicaId>, tag: T) -> Option<NodeInput> {
+        if self.group(id).is_none() {
+            self.effects.reconfigured(tag, Err(RequestError::Unavailable));
+            return None;
+        }
+        known(&mut self.groups, id).changes.transfers.push(tag);
+        Some(NodeInput::Group { group: id, input: Input::TransferLeadership(to) })
+    }
+
+    /// Ends the newest transfer. One that the core began by itself has no request.
+    pub(super) fn transfer_ended(&mut self, id: GroupId, result: Result<(), RequestError>) {
+        if let Some(tag) = known(&mut self.groups, id).changes.transfers.pop() {
+            self.effects.reconfigured(tag, result);
+        }
     }
 
     /// Adds a learner, and promotes it when it has caught up.

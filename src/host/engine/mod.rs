@@ -33,7 +33,9 @@ pub use self::{
     group::Group,
     recovery::{Recovered, log_id, open},
 };
-use super::{Action, Completion, Config, Event, LogTask, ReplicaError, SnapshotTask, StateMachine, Task};
+use super::{
+    Action, Completion, Config, Event, LogTask, ReplicaError, RequestError, SnapshotTask, StateMachine, Task,
+};
 pub use super::{
     envelope::{Content, Envelope},
     storage::{
@@ -44,8 +46,8 @@ pub use super::{
 use crate::{
     multiraft::{GroupMessage, Node, NodeInput, NodeOutput},
     raft::{
-        Body, GroupId, Index, Input, Instant, Now, Output, PayloadId, PeerId, Position, WriteFault,
-        WriteToken,
+        Body, GroupId, Index, Input, Instant, Now, Output, PayloadId, PeerId, Position, TransferOutcome,
+        WriteFault, WriteToken,
     },
     storage::wal::{LogIndex, Payload},
 };
@@ -203,7 +205,10 @@ impl<M: StateMachine, T> Engine<M, T> {
             return;
         }
         match *completion.outcome {
-            Outcome::Log(LogOutcome::Written(receipt)) => self.written(&receipt),
+            Outcome::Log(LogOutcome::Written(receipt, pinned)) => {
+                self.written(&receipt);
+                pinned.into_iter().for_each(|(id, segments)| self.release_segments(id, segments));
+            }
             Outcome::Log(LogOutcome::NotWritten(writes, error)) => self.not_written(now, writes, &error),
             Outcome::Log(LogOutcome::Read(id, ReadPurpose::Apply, entries)) => self.fetched(id, entries),
             Outcome::Log(LogOutcome::Read(id, ReadPurpose::Send(peer), entries)) => {
@@ -265,8 +270,11 @@ impl<M: StateMachine, T> Engine<M, T> {
                 self.effects.event(Event::Members(id, members));
             }
             Output::Faulted(fault) => self.fail(id, ReplicaError::Write(fault)),
-            // A transfer that succeeds shows as a change of role.
-            Output::TransferRefused(_) | Output::TransferEnded(_) => {}
+            Output::TransferRefused(reason) => self.transfer_ended(id, Err(self.error_of(id, reason))),
+            Output::TransferEnded(TransferOutcome::SteppedDown) => self.transfer_ended(id, Ok(())),
+            Output::TransferEnded(TransferOutcome::TimedOut) => {
+                self.transfer_ended(id, Err(RequestError::Unknown))
+            }
             Output::Send(_) => unreachable!("multiraft routes messages to peers"),
         }
     }

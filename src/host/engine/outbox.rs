@@ -12,7 +12,7 @@ use crate::{
     host::StateMachine,
     limits::INFLIGHT_MESSAGES_MAX,
     multiraft::GroupMessage,
-    raft::{Body, GroupId, Index, Input, Now, PeerId},
+    raft::{Body, Delegate, GroupId, Index, Input, Message, Now, PeerId, ReplicaId},
     storage::wal::{DiskError, Entry, GatherError, Payload, ReadError},
 };
 
@@ -21,6 +21,9 @@ const OUTBOX_MESSAGES_MAX: usize = 2 * INFLIGHT_MESSAGES_MAX;
 
 impl<M: StateMachine, T> Engine<M, T> {
     pub(super) fn send(&mut self, now: Now, peer: PeerId, message: Box<GroupMessage>) {
+        if let Some((receiver, bytes)) = snapshot_transfer(&message.message) {
+            known(&mut self.groups, message.group).snapshots.receivers.insert(receiver, bytes);
+        }
         if payload_index(&message).is_none() {
             return self.effects.send(peer, Content::Message(message, Payload::None));
         }
@@ -105,6 +108,18 @@ fn payload_index(message: &GroupMessage) -> Option<Index> {
     match &message.message.body {
         Body::Append(append) if !append.entries.is_empty() => Some(append.entries.first),
         Body::SnapshotChunk(chunk) => Some(chunk.snapshot.meta.position.index),
+        _ => None,
+    }
+}
+
+/// The receiver and the size of the snapshot that a message sends, or has a follower send.
+fn snapshot_transfer(message: &Message) -> Option<(ReplicaId, u64)> {
+    match &message.body {
+        Body::SnapshotChunk(chunk) => Some((message.to, chunk.snapshot.bytes)),
+        Body::Delegate(delegate) => match &**delegate {
+            Delegate::Send { to, chunk } => Some((*to, chunk.snapshot.bytes)),
+            Delegate::Prepare { .. } | Delegate::Ready(_) => None,
+        },
         _ => None,
     }
 }

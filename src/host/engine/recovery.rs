@@ -56,6 +56,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
     };
     let (mut writer, mut log) = WalWriter::open(log, options).map_err(StartError::Log)?;
     check_owner(log.log_id, cluster, peer)?;
+    groups.iter().try_for_each(|group| check_replica(group, &log))?;
     let files = list_snapshots(&mut snapshots).map_err(StartError::Disk)?;
     // A replica that begins anew under its old id would break its promises, so any trace of an earlier life forbids it.
     let is_new = |group: &GroupConfig<M>| {
@@ -104,6 +105,24 @@ fn check_owner(log: LogId, cluster: ClusterId, peer: PeerId) -> Result<(), Start
     }
 }
 
+/// Refuses settings that would make a known member forget what it has stored.
+fn check_replica<M>(group: &GroupConfig<M>, log: &Recovery) -> Result<(), StartError> {
+    let mut stored = log.groups.get(&group.group).into_iter().flat_map(configurations);
+    match stored.find(|members| members.is_member(group.replica)) {
+        Some(_) if group.danger_discard => Err(StartError::Config(
+            "danger_discard needs a new replica id, and must be set for one start only",
+        )),
+        Some(members) if members.is_witness(group.replica) != group.machine.is_none() => {
+            Err(StartError::Config("a witness cannot become a full replica, nor a full replica a witness"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn configurations(log: &RecoveredGroup) -> impl Iterator<Item = &Configuration> {
+    [&log.start.configuration].into_iter().chain(log.configurations.iter().map(|entry| &entry.configuration))
+}
+
 fn list_snapshots(disk: &mut impl AppendDisk) -> Result<BTreeMap<GroupId, Vec<FileName>>, DiskError> {
     // A process that was killed right after a rename leaves a name that a power failure could still take back.
     if !mutant!(M241) {
@@ -144,9 +163,7 @@ impl<M: StateMachine, T, D: AppendDisk> Recovered<M, T, D> {
         let lacking = lacking.filter(|_| !mutant!(M242)).unwrap_or_default();
         let own = Replica::recover_lacking(settings, restored, lacking, now)
             .map_err(|error| damage.clone().unwrap_or(ReplicaError::Inconsistent(error)))?;
-        let later = found.configurations.iter().map(|entry| &entry.configuration);
-        let members: Vec<_> =
-            [&found.start.configuration].into_iter().chain(later).flat_map(Configuration::members).collect();
+        let members: Vec<_> = configurations(found).flat_map(Configuration::members).collect();
         if let Some(index) = own.lacking().next().filter(|_| members.iter().all(|member| *member == replica))
         {
             return Err(ReplicaError::LastCopyDamaged(index));

@@ -171,11 +171,12 @@ impl<M: StateMachine, T> Engine<M, T> {
         RequestError::NotLeader(self.node.replica(id).and_then(|replica| replica.role().leader))
     }
 
-    fn error_of(&self, id: GroupId, reason: Refusal) -> RequestError {
+    pub(super) fn error_of(&self, id: GroupId, reason: Refusal) -> RequestError {
         match reason {
             Refusal::NotLeader(leader) => RequestError::NotLeader(leader),
             Refusal::LeadershipLost => self.not_leader(id),
-            Refusal::Busy(_) | Refusal::NoSuccessor => RequestError::Busy,
+            Refusal::Busy(_) => RequestError::Busy,
+            Refusal::NoSuccessor => RequestError::NoSuccessor,
             Refusal::Malformed => RequestError::TooLarge,
             Refusal::Reconfiguration(refusal) => RequestError::Membership(refusal),
             Refusal::Faulted => RequestError::Unavailable,
@@ -221,7 +222,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let appended = proposals.iter().chain(&group.changes.appended);
         let next = reads.map(|read| read.deadline).chain(appended.map(|request| request.deadline)).min();
         if failed {
-            group.changes.abandon_promotions(&mut self.effects);
+            group.changes.abandon(&mut self.effects);
         }
         if let Some(next) = next.filter(|_| !mutant!(M233)) {
             self.set_timer(id, next.max(now.monotonic + self.config.request_timeout / SCANS_PER_TIMEOUT));

@@ -6,8 +6,8 @@ use super::{Completion, Origin, Outcome};
 use crate::{
     raft::{GroupId, PeerId, WriteFault},
     storage::wal::{
-        Disk, Entry, GroupWrite, LogId, LogReader, ReadDisk, ReadError, ReadPlan, WalWriter, WriteError,
-        WriteReceipt,
+        Disk, Entry, GroupWrite, LogId, LogReader, ReadDisk, ReadError, ReadPlan, SegmentNumber, WalWriter,
+        WriteError, WriteReceipt,
     },
 };
 
@@ -41,8 +41,8 @@ pub enum ReadPurpose {
 /// The result of a [`LogJob`].
 #[derive(Clone, Debug)]
 pub enum LogOutcome {
-    /// The batch is durable.
-    Written(WriteReceipt),
+    /// The batch is durable. The first one in a segment also tells how many older segments each group keeps.
+    Written(WriteReceipt, Vec<(GroupId, u32)>),
     /// The batch is not known to be durable, and comes back.
     NotWritten(Vec<GroupWrite>, WriteError),
     /// Entries were read.
@@ -57,11 +57,13 @@ pub struct LogStore<D> {
     origin: Origin,
     /// Later batches build on a refused one, so none of them may be written.
     fault: Option<WriteFault>,
+    /// The segment of the last batch.
+    reported: Option<SegmentNumber>,
 }
 
 impl<D: Disk> LogStore<D> {
     pub(in crate::host) fn new(writer: WalWriter<D>, origin: Origin) -> Self {
-        Self { writer, origin, fault: None }
+        Self { writer, origin, fault: None, reported: None }
     }
 
     /// Runs a task, waiting for the disk.
@@ -82,7 +84,15 @@ impl<D: Disk> LogStore<D> {
             return LogOutcome::NotWritten(writes, WriteError::Fault(fault));
         }
         match self.writer.write(&writes) {
-            Ok(receipt) => LogOutcome::Written(receipt),
+            Ok(receipt) => {
+                let (newest, _) = self.writer.tail();
+                let is_new = self.reported.replace(newest) != Some(newest);
+                let pinned = if is_new { self.writer.segments_pinned() } else { Vec::new() };
+                LogOutcome::Written(
+                    receipt,
+                    pinned.iter().map(|it| (it.group, newest.0 - it.segment.0)).collect(),
+                )
+            }
             Err(error) => {
                 self.fault = (error != WriteError::Full).then(|| error.as_fault());
                 LogOutcome::NotWritten(writes, error)

@@ -13,7 +13,7 @@ use super::{
     Completion, FileName, FileWriter, Origin, Outcome, SnapshotFile, SnapshotReader, SnapshotWriter,
 };
 use crate::{
-    host::{ClusterId, StateMachine},
+    host::{ClusterId, SnapshotError, StateMachine},
     raft::{BuiltSnapshot, GroupId, PeerId},
     storage::disk::{AppendDisk, DiskError},
 };
@@ -90,10 +90,9 @@ impl<D: AppendDisk> SnapshotStore<D> {
     pub fn run<M: StateMachine>(&mut self, task: SnapshotTask<M>) -> Completion<M> {
         self.origin.expect(task.origin);
         let outcome = match *task.job {
-            SnapshotJob::Save(writer, view) => {
-                let saved = SnapshotWriter::save(&mut self.disk, writer, self.cluster, view);
-                SnapshotOutcome::Saved(saved.map_err(|error| error.to_string()))
-            }
+            SnapshotJob::Save(writer, view) => SnapshotOutcome::Saved(guarded(|| {
+                SnapshotWriter::save(&mut self.disk, writer, self.cluster, view)
+            })),
             SnapshotJob::ReadChunk(file, range, peer) => {
                 SnapshotOutcome::ChunkRead(file, peer, file.read_range(&self.disk, range))
             }
@@ -101,8 +100,8 @@ impl<D: AppendDisk> SnapshotStore<D> {
                 SnapshotOutcome::ChunksStored(writer.file.name, self.store(writer, &chunks, whole))
             }
             SnapshotJob::Restore(file, mut machine) => {
-                let restored = SnapshotReader::restore(&self.disk, file, &mut machine);
-                SnapshotOutcome::Restored(restored.map(|()| machine).map_err(|error| error.to_string()))
+                let restored = guarded(|| SnapshotReader::restore(&self.disk, file, &mut machine));
+                SnapshotOutcome::Restored(restored.map(|()| machine))
             }
             SnapshotJob::Remove(name) => SnapshotOutcome::Removed(name, self.remove(name)),
         };
@@ -126,4 +125,16 @@ impl<D: AppendDisk> SnapshotStore<D> {
         self.disk.remove(&name.partial())?;
         self.disk.remove(&name.complete())
     }
+}
+
+/// Runs the application's code. A panic would only end a worker thread and leave the host waiting, so it becomes an error.
+fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
+    #[cfg(feature = "std")]
+    let work = || {
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+            Err(format!("the state machine panicked: {}", text.unwrap_or("no message")).into())
+        })
+    };
+    work().map_err(|error| error.to_string())
 }

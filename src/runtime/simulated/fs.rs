@@ -79,6 +79,10 @@ impl File {
             Ok(false) => Err(TryLockError::WouldBlock),
             Err(error) => Err(TryLockError::Error(error)),
         }
+
+        pub(crate) fn unlock(&self) -> io::Result<()> {
+            Ok(())
+        }
     }
 }
 

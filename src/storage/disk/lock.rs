@@ -14,7 +14,7 @@ pub(crate) const LOCK_FILE: &str = "LOCK";
 /// Holds a data directory for this process until dropped, or until the process ends however it may.
 #[derive(Debug)]
 pub struct DataDirLock {
-    _file: File,
+    file: File,
     path: PathBuf,
 }
 
@@ -81,12 +81,19 @@ impl DataDirLock {
             writeln!(file, "{}", std::process::id())
         };
         note(&mut file).map_err(io_error)?;
-        Ok(Self { _file: file, path: directory.to_owned() })
+        Ok(Self { file, path: directory.to_owned() })
     }
 
     /// The directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.path
+    }
+}
+
+impl Drop for DataDirLock {
+    fn drop(&mut self) {
+        // Closing would not release the lock while a forked child still has the descriptor.
+        let _closed_anyway = self.file.unlock();
     }
 }
