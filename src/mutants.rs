@@ -636,6 +636,10 @@ mutants! {
         "a flipped bit in an entry";
     M243 Host Durability "a state that is behind the log is taken for current",
         "a lost checkpoint";
+    M244 Raft Liveness "a late report of a stored chunk takes back a later one",
+        "reports that overtake each other while nobody leads";
+    M245 Raft Liveness "entries that cannot be read restart a snapshot transfer",
+        "slow reads of entries that are purged meanwhile";
 }
 
 #[cfg(test)]

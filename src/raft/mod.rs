@@ -4,8 +4,11 @@
 //! thread inside, and the core never sees a payload byte: it works on the log's metadata.
 //! Everything about ordering and durability is decided here.
 //!
+//! This is the low-level interface, for programs with a log or a wire format of their own. **Others start at
+//! [`host`](crate::host)**, which follows all rules of this page.
+//!
 //! ```
-#![doc = include_str!("../../examples/counter.rs")]
+#![doc = include_str!("../../examples/embed.rs")]
 //! ```
 //!
 //! # The contract
@@ -27,16 +30,8 @@
 //!    [`Input::Applied`].
 //! 6. Go to 2.
 //!
-//! The program above has all of it but [`Input::Applied`], which only snapshots need. [`GroupLog`] keeps its log, on an
-//! `OsDisk` (feature `disk`) in files. More is in the repository's `examples`:
-//!
-//! | example | shows |
-//! |---|---|
-//! | `counter.rs` | the program above |
-//! | `embed.rs` | the same on the core alone: the log is a map of its own |
-//! | `embed_members.rs` | snapshots, a log that is forgotten, new members, linearizable reads |
-//! | `custom_state_machine.rs` | threads, channels, clients that wait for answers, a restart from the disk |
-//! | `idle_groups.rs` | ten thousand groups on three nodes ([`multiraft`](crate::multiraft)) |
+//! The program above keeps its log in a map. [`GroupLog`] keeps one on a disk, with the feature `disk` in files.
+//! `examples/idle_groups.rs` runs ten thousand groups on three nodes ([`multiraft`](crate::multiraft)).
 //!
 //! [`GroupLog`]: crate::storage::wal::GroupLog
 //!
@@ -57,13 +52,15 @@
 //! | an [`Append`] leaves | send the payloads of its range along, read from the log; where they are gone, [`Input::GatherFailed`] | the core never sees them |
 //! | an input had a [`PayloadId`] | keep its bytes until the outputs are drained, and those that an output names until that output is done | nothing refers to them later |
 //! | [`WritePlan::install`] is there | flush the snapshot that arrived, then the log's write, then replace the state machine's state by it, durably; only then `Persisted` | the log no longer holds what the old state lacks |
+//! | a snapshot was installed | serve the reads that wait for its index, and end the proposals up to it with an unknown outcome | no [`Output::Commit`] names its entries |
+//! | a replica restarts | set [`Restored::applied`] to the state machine's own position (`GroupLog::open_at`) | or a state behind the purged log goes unnoticed |
 //! | a crash came between the two | install it again at the start, before `recover` | else there is [`RecoverError::StateBehindLog`] |
 //! | [`Output::Purge`] | cut the log off there, and keep its [`SnapshotMeta`] | it is [`Restored::start`] at the next start |
 //! | the state is durable up to an entry | [`Input::Compact`] | or the log grows for ever |
 //! | a snapshot is built | let its bytes depend on nothing but the state at its index, or check the whole when it has arrived and say [`Input::SnapshotDamaged`] | another replica may go on where its sender stopped |
 //! | a snapshot was built | keep it until the next one is; for a part that cannot be read, [`Input::GatherFailed`] with the snapshot's index | the leader asks for parts by its name, for itself or for others |
 //! | the disk has lost the bytes of some entries, and nothing else | [`Replica::recover_lacking`]; write entries that are in the log already in the place of those, if they have their checksums | others have them |
-//! | a proposal was appended | when [`Output::Commit`] reaches its last entry, compare that entry's term | another leader may have put something else there; nobody says so |
+//! | a proposal was appended | when [`Output::Commit`] reaches its last entry, compare that entry's term (`GroupLog::term_at`) | another leader may have put something else there; nobody says so |
 //! | storage has written when it returns | [`Replica::written`], while outputs are still drained | it costs less than an input |
 //! | a connection closes | [`Input::Unreachable`] | a dead leader is replaced before its time-out |
 //!

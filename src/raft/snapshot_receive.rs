@@ -107,7 +107,7 @@ impl Replica {
         };
         let Some(incoming) = self.snapshots.incoming.as_mut().filter(known) else { return };
         // Reports may overtake each other.
-        incoming.stored = incoming.stored.max(next_offset);
+        incoming.stored = if mutant!(M244) { next_offset } else { incoming.stored.max(next_offset) };
         let stored = incoming.stored;
         if stored < incoming.snapshot.bytes {
             self.tell_progress(position, stored);

@@ -93,6 +93,8 @@ pub(crate) struct Cluster {
     pub(crate) events: Vec<(u64, Event)>,
     pub(crate) log_tasks: usize,
     pub(crate) last_packet: Option<(u64, Vec<u8>)>,
+    /// The state of a generator that alters some packets under a valid checksum.
+    pub(crate) forger: Option<u64>,
     tags: u64,
 }
 
@@ -113,6 +115,7 @@ impl Cluster {
             events: Vec::new(),
             log_tasks: 0,
             last_packet: None,
+            forger: None,
             tags: 0,
         };
         for id in 1..=size {
@@ -165,6 +168,9 @@ impl Cluster {
                     assert!(packet.len() <= PACKET_BYTES_MAX);
                     let passes = !self.isolated.contains(&id) && !self.isolated.contains(&to.0);
                     if let Some(other) = self.processes.get_mut(&to.0).filter(|_| passes) {
+                        if let Some(forged) = self.forger.as_mut().and_then(|state| forge(state, &packet)) {
+                            _ = other.member.receive(forged);
+                        }
                         assert_eq!(other.member.receive(packet.clone()), Ok(ReplicaId(id)));
                     }
                     self.last_packet = Some((to.0, packet));
@@ -272,6 +278,14 @@ impl Cluster {
     pub(crate) fn saw(&self, id: u64, wanted: impl Fn(&Event) -> bool) -> bool {
         self.events.iter().any(|(at, event)| *at == id && wanted(event))
     }
+}
+
+fn forge(state: &mut u64, packet: &[u8]) -> Option<Vec<u8>> {
+    *state = xxhash_rust::xxh3::xxh3_64(&state.to_le_bytes());
+    let [chance, at, bit, ..] = state.to_le_bytes();
+    let mut body = packet[4..].to_vec();
+    body[usize::from(at) % (packet.len() - 4)] ^= 1 << (bit % 8);
+    (chance < 64).then(|| [&crc32fast::hash(&body).to_le_bytes()[..], &body].concat())
 }
 
 /// Flips a bit in every stored copy of `pattern`.

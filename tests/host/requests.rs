@@ -242,3 +242,26 @@ fn a_machine_whose_storage_fails_stops_its_replica() {
     assert_eq!(cluster.ask(1, |member, tag| member.propose("fail", tag)), Err(RequestError::Unknown));
     assert_eq!(cluster.process(1).failure, Some(ReplicaError::Apply("no space".into())));
 }
+
+#[test]
+fn altered_packets_with_valid_checksums_cause_no_panic_and_every_request_ends() {
+    let mut config = config();
+    (config.compact_after_bytes, config.limits.snapshot_chunk_bytes) = (100, 16);
+    config.request_timeout = Duration::from_secs(1);
+    let mut installs = 0;
+    for seed in 0..200 {
+        let mut cluster = Cluster::with(3, config.clone(), &Journal::default());
+        cluster.leader();
+        cluster.forger = Some(seed);
+        for round in 0..12 {
+            cluster.isolated = [round / 3].into();
+            for id in 1..=3 {
+                _ = cluster.ask(id, |member, tag| member.propose("command", tag));
+                _ = cluster.ask(id, |member, tag| member.read((), tag));
+            }
+        }
+        installs +=
+            cluster.events.iter().filter(|(_, event)| matches!(event, Event::SnapshotInstalled(..))).count();
+    }
+    assert!(installs > 20, "{installs}");
+}
