@@ -4,9 +4,13 @@
 //! within a run.
 
 mod allocations;
+#[cfg(feature = "full")]
 mod cluster;
 mod core;
+mod embed;
+#[cfg(feature = "full")]
 mod log;
+#[cfg(feature = "full")]
 mod scale;
 
 use clap::{Parser, Subcommand, ValueEnum};
@@ -22,17 +26,25 @@ struct Arguments {
 enum Suite {
     /// The consensus engines alone: replicas in one thread, messages delivered at once, logs in memory
     Core(core::Options),
+    /// The host layer, beside a plain loop over the low-level API and openraft
+    Embed(embed::Options),
     /// The write-ahead log, beside writing and flushing alone
+    #[cfg(feature = "full")]
     Log(log::Options),
     /// Three running processes, beside three of etcd where that is installed
+    #[cfg(feature = "full")]
     Cluster(cluster::Options),
     /// How long nobody acknowledges a write after a leader was killed, there as well
+    #[cfg(feature = "full")]
     Failover(cluster::failover::Options),
     /// A graph imported, searched and exported, beside an earlier version of the program
+    #[cfg(feature = "full")]
     Release(cluster::release::Options),
     #[command(hide = true)]
+    #[cfg(feature = "full")]
     FloorNode(cluster::FloorNode),
     /// How the cost of an entry grows with replicas, groups and state
+    #[cfg(feature = "full")]
     Scale(scale::Options),
 }
 
@@ -47,11 +59,18 @@ enum Format {
 fn main() -> anyhow::Result<()> {
     match Arguments::parse().suite {
         Suite::Core(options) => core::run(&options),
+        Suite::Embed(options) => embed::run(&options),
+        #[cfg(feature = "full")]
         Suite::Log(options) => log::run(&options),
+        #[cfg(feature = "full")]
         Suite::Cluster(options) => cluster::run(&options),
+        #[cfg(feature = "full")]
         Suite::Failover(options) => cluster::failover::run(&options),
+        #[cfg(feature = "full")]
         Suite::Release(options) => cluster::release::run(&options),
+        #[cfg(feature = "full")]
         Suite::FloorNode(node) => cluster::run_floor_node(&node),
+        #[cfg(feature = "full")]
         Suite::Scale(options) => scale::run(&options),
     }
 }

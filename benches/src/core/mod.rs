@@ -7,9 +7,11 @@
 mod floor;
 mod instructions;
 mod kotoba;
+#[cfg(feature = "full")]
 mod omnipaxos;
 mod openraft;
 mod payloads;
+#[cfg(feature = "full")]
 mod raft_rs;
 
 use std::time::{Duration, Instant};
@@ -19,7 +21,8 @@ use serde::Serialize;
 
 use crate::{Format, allocations};
 pub(crate) use kotoba::Kotoba;
-pub(crate) use payloads::Payloads;
+pub(crate) use openraft::OpenRaft;
+pub(crate) use payloads::{Payloads, look};
 
 /// Entries that a log keeps before it forgets its beginning.
 const KEPT_MAX: u64 = 1 << 16;
@@ -61,8 +64,10 @@ enum Peer {
     /// Nothing but payloads that are handed from one log to the others.
     Floor,
     Kotoba,
+    #[cfg(feature = "full")]
     Omnipaxos,
     Openraft,
+    #[cfg(feature = "full")]
     RaftRs,
 }
 
@@ -76,14 +81,14 @@ pub(crate) trait Group {
 }
 
 impl Peer {
-    const ALL: [Self; 5] = [Self::Floor, Self::Kotoba, Self::Omnipaxos, Self::Openraft, Self::RaftRs];
-
     fn group(self, nodes: u64, depth: usize) -> Box<dyn Group> {
         match self {
             Self::Floor => Box::new(floor::Floor::new(nodes)),
-            Self::Kotoba => Box::new(kotoba::Kotoba::new(nodes)),
+            Self::Kotoba => Box::new(Kotoba::new(nodes)),
+            #[cfg(feature = "full")]
             Self::Omnipaxos => Box::new(omnipaxos::Paxos::new(nodes, depth)),
-            Self::Openraft => Box::new(openraft::OpenRaft::new(nodes, depth)),
+            Self::Openraft => Box::new(OpenRaft::new(nodes, depth)),
+            #[cfg(feature = "full")]
             Self::RaftRs => Box::new(raft_rs::RaftRs::new(nodes)),
         }
     }
@@ -105,7 +110,7 @@ struct Row {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let peers = if options.peer.is_empty() { Peer::ALL.to_vec() } else { options.peer.clone() };
+    let peers = if options.peer.is_empty() { Peer::value_variants().to_vec() } else { options.peer.clone() };
     for &nodes in &options.nodes {
         for &payload in &options.payload {
             if matches!(options.output, Format::Table) && options.batches.is_none() {

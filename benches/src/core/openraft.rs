@@ -40,14 +40,14 @@ type Answer<T> = Result<T, StorageError<u64>>;
 /// Longer than anything here takes.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-pub(super) struct OpenRaft {
+pub(crate) struct OpenRaft {
     runtime: Runtime,
     nodes: Arc<OnceLock<Vec<Node>>>,
     sums: Vec<Arc<AtomicU64>>,
 }
 
 impl OpenRaft {
-    pub(super) fn new(nodes: u64, depth: usize) -> Self {
+    pub(crate) fn new(nodes: u64, depth: usize) -> Self {
         let config = Config {
             // Replicas sleep while others are measured: that is no reason for an election.
             enable_tick: false,

@@ -29,7 +29,7 @@ impl Payloads {
     }
 
     /// How many.
-    pub(super) fn len(&self) -> u32 {
+    pub(crate) fn len(&self) -> u32 {
         self.last - self.first
     }
 
@@ -44,13 +44,13 @@ impl Payloads {
     }
 
     /// Each as a buffer of its own, that shares the bytes.
-    pub(super) fn each(&self) -> impl Iterator<Item = Bytes> {
+    pub(crate) fn each(&self) -> impl Iterator<Item = Bytes> {
         let place = |nth| self.start_of(nth) as usize;
         (self.first..self.last).map(move |nth| self.buffer.bytes.slice(place(nth)..place(nth + 1)))
     }
 
     /// What a state machine makes of them: it looks at each.
-    pub(super) fn sum(&self) -> u64 {
+    pub(crate) fn sum(&self) -> u64 {
         let mut start = self.start_of(self.first) as usize;
         let mut sum = 0;
         for &end in &self.buffer.ends[self.first as usize..self.last as usize] {
@@ -67,6 +67,6 @@ impl Payloads {
 }
 
 /// What a state machine makes of one payload.
-pub(super) fn look(payload: &[u8]) -> u64 {
+pub(crate) fn look(payload: &[u8]) -> u64 {
     payload.first().map_or(0, |&first| u64::from(first)) + payload.len() as u64
 }
