@@ -113,8 +113,13 @@ impl SnapshotFile {
         BuiltSnapshot { id: self.id, index: self.position.index, bytes: self.bytes }
     }
 
-    /// Reads and verifies the block that holds `offset`, and returns it from there on.
-    pub(super) fn read_from(&self, disk: &dyn ReadDisk, offset: u64) -> Result<Bytes, DiskError> {
+    /// Reads and verifies the block that holds `offset`. Returns the part of `buffer` that has it from there on.
+    pub(super) fn read_from(
+        &self,
+        disk: &dyn ReadDisk,
+        offset: u64,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Range<usize>, DiskError> {
         if offset >= self.bytes {
             return Err(DiskError::Failed("a read goes past the end of the snapshot".into()));
         }
@@ -123,31 +128,40 @@ impl SnapshotFile {
         let length = left.min(BLOCK_BYTES as u64) as usize;
         let before = if block == 0 { 0 } else { CHECKSUM_BYTES };
         let at = block * (BLOCK_BYTES + CHECKSUM_BYTES) as u64 - before as u64;
-        let mut buffer = alloc::vec![0; before + length + CHECKSUM_BYTES];
-        disk.read_at(&self.name.complete(), at, &mut buffer)?;
-        let mut buffer = Bytes::from(buffer);
+        // Only the first use allocates: the first block has one checksum less than the others.
+        let size = before + length + CHECKSUM_BYTES;
+        if buffer.len() < size {
+            *buffer = alloc::vec![0; size + CHECKSUM_BYTES];
+        }
+        disk.read_at(&self.name.complete(), at, &mut buffer[..size])?;
+        let mut buffer = &buffer[..size];
         let seed = if block == 0 { self.position.index.0 } else { buffer.get_u64_le() };
-        let data = buffer.split_to(length);
-        let checksum = xxh3_64_with_seed(&data, seed);
+        let (data, mut trailer) = buffer.split_at(length);
+        let checksum = xxh3_64_with_seed(data, seed);
         let is_last = left == length as u64;
-        if (checksum != buffer.get_u64_le() || is_last && checksum != self.id.0) && !mutant!(M221) {
+        if (checksum != trailer.get_u64_le() || is_last && checksum != self.id.0) && !mutant!(M221) {
             return Err(DiskError::Failed(format!("wrong checksum in the block at offset {at}")));
         }
-        Ok(data.slice((offset % BLOCK_BYTES as u64) as usize..))
+        Ok(before + (offset % BLOCK_BYTES as u64) as usize..before + length)
     }
 
     pub(super) fn read_range(&self, disk: &dyn ReadDisk, range: Range<u64>) -> Result<Bytes, DiskError> {
         let length = (range.end - range.start) as usize;
-        let mut out = Vec::with_capacity(length);
+        let (mut out, mut buffer) = (Vec::with_capacity(length), Vec::new());
         while out.len() < length {
-            let block = self.read_from(disk, range.start + out.len() as u64)?;
+            let block = self
+                .read_from(disk, range.start + out.len() as u64, &mut buffer)
+                .map(|part| &buffer[part])?;
             out.extend_from_slice(&block[..block.len().min(length - out.len())]);
         }
         Ok(out.into())
     }
 
     pub(in crate::host) fn verify(&self, disk: &dyn ReadDisk) -> Result<(), DiskError> {
-        (0..self.bytes).step_by(BLOCK_BYTES).try_for_each(|offset| self.read_from(disk, offset).map(drop))
+        let mut buffer = Vec::new();
+        (0..self.bytes)
+            .step_by(BLOCK_BYTES)
+            .try_for_each(|offset| self.read_from(disk, offset, &mut buffer).map(drop))
     }
 }
 

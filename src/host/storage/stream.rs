@@ -1,9 +1,7 @@
 //! The byte streams through which a state machine writes and reads snapshots.
 
 use alloc::{format, vec, vec::Vec};
-use core::fmt;
-
-use bytes::{Buf as _, Bytes};
+use core::{fmt, ops::Range};
 
 use super::{FileName, FileWriter, SnapshotFile};
 use crate::{
@@ -69,8 +67,9 @@ pub struct SnapshotReader<'a> {
     disk: &'a dyn ReadDisk,
     file: SnapshotFile,
     offset: u64,
-    /// The unread part of the current block.
-    block: Bytes,
+    /// The current block. A new buffer for each would leave holes in the heap between the restored values.
+    buffer: Vec<u8>,
+    unread: Range<usize>,
     /// The first error. It fails the restore even if the application ignores it.
     status: Result<(), DiskError>,
 }
@@ -81,7 +80,7 @@ impl<'a> SnapshotReader<'a> {
         file: SnapshotFile,
         machine: &mut impl StateMachine,
     ) -> Result<(), SnapshotError> {
-        let mut reader = Self { disk, file, offset: 0, block: Bytes::new(), status: Ok(()) };
+        let mut reader = Self { disk, file, offset: 0, buffer: Vec::new(), unread: 0..0, status: Ok(()) };
         match reader.array()? {
             [VERSION] => machine.restore(&mut reader)?,
             [other] => return Err(format!("it has version {other}; this library reads {VERSION}").into()),
@@ -111,11 +110,15 @@ impl<'a> SnapshotReader<'a> {
     /// If fewer are left, or the file is damaged.
     pub fn fill(&mut self, mut into: &mut [u8]) -> Result<(), DiskError> {
         while !into.is_empty() && self.status.is_ok() {
-            if self.block.is_empty() {
-                self.status = self.file.read_from(self.disk, self.offset).map(|block| self.block = block);
+            if self.unread.is_empty() {
+                self.status = self
+                    .file
+                    .read_from(self.disk, self.offset, &mut self.buffer)
+                    .map(|part| self.unread = part);
             }
-            let (head, rest) = into.split_at_mut(into.len().min(self.block.len()));
-            self.block.copy_to_slice(head);
+            let (head, rest) = into.split_at_mut(into.len().min(self.unread.len()));
+            head.copy_from_slice(&self.buffer[self.unread.start..][..head.len()]);
+            self.unread.start += head.len();
             self.offset += head.len() as u64;
             into = rest;
         }
