@@ -66,6 +66,7 @@ impl Workload for Tally {
 
 #[test]
 fn a_restore_that_keeps_the_old_state_is_found() {
-    let found = (0..100).find_map(|seed| run_seed::<ExactlyOnce<Embedded<Tally>>>(seed, Scale::Short).violation);
+    let found =
+        (0..100).find_map(|seed| run_seed::<ExactlyOnce<Embedded<Tally>>>(seed, Scale::Short).violation);
     assert_eq!(found.map(|violation| violation.check), Some(Check::StateMachineSafety));
 }
