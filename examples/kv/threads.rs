@@ -63,7 +63,7 @@ fn serve(options: Options) -> Result {
             for input in first.into_iter().chain(inputs.try_iter().take(QUEUE_MAX)) {
                 match input {
                     Input::Packet(packet) => {
-                        _ = member.receive(packet).inspect_err(|error| eprintln!("{error}"))
+                        _ = member.receive(packet).inspect_err(|error| eprintln!("{error}"));
                     }
                     Input::Request(request, reply) => match request {
                         Request::Write(command) => member.propose(command, reply),
@@ -133,7 +133,7 @@ fn accept(listener: &TcpListener, inbox: &SyncSender<Input>) {
             Ok((stream, from)) if Arc::strong_count(&inbox) <= CONNECTIONS_MAX => {
                 let inbox = Arc::clone(&inbox);
                 thread::spawn(move || {
-                    serve_connection(&stream, &inbox).unwrap_or_else(|error| eprintln!("{from}: {error}"))
+                    serve_connection(&stream, &inbox).unwrap_or_else(|error| eprintln!("{from}: {error}"));
                 });
             }
             Ok((_, from)) => eprintln!("{from}: too many connections"),
