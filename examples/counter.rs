@@ -3,7 +3,10 @@
 
 use std::{error::Error, time::Duration};
 
-use kotoba_db_cluster::host::*;
+use kotoba_db_cluster::host::{
+    Action, Bytes, Config, Disks, Member, Position, ReplicaId, SnapshotError, SnapshotReader, Start,
+    StateMachine,
+};
 
 struct Counter(u64);
 

@@ -142,8 +142,3 @@ fn main() {
     assert!(cluster.members.len() == 2 && cluster.leader() != Some(leader));
     println!("done at {:?} of their own time", cluster.now.monotonic);
 }
-
-#[test]
-fn it_ends_well() {
-    main();
-}

@@ -30,7 +30,7 @@ fn run((host, storage): &mut Opened) -> (usize, Vec<String>) {
                     host.complete(storage.run(task));
                 }
                 Action::Reply { tag, result } => {
-                    said.push(format!("{tag}: {:?}", result.map(|done| done.value)))
+                    said.push(format!("{tag}: {:?}", result.map(|done| done.value)));
                 }
                 Action::Event(event) => {
                     if let Event::Failed(group, _) = *event {

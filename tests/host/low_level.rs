@@ -79,7 +79,7 @@ impl Group {
                     ));
                 }
                 Output::Send(message) => {
-                    self.network.extend(it.log.pack(&message).map(|packet| (message.to, packet)))
+                    self.network.extend(it.log.pack(&message).map(|packet| (message.to, packet)));
                 }
                 Output::Commit(upto) => {
                     assert!(upto > it.applied);

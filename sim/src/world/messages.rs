@@ -108,7 +108,7 @@ impl<M: StateMachine> World<M> {
                     };
                 match positions {
                     Some(positions) => {
-                        self.judge(log_matching::gathered(group, &append.entries.runs, &positions))
+                        self.judge(log_matching::gathered(group, &append.entries.runs, &positions));
                     }
                     None => self.restart_spoilt(at),
                 }
@@ -117,7 +117,7 @@ impl<M: StateMachine> World<M> {
                 return self.fail(Check::Assertion, "a chunk is sent of a snapshot nobody built");
             }
             Body::SnapshotChunk(chunk) if chunk.delegated => {
-                self.situations.count(Situation::SnapshotDelegated)
+                self.situations.count(Situation::SnapshotDelegated);
             }
             _ => {}
         }

@@ -247,7 +247,6 @@ impl<M: StateMachine> World<M> {
             Stage::Appended(position) => (position.index.0..=ledger.last().index.0).any(|index| {
                 ledger.configuration_at(Index(index)).is_some_and(|members| !members.is_joint())
             }),
-            // The same step may have appended the next change.
             Stage::Promotion(voter) => {
                 process.node().replica(group).is_some_and(|own| own.configuration().is_voter(voter))
             }

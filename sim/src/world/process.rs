@@ -211,7 +211,7 @@ impl<M: StateMachine> World<M> {
             }
             Output::ReadReady { read, index } => self.on_read_index(at, group, read, Some((index, None))),
             Output::ReadInherited { read, index, limbo } => {
-                self.on_read_index(at, group, read, Some((index, Some(limbo))))
+                self.on_read_index(at, group, read, Some((index, Some(limbo))));
             }
             Output::ReadRefused { read, .. } => self.on_read_index(at, group, read, None),
             Output::TransferRefused(_) => {

@@ -126,7 +126,7 @@ impl<M: StateMachine> World<M> {
             Effect::Action(Action::Task(task)) => self.begin_task(at, task),
             Effect::Action(Action::Reply { tag, result }) => self.on_outcome(at, tag, result),
             Effect::Action(Action::Reconfigured { tag, result }) => self.on_reconfigured(at, tag, result),
-            Effect::Action(Action::Event(event)) => self.on_event(at, *event),
+            Effect::Action(Action::Event(event)) => self.on_event(at, &event),
             Effect::Action(Action::Send { .. }) => unreachable!("the engine sends envelopes"),
         }
     }
@@ -202,11 +202,11 @@ impl<M: StateMachine> World<M> {
         self.look_at_group(at, group);
     }
 
-    fn on_event(&mut self, at: usize, event: host::Event) {
+    fn on_event(&mut self, at: usize, event: &host::Event) {
         if matches!(event, host::Event::DiskFull(_) | host::Event::Warning(..) | host::Event::Failed(..)) {
             self.say(Kind::Disk, Some(at), || event.to_string());
         }
-        match event {
+        match *event {
             host::Event::DiskFull(full) => self.hosts[at].disk_full = full,
             host::Event::SnapshotInstalled(group, index) => self.installed(at, group, index),
             host::Event::Failed(_, ReplicaError::Write(_)) => {}
@@ -216,7 +216,7 @@ impl<M: StateMachine> World<M> {
                 self.refuse_group(at, group);
             }
             host::Event::Failed(..) => {
-                self.fail(Check::Assertion, format!("host {}: {event}", self.hosts[at].number))
+                self.fail(Check::Assertion, format!("host {}: {event}", self.hosts[at].number));
             }
             _ => {}
         }

@@ -79,13 +79,15 @@ impl Hosting {
             (profile.retained_bytes, profile.cache_bytes) = (0, 0);
             (profile.administration.compactions, profile.administration.kept_entries) = (300, 0);
         }
-        let mut millis = |list: &[u64]| Duration::from_millis(choices.one_of(Topic::Profile, 1, list));
-        let (request_timeout, longest) = (millis(&[10_000, 1_000, 300]), millis(&[5, 300, 2_000]));
+        let request_timeout = Duration::from_millis(choices.one_of(Topic::Profile, 1, &[10_000, 1_000, 300]));
+        // The longest delays outlast a partition and the snapshot that follows it.
+        let delays = [(0, 0), (500, 5), (50, 300), (500, 300), (500, 2_000), (50, 10_000), (150, 10_000)];
+        let (slow, longest) = choices.one_of(Topic::Profile, 1, &delays);
         Self {
             durability: choices.one_of(Topic::Profile, 1, &[InMemory, InMemory, OwnStorage, LazyStorage]),
             request_timeout,
             compact_after_bytes: choices.one_of(Topic::Profile, 1, &[u64::MAX, 20_000, 1_000]),
-            slow: (choices.one_of(Topic::Profile, 1, &[0, 50, 500]), longest),
+            slow: (slow, Duration::from_millis(longest)),
             failures: choices.one_of(Topic::Profile, 1, &[0, 10, 100]),
             losses: choices.one_of(Topic::Profile, 1, &[0, 0, 100]),
         }
@@ -145,10 +147,10 @@ impl<M: StateMachine> World<M> {
                         self.keep_restored(at, position, machine);
                     }
                     (Outcome::Snapshot(_, SnapshotOutcome::Removed(..)), _) => {
-                        self.check_recoverable(at, group)
+                        self.check_recoverable(at, group);
                     }
                     (Outcome::Snapshot(_, SnapshotOutcome::ChunkRead(file, _, Err(_))), _) => {
-                        self.count_failed_read(at, file.path())
+                        self.count_failed_read(at, file.path());
                     }
                     // The layer survives a state machine that panics, but its author must hear of it.
                     (Outcome::Snapshot(_, SnapshotOutcome::Saved(Err(error))), _)

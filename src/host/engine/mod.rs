@@ -273,7 +273,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             Output::TransferRefused(reason) => self.transfer_ended(id, Err(self.error_of(id, reason))),
             Output::TransferEnded(TransferOutcome::SteppedDown) => self.transfer_ended(id, Ok(())),
             Output::TransferEnded(TransferOutcome::TimedOut) => {
-                self.transfer_ended(id, Err(RequestError::Unknown))
+                self.transfer_ended(id, Err(RequestError::Unknown));
             }
             Output::Send(_) => unreachable!("multiraft routes messages to peers"),
         }

@@ -129,7 +129,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let error = self.error_of(id, reason);
         match mem::replace(&mut self.staged, Staged::Nothing) {
             Staged::Proposal { tags, .. } => {
-                tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(error)))
+                tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(error)));
             }
             Staged::Change(tag) => self.effects.reconfigured(tag, Err(error)),
             Staged::Promotion(place) => self.promotion_refused(id, place, error),
