@@ -94,6 +94,8 @@ fn nothing_silent(disk: &(impl ReadDisk + Clone), recovery: &Recovery, history: 
         if let (Some(before), Some(after)) = (previous.get(&id), acknowledged.get(&id))
             && after.hard_state.term > before.hard_state.term
             && before.start.position.index.0 > 0
+            // An unacknowledged batch that survived whole may have replaced the group by a new one in a lower term.
+            && attempted.get(&id) != Some(&found)
         {
             assert!(
                 found.hard_state.term >= after.hard_state.term,
