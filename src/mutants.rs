@@ -638,8 +638,6 @@ mutants! {
         "a lost checkpoint";
     M244 Raft Liveness "a late report of a stored chunk takes back a later one",
         "reports that overtake each other while nobody leads";
-    M245 Raft Liveness "entries that cannot be read restart a snapshot transfer",
-        "slow reads of entries that are purged meanwhile";
 }
 
 #[cfg(test)]

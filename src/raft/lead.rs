@@ -531,7 +531,7 @@ impl Replica {
                 progress.probe_from(progress.matched.next());
             }
             // The snapshot is gone: look for another. Entries that were to be read before it was begun are no matter.
-            Stage::Snapshot(sending) if sending.is_at(index) && sending.by.is_none() || mutant!(M245) => {
+            Stage::Snapshot(sending) if sending.is_at(index) && sending.by.is_none() => {
                 **sending = Sending::nothing(now.monotonic);
             }
             Stage::Replicate { .. } | Stage::Probe { .. } | Stage::Snapshot(_) => {}

@@ -234,3 +234,14 @@ fn term_at_tells_that_an_empty_entry_replaced_a_proposal() {
     assert_eq!((*applied, *sum), (proposed.index, 0));
     assert!(log.term_at(proposed.index) > Some(proposed.term));
 }
+
+#[test]
+fn a_late_failure_to_read_entries_leaves_a_snapshot_transfer_alone() {
+    let (mut group, follower) = reading_behind();
+    group.loses_chunks = true;
+    group.run(500);
+    let leader = group.leader();
+    let sending = group.counters[leader].replica.clone();
+    group.handle(leader, Input::GatherFailed { to: IDS[follower], index: Index(3) });
+    assert!(group.counters[leader].replica == sending);
+}

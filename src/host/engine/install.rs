@@ -97,6 +97,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         if let Some(incoming) =
             group.incoming.as_mut().filter(|incoming| incoming.name == name || mutant!(M239))
         {
+            assert!(matches!(incoming.state, State::Storing), "one task stores chunks at a time");
             (incoming.stored, incoming.state) = match progress {
                 Ok(Progress::Partial(writer)) => (writer.length(), State::Idle(writer)),
                 Ok(Progress::Complete(file)) => (file.bytes, State::Complete(file)),
