@@ -79,10 +79,11 @@ impl File {
             Ok(false) => Err(TryLockError::WouldBlock),
             Err(error) => Err(TryLockError::Error(error)),
         }
+    }
 
-        pub(crate) fn unlock(&self) -> io::Result<()> {
-            Ok(())
-        }
+    /// A simulated process has no children, so closing the file is enough.
+    pub(crate) fn unlock(&self) -> io::Result<()> {
+        Ok(())
     }
 }
 
