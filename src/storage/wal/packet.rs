@@ -95,9 +95,9 @@ impl Packet {
                     };
                     let payload = take(&mut bytes)?;
                     match kind {
-                        EntryKind::Normal => {}
-                        EntryKind::Empty if payload.is_empty() => {}
-                        EntryKind::Empty => return Err(MessageError::Entries),
+                        EntryKind::Normal if !append.without_payloads => {}
+                        EntryKind::Normal | EntryKind::Empty if payload.is_empty() => {}
+                        EntryKind::Normal | EntryKind::Empty => return Err(MessageError::Entries),
                         EntryKind::Configuration => {
                             let configuration = Configuration::decode(&payload)?;
                             configurations.push(ConfigurationEntry { index, configuration });

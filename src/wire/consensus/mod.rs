@@ -114,6 +114,9 @@ pub(crate) enum WireError {
     /// An empty entry has a payload.
     #[error("an empty entry has a payload")]
     EmptyWithPayload,
+    /// An append for a witness carries a command.
+    #[error("an append without payloads carries a command")]
+    UnexpectedCommand,
     /// A configuration does not decode.
     #[error("a configuration does not decode: {0}")]
     Configuration(ConfigurationError),
@@ -493,6 +496,10 @@ fn append_from_wire(term: Term, append: v1::Append) -> Result<(Body, InboundPayl
     let mut entries: Vec<_> =
         append.payloads.into_iter().map(|payload| WireEntry { kind: EntryKind::Normal, payload }).collect();
     let configurations = mark_special(first, &mut entries, &append.special)?;
+    let is_command = |entry: &WireEntry| entry.kind == EntryKind::Normal && !entry.payload.is_empty();
+    if append.without_payloads && entries.iter().any(is_command) {
+        return Err(WireError::UnexpectedCommand);
+    }
     let body = Body::Append(Append {
         prev,
         entries: EntryRange { first, bytes: bytes as u64, runs },
