@@ -1,6 +1,7 @@
 //! Everything that can be read, against the twin.
 
 use kotoba_db_cluster::{
+    FeatureLevel,
     graph::{
         Cid, Value,
         read::{
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::choices::Choices;
 
-pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin) {
+pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin, level: FeatureLevel) {
     let ok = "a store in memory is read";
     for (&cid, expected) in &twin.entities {
         assert_eq!(entity(store, GROUP, cid).expect(ok), Some(entity_of(twin, cid, expected)));
@@ -55,8 +56,15 @@ pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin)
         .collect();
     assert_eq!(all(choices, |page| living(store, GROUP, page)), whole);
     let (name, value) = (draw::name(choices), pick_value(choices, twin));
-    let with: Vec<_> =
+    let mut with: Vec<_> =
         whole.into_iter().filter(|entity| entity.properties.get(name) == Some(&value)).collect();
+    // Above the first level a scan has the order of the rows: nodes by identity, then edges by source, label and identity.
+    if level > FeatureLevel::FIRST {
+        with.sort_by_key(|entity| match &entity.detail {
+            Detail::Node { .. } => None,
+            Detail::Edge(ends) => Some((ends.source, ends.label.len(), ends.label.clone())),
+        });
+    }
     assert_eq!(all(choices, |page| by_property(store, GROUP, name, &value, page)), with);
 }
 
