@@ -93,18 +93,22 @@ impl Buckets {
 pub(super) struct Living {
     shared: Arc<LivingNodes>,
     /// Tells this machine's nodes from those of all others, one that had the same group before included.
-    machine: u128,
+    machine: u64,
 }
 
 impl Living {
     pub(super) fn new(shared: Arc<LivingNodes>) -> Self {
-        let machine = u128::from(shared.machines.fetch_add(1, Relaxed) + 1) << 64;
+        let machine = shared.machines.fetch_add(1, Relaxed);
         Self { shared, machine }
     }
 
+    /// The cache key. Clients choose the CIDs that are looked up, so it must be a cryptographic hash of the whole CID: a false hit
+    /// would accept an edge that a replica with a cold cache refuses.
     fn name(&self, node: Cid) -> u128 {
-        let (first, _) = node.digest().split_first_chunk().expect("a digest has 32 bytes");
-        u128::from_le_bytes(*first) ^ self.machine
+        let mut input = [0; 40];
+        input[..32].copy_from_slice(node.digest());
+        input[32..].copy_from_slice(&self.machine.to_le_bytes());
+        u128::from_le_bytes(*blake3::hash(&input).as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
 
     /// Whether a node is known to be in its first life.
@@ -181,5 +185,18 @@ mod tests {
         first.add(node(1));
         let (second, clone) = (Living::new(Arc::clone(&first.shared)), first.clone());
         assert!(first.holds(node(1)) && !second.holds(node(1)) && !clone.holds(node(1)));
+    }
+
+    #[test]
+    fn a_cid_that_differs_in_one_bit_is_not_found() {
+        let first = Living::default();
+        let second = first.clone();
+        first.add(node(1));
+        for bit in 0..256 {
+            let mut digest = *node(1).digest();
+            digest[bit / 8] ^= 1 << (bit % 8);
+            let other = Cid::from_digest(digest);
+            assert!(!first.holds(other) && !second.holds(other), "bit {bit}");
+        }
     }
 }
