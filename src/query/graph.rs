@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, fmt, future::Future, sync::Arc};
 use super::{
     error::Error,
     fragment::{Fragment, Scanned},
+    monitor::Monitor,
     pool::Pool,
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
@@ -48,6 +49,18 @@ pub trait Graph: Send {
     /// The memory that a statement shares with others.
     fn pool(&self) -> Pool {
         Pool::new(usize::MAX)
+    }
+
+    /// The supervisor of the statement that begins now, if it has one.
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        None
+    }
+
+    /// Nodes that the transaction has deleted while they still had relationships. Statements strip such a node of its labels
+    /// and properties, keep it in this set, and delete it once its relationships are gone. The transaction must not commit
+    /// unless the set is empty. `None`: each statement fails at its end if it leaves such a node.
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        None
     }
 
     /// A statement begins that may write.
@@ -177,6 +190,14 @@ impl<G: Graph> Graph for &mut G {
 
     fn pool(&self) -> Pool {
         (**self).pool()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        (**self).monitor()
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        (**self).pending_deletes()
     }
 
     fn expect_changes(&mut self) {

@@ -20,6 +20,7 @@ mod fragment;
 mod graph;
 mod lower;
 mod memory;
+mod monitor;
 mod plan;
 mod planned;
 mod pool;
@@ -49,6 +50,7 @@ pub use self::{
         Counted, Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Schema, SchemaChange,
     },
     memory::MemoryGraph,
+    monitor::Monitor,
     plan::Description,
     pool::Pool,
     procedures::{Procedure, Procedures},
