@@ -16,6 +16,8 @@ pub(super) struct Scenario {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) text: String,
+    /// The step's line in its file, from 1.
+    pub(super) line: usize,
     /// What is between the lines with three quotes.
     pub(super) document: Option<String>,
     pub(super) table: Vec<Vec<String>>,
@@ -78,7 +80,11 @@ impl Feature {
                 let step = scenario.steps.last_mut().ok_or_else(unexpected)?;
                 step.document = Some(document.join("\n"));
             } else if let Some(text) = STEP_WORDS.iter().find_map(|word| trimmed.strip_prefix(word)) {
-                scenario.steps.push(Step { text: text.trim().to_owned(), ..Step::default() });
+                scenario.steps.push(Step {
+                    text: text.trim().to_owned(),
+                    line: number + 1,
+                    ..Step::default()
+                });
             } else {
                 return Err(unexpected());
             }
@@ -104,6 +110,7 @@ fn finish(scenario: Option<(Scenario, Vec<Vec<String>>)>, scenarios: &mut Vec<Sc
         };
         let steps = scenario.steps.iter().map(|step| Step {
             text: fill(&step.text),
+            line: step.line,
             document: step.document.as_deref().map(fill),
             table: step.table.iter().map(|row| row.iter().map(|cell| fill(cell)).collect()).collect(),
         });

@@ -3,6 +3,8 @@
 //! The suite is a directory of `.feature` files. Each scenario begins with a graph of its own, and says what a statement
 //! returns, what it changes in the graph, or with which error it ends. All of that is compared. A [`Scene`] says what a
 //! transaction is: each statement is one, and what it changes is read by another.
+//!
+//! The project's own feature files use further steps, which `docs/testing.md` lists.
 
 mod expected;
 mod gherkin;
@@ -57,17 +59,23 @@ pub struct Outcome {
     pub problem: Option<String>,
 }
 
-/// Runs all scenarios below a directory, each in a scene that `make` gives, whose graph is empty.
+/// Runs all scenarios of a file or below a directory, each in a scene that `make` gives, whose graph is empty.
 ///
 /// # Errors
 ///
 /// Where a file cannot be read, or is no feature file.
 pub async fn run<S: Scene>(
-    directory: &Path,
+    location: &Path,
     mut make: impl AsyncFnMut() -> Result<S, Failure>,
 ) -> io::Result<Vec<Outcome>> {
     let mut files = Vec::new();
-    find_features(directory, &mut files)?;
+    let directory = if location.is_file() {
+        files.push(location.to_owned());
+        location.parent().unwrap_or(location)
+    } else {
+        find_features(location, &mut files)?;
+        location
+    };
     let mut outcomes = Vec::new();
     for path in files {
         let file = path.strip_prefix(directory).unwrap_or(&path).to_owned();

@@ -10,6 +10,7 @@ use super::{
         graph::{Graph, NodeFilter},
         procedures::{Procedure, Procedures},
         statement::Statement,
+        summary::Summary,
         value::{Map, Value},
     },
     Scene,
@@ -17,14 +18,19 @@ use super::{
     gherkin::{Scenario, Step},
 };
 
-/// What a query gave: its columns and rows.
+/// The result of a query.
 struct Table {
     columns: Vec<String>,
     rows: Vec<Vec<Value>>,
+    summary: Summary,
 }
 
-struct World<S> {
+struct World<S: Scene> {
     scene: S,
+    /// The explicit transaction, if one is open.
+    transaction: Option<S::Graph>,
+    /// The last error that a step expected.
+    raised: Option<Error>,
     parameters: Map,
     procedures: Procedures,
     before: State,
@@ -47,15 +53,19 @@ pub(super) async fn run<S: Scene>(
     named_graph: &dyn Fn(&str) -> io::Result<String>,
 ) -> Result<(), String> {
     let procedures = Procedures::default();
-    let mut world =
-        World { scene, parameters: Map::new(), procedures, before: State::default(), result: None };
+    let mut world = World {
+        scene,
+        transaction: None,
+        raised: None,
+        parameters: Map::new(),
+        procedures,
+        before: State::default(),
+        result: None,
+    };
     for step in &scenario.steps {
-        world.step(step, named_graph).await?;
+        world.step(step, named_graph).await.map_err(|problem| format!("line {}: {problem}", step.line))?;
     }
-    match &world.result {
-        Some(Err(error)) => Err(format!("unexpected error: {error}")),
-        _ => Ok(()),
-    }
+    world.check_no_error()
 }
 
 impl<S: Scene> World<S> {
@@ -79,9 +89,7 @@ impl<S: Scene> World<S> {
                 Ok(())
             }
             "executing query" | "executing control query" => {
-                if let Some(Err(error)) = &self.result {
-                    return Err(format!("unexpected error: {error}"));
-                }
+                self.check_no_error()?;
                 self.before = self.state().await.map_err(|error| error.to_string())?;
                 self.result = Some(self.query(document).await);
                 Ok(())
@@ -94,15 +102,36 @@ impl<S: Scene> World<S> {
             "the result should be, in order (ignoring element order for lists)" => {
                 self.compare(&step.table, true, false)
             }
-            "the result should be empty" => match &self.result {
-                Some(Ok(table)) if table.rows.is_empty() => Ok(()),
-                Some(Ok(table)) => Err(format!("expected no rows, got {}", table.show())),
-                Some(Err(error)) => Err(format!("unexpected error: {error}")),
-                None => Err("there was no query".into()),
+            "the result should be empty" => match self.table()? {
+                table if table.rows.is_empty() => Ok(()),
+                table => Err(format!("expected no rows, got {}", table.show())),
             },
+            "beginning a transaction" => {
+                self.transaction = Some(self.scene.begin().await.map_err(|failure| failure.message)?);
+                Ok(())
+            }
+            "committing the transaction" => {
+                self.check_no_error()?;
+                let graph = self.transaction.take().ok_or("no transaction is open")?;
+                self.result = self.commit(graph).await.err().map(Err);
+                Ok(())
+            }
+            "rolling back the transaction" => {
+                self.transaction.take().map(drop).ok_or_else(|| "no transaction is open".into())
+            }
+            "the plan should be" => self.compare_plan(document),
+            "the counters should be" => self.compare_counters(&step.table),
             "no side effects" => self.side_effects(&[]).await,
             "the side effects should be" => self.side_effects(&step.table).await,
             text => {
+                if let Some(expected) = text.strip_prefix("the statement type should be ") {
+                    let found = self.table()?.summary.kind.code();
+                    return ensure(found == expected, || format!("expected type {expected}, got {found}"));
+                }
+                if let Some(part) = step.text.strip_prefix("the error message should contain: ") {
+                    let message = self.raised.as_ref().ok_or("no error was raised")?.to_string();
+                    return ensure(message.contains(part), || format!("expected {part:?} in {message:?}"));
+                }
                 if let Some(signature) = text.strip_prefix("there exists a procedure ") {
                     return self.add_procedure(signature, &step.table);
                 }
@@ -120,17 +149,63 @@ impl<S: Scene> World<S> {
     }
 
     async fn query(&mut self, text: &str) -> Result<Table, Error> {
+        // An error rolls the explicit transaction back.
+        let transaction = self.transaction.take();
+        let is_explicit = transaction.is_some();
         let statement = Statement::parse_with(text, &self.procedures)?;
-        let graph = self.scene.begin().await?;
+        let graph = match transaction {
+            Some(graph) => graph,
+            None => self.scene.begin().await?,
+        };
         let mut cursor = statement.run(graph, self.parameters.clone(), Context::default()).await?;
         let columns = cursor.fields().iter().map(ToString::to_string).collect();
         let mut rows = Vec::new();
         while !cursor.is_complete() {
             rows.extend(cursor.next(1000).await?);
         }
-        let (_, graph) = cursor.finish().await?;
-        self.scene.commit(graph).await?;
-        Ok(Table { columns, rows })
+        let (summary, graph) = cursor.finish().await?;
+        if is_explicit {
+            self.transaction = Some(graph);
+        } else {
+            self.commit(graph).await?;
+        }
+        Ok(Table { columns, rows, summary })
+    }
+
+    async fn commit(&mut self, mut graph: S::Graph) -> Result<(), Error> {
+        let has_connected_nodes = graph.pending_deletes().is_some_and(|nodes| !nodes.is_empty());
+        self.scene.commit(graph).await.map_err(|failure| {
+            let mut error = Error::from(failure);
+            // A `Failure` has a status code, but no field for the TCK's name of the cause.
+            if has_connected_nodes {
+                error.detail = "DeleteConnectedNode";
+            }
+            error
+        })
+    }
+
+    fn check_no_error(&self) -> Result<(), String> {
+        if self.result.is_some() { self.table().map(drop) } else { Ok(()) }
+    }
+
+    fn table(&self) -> Result<&Table, String> {
+        let result = self.result.as_ref().ok_or("there was no query")?;
+        result.as_ref().map_err(|error| format!("unexpected error: {error}"))
+    }
+
+    fn compare_plan(&self, expected: &str) -> Result<(), String> {
+        let plan = self.table()?.summary.plan.as_ref().ok_or("the query needs EXPLAIN or PROFILE")?;
+        let lines = plan.iter().map(|step| {
+            format!("{}{} {}", "  ".repeat(step.depth), step.operator, step.details).trim_end().to_owned()
+        });
+        let found = lines.collect::<Vec<_>>().join("\n");
+        ensure(found == expected, || format!("the plan has changed to:\n{found}"))
+    }
+
+    fn compare_counters(&self, expected: &[Vec<String>]) -> Result<(), String> {
+        let counters = self.table()?.summary.counters.named().into_iter().filter(|(_, count)| *count > 0);
+        let found: Vec<_> = counters.map(|(name, count)| vec![name.to_owned(), count.to_string()]).collect();
+        ensure(pairs_up(expected, &found, PartialEq::eq), || format!("expected {expected:?}, got {found:?}"))
     }
 
     fn add_procedure(&mut self, signature: &str, table: &[Vec<String>]) -> Result<(), String> {
@@ -146,11 +221,7 @@ impl<S: Scene> World<S> {
     }
 
     fn compare(&self, expected: &[Vec<String>], in_order: bool, lists_in_order: bool) -> Result<(), String> {
-        let table = match &self.result {
-            Some(Ok(table)) => table,
-            Some(Err(error)) => return Err(format!("unexpected error: {error}")),
-            None => return Err("there was no query".into()),
-        };
+        let table = self.table()?;
         let Some((columns, rows)) = expected.split_first() else {
             return Err("there is no expected result".into());
         };
@@ -185,6 +256,7 @@ impl<S: Scene> World<S> {
             && (phase == found_phase || phase == "any time")
             && (detail == error.detail || detail == "*");
         Some(if is_right {
+            self.raised = Some(error);
             Ok(())
         } else {
             let found = kind_of(&error);
@@ -196,9 +268,7 @@ impl<S: Scene> World<S> {
     }
 
     async fn side_effects(&mut self, table: &[Vec<String>]) -> Result<(), String> {
-        if let Some(Err(error)) = &self.result {
-            return Err(format!("unexpected error: {error}"));
-        }
+        self.check_no_error()?;
         let after = self.state().await.map_err(|error| error.to_string())?;
         let before = &self.before;
         let counts = [
@@ -211,6 +281,11 @@ impl<S: Scene> World<S> {
             ("+properties", (&after.properties - &before.properties).len()),
             ("-properties", (&before.properties - &after.properties).len()),
         ];
+        if let Some(row) =
+            table.iter().find(|row| row.len() != 2 || counts.iter().all(|(name, _)| row[0] != *name))
+        {
+            return Err(format!("unknown side effect: {row:?}"));
+        }
         for (name, count) in counts {
             let wanted = table.iter().find(|row| row[0] == name).and_then(|row| row.get(1));
             if wanted.map_or("0", String::as_str) != count.to_string() {
@@ -252,6 +327,10 @@ impl<S: Scene> World<S> {
             }
         }
     }
+}
+
+fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(problem()) }
 }
 
 /// What the suite calls an error, by Neo4j's status code.

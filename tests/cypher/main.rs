@@ -1,0 +1,5 @@
+//! Cypher, tested from outside: the `.feature` files below this directory, openCypher's TCK, and random statements.
+//! `docs/testing.md` lists the steps of feature files and the environment variables.
+
+mod features;
+mod memory;
