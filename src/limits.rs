@@ -113,7 +113,7 @@ pub const QUEUED_WRITES_MAX: usize = 65_536;
 pub const QUEUED_BYTES_MAX: usize = 64 << 20;
 /// Committed entries of one group that wait to be applied before its leader refuses more.
 pub const BACKLOG_MAX: u64 = 65_536;
-/// Consensus calls of the specification that wait for their answer.
+/// Unary consensus RPCs that wait for their answer.
 pub const CONSENSUS_CALLS_MAX: usize = 1024;
 /// Places of entities that a node remembers.
 pub const LOCATIONS_MAX: usize = 65_536;

@@ -1,5 +1,5 @@
 //! What a real node answers: in pages that fit into a message, cut where it says so, once for each request.
-#![allow(clippy::disallowed_types, reason = "the specification's operations hold hash maps")]
+#![allow(clippy::disallowed_types, reason = "the public API's operations hold hash maps")]
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,21 +1,21 @@
-//! Transactions over partitions that are replicated logs: strictly serializable, without clocks.
+//! Strictly serializable transactions across partitions, without wall clocks: optimistic MVCC with a timestamp oracle and
+//! two-phase commit.
 //!
-//! Every number comes from one *oracle*, and they rise. What is written gets a number, and a reader at S sees what has a
-//! smaller one. A transaction reads at the number it began with; its writes wait with its coordinator. To commit, the
-//! coordinator locks the rows, draws a number, looks whether its reads would still be answered the same there, and lets one
-//! of the partitions, the *home*, decide.
+//! A transaction reads the versions below its start timestamp and buffers its writes. To commit, its coordinator locks the
+//! write set, gets a commit timestamp, validates the read set at that timestamp, and records the decision in the primary
+//! partition (`home`).
 //!
-//! | who | is |
+//! | item | role |
 //! |---|---|
-//! | [`Oracle`] | where the numbers come from |
-//! | [`Coordinator`] | one commit, from the first lock to the last row unlocked |
-//! | [`AtOnce`] | a commit without locks, where one node is the only voter |
-//! | [`apply`] | what an entry does to a partition's rows, the same on every replica |
-//! | [`Gate`] | what only a partition's leader remembers: which readers it let in |
-//! | [`Encounter`] | a reader that finds a locked row |
+//! | [`Oracle`] | issues increasing timestamps |
+//! | [`Coordinator`] | runs one two-phase commit |
+//! | [`AtOnce`] | one-phase commit, where one node is the only voter |
+//! | [`apply`] | applies a log entry to a partition's rows, deterministically |
+//! | [`Gate`] | tracks the highest read timestamp on a partition's leader |
+//! | [`Encounter`] | resolves a lock that a reader finds |
 //!
-//! Nothing here does I/O. Whoever uses it draws numbers, proposes entries until their outcome is known, and reads rows.
-//! `docs/transactions.md` has the rules, and why they are enough.
+//! This module does no I/O. The caller fetches timestamps, proposes entries until their outcome is known, and reads rows.
+//! `docs/transactions.md` has the rules and their reasons.
 
 mod at_once;
 mod coordinator;
@@ -39,12 +39,12 @@ pub use self::{
 };
 use crate::raft::GroupId;
 
-/// A number that the oracle gave out.
+/// A logical timestamp, issued by the oracle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// Before all that are given out.
+    /// Lower than every issued timestamp.
     pub const ZERO: Self = Self(0);
 }
 
@@ -57,7 +57,7 @@ impl fmt::Display for Timestamp {
 /// One run of a transaction. Of two that want the same row the smaller one, which is older, wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Attempt {
-    /// What the transaction read at when it was run first.
+    /// The start timestamp of the transaction's first attempt.
     pub age: Timestamp,
     /// Who coordinates it.
     pub coordinator: u64,
@@ -74,21 +74,21 @@ pub struct Holder {
     pub home: GroupId,
 }
 
-/// What the home of a transaction knows of it.
+/// A transaction's status, stored in its primary partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Record {
     /// It has locked rows, and may still commit.
     Undecided,
     /// It has committed.
     Committed {
-        /// Its number.
+        /// The commit timestamp.
         at: Timestamp,
         /// Where rows may still be locked.
         others: Vec<GroupId>,
     },
 }
 
-/// What becomes of a transaction: its number, or nothing.
+/// A transaction's commit timestamp, or `None` if it aborted.
 pub type Decision = Option<Timestamp>;
 
 #[cfg(test)]

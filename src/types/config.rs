@@ -1,10 +1,10 @@
 //! How a cluster and a node are set up.
 //!
-//! [`ClusterConfig`], [`MembershipConfig`] and [`ReplicationConfig`] are the specification's; users
+//! [`ClusterConfig`], [`MembershipConfig`] and [`ReplicationConfig`] are exhaustive; users
 //! write them as full literals, so they never gain a field. Everything else that can be tuned is in
 //! [`Tuning`] and [`TlsConfig`]. Every type has a `Default`, every duration and size says its unit,
 //! and `check` says in one sentence what cannot work.
-#![expect(clippy::disallowed_types, reason = "the specification gives ClusterConfig.nodes this type")]
+#![expect(clippy::disallowed_types, reason = "the public API gives ClusterConfig.nodes this type")]
 
 use std::{collections::HashMap, fmt, path::PathBuf, time::Duration};
 

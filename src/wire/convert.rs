@@ -1,8 +1,5 @@
 //! Between the wire's values and operations and the graph's.
-#![expect(
-    clippy::disallowed_types,
-    reason = "protobuf maps and the specification's properties are hash maps"
-)]
+#![expect(clippy::disallowed_types, reason = "protobuf maps and the public API's properties are hash maps")]
 
 use std::{
     collections::{BTreeSet, HashMap},

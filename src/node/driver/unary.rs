@@ -1,4 +1,4 @@
-//! Consensus calls of the specification: one message in, the core's own answer out.
+//! Unary consensus RPCs: one message in, the core's own answer out.
 //!
 //! The core answers by sending a message to the asker's replica; while a call waits, the next such
 //! message is the call's answer and does not go to the peer stream.

@@ -1,4 +1,4 @@
-//! The consensus calls of the specification, one message a call.
+//! The unary consensus RPCs, one message a call.
 //!
 //! The nodes themselves speak over their peer streams; these calls put the same messages before the
 //! same core and return its answer. What a call leaves out is filled in: no group means the meta

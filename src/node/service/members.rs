@@ -72,7 +72,7 @@ impl Hop {
 }
 
 impl Services {
-    /// The specification's call to join, which names a node and no data directory. A member is told the
+    /// A `JoinCluster` request that names a node and no data directory. A member is told the
     /// configuration; anybody else is expected from now on.
     pub(super) async fn announce(
         &self,
