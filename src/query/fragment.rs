@@ -45,25 +45,15 @@ impl Fragment {
     /// Where they are no Cypher, need the graph, or could make more rows than they get.
     pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
         let lowered = lower(&syntax::parse(&format!("UNWIND $nodes AS n {text}"))?, &Procedures::default())?;
-        let is_allowed = |operator: &Operator| {
-            matches!(
-                operator,
-                Operator::Filter(_)
-                    | Operator::Extend(_)
-                    | Operator::Project { .. }
-                    | Operator::Distinct(_)
-                    | Operator::Aggregate { .. }
-                    | Operator::Sort { .. }
-                    | Operator::Limit { .. }
-            )
-        };
         match &lowered.plan[..] {
-            [Operator::Unwind { slot: 0, .. }, plan @ ..] if plan.iter().all(is_allowed) => Ok(Self {
-                text: text.into(),
-                plan: Arc::new(plan.to_vec()),
-                columns: lowered.columns.len(),
-                parameters,
-            }),
+            [Operator::Unwind { slot: 0, .. }, plan @ ..] if plan.iter().all(Operator::is_relational) => {
+                Ok(Self {
+                    text: text.into(),
+                    plan: Arc::new(plan.to_vec()),
+                    columns: lowered.columns.len(),
+                    parameters,
+                })
+            }
             _ => Err(Error::run(
                 Error::SEMANTIC,
                 "",

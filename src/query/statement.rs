@@ -72,6 +72,15 @@ impl Statement {
         self.lowered.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
     }
 
+    /// Whether it begins with a procedure whose name has this prefix, and reads the graph nowhere.
+    #[cfg(feature = "node")]
+    pub(crate) fn only_calls(&self, prefix: &str) -> bool {
+        let is_call = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.name.starts_with(prefix));
+        let plan = &self.lowered.plan;
+        plan.first().is_some_and(is_call)
+            && plan.iter().all(|operator| is_call(operator) || operator.is_relational())
+    }
+
     /// Plans the statement for what there is in a graph. It runs while rows are taken from the cursor.
     ///
     /// The graph can be borrowed or given away: the cursor gives it back.

@@ -349,6 +349,21 @@ impl Operator {
         1 + self.plans().iter().flatten().map(Self::size).sum::<usize>()
     }
 
+    /// Whether it only filters, projects, sorts or aggregates its input.
+    pub(crate) fn is_relational(&self) -> bool {
+        matches!(
+            self,
+            Self::Filter(_)
+                | Self::Extend(_)
+                | Self::Project { .. }
+                | Self::Distinct(_)
+                | Self::Aggregate { .. }
+                | Self::Sort { .. }
+                | Self::Skip(_)
+                | Self::Limit { .. }
+        )
+    }
+
     /// Whether it changes the graph.
     pub(crate) fn writes(&self) -> bool {
         match self {
