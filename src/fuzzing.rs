@@ -3,6 +3,13 @@
 use bytes::Bytes;
 use kotoba_db_cluster_proto::v1;
 
+#[cfg(all(feature = "node", not(madsim)))]
+pub use crate::cli::fuzzing::{FileEntity, csv_rows, export, import};
+#[cfg(feature = "node")]
+pub use crate::node::txn::fuzzing::{
+    DecodedMessage, decode_errand, decode_fragment_rows, decode_invalidations, decode_read_response,
+    decode_values, encode_values, recode_read_requests,
+};
 use crate::{
     multiraft::GroupMessage,
     raft::{Body, BootEpoch, GroupId, Message, ReplicaId},

@@ -16,6 +16,8 @@ mod entity;
 mod export;
 mod files;
 mod find;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 mod generate;
 mod import;
 mod logging;

@@ -1,6 +1,8 @@
 //! `export`: the whole graph in a form that `import` reads.
 #![expect(clippy::disallowed_types, reason = "names are only looked up")]
 
+#[cfg(feature = "fuzzing")]
+pub(super) mod fuzzing;
 mod table;
 
 use std::{

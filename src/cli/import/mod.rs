@@ -6,6 +6,8 @@
 
 mod args;
 mod formats;
+#[cfg(feature = "fuzzing")]
+pub(super) mod fuzzing;
 mod load;
 mod matching;
 mod notes;

@@ -29,7 +29,7 @@ use crate::{
 };
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Errand {
+pub(super) enum Errand {
     /// Answered with a list of [`Told`].
     News { number: Timestamp, partitions: Vec<Since> },
     /// Answered with [`Applied`].
@@ -37,7 +37,7 @@ enum Errand {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Since {
+pub(super) struct Since {
     partition: u32,
     /// 0: the reader has to be let in.
     admitted: Index,
@@ -45,21 +45,21 @@ struct Since {
 }
 
 /// Where the reader was let in, and the news, as far as there are any.
-type Told = Option<(Index, Option<News>)>;
+pub(super) type Told = Option<(Index, Option<News>)>;
 
 /// Applies a fragment to one page of each part.
 #[derive(Debug, Serialize, Deserialize)]
-struct Apply {
+pub(super) struct Apply {
     number: Timestamp,
     scan: Scan,
     parts: Vec<(Part, Index)>,
-    text: String,
-    parameters: Sent,
+    pub(super) text: String,
+    pub(super) parameters: Sent,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Applied {
-    rows: Vec<Sent>,
+pub(super) struct Applied {
+    pub(super) rows: Vec<Sent>,
     /// For each part, where the reader was let in and where the next page begins.
     parts: Vec<(Index, Option<Vec<u8>>)>,
 }

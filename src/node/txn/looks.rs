@@ -58,12 +58,12 @@ type Answer = Result<(Index, Looked), ClusterError>;
 
 /// Writes and reads the [`Look`]s of a request. Most have the question of the one before, which may be large.
 #[derive(Default)]
-struct Codec {
+pub(super) struct Codec {
     last: Option<(Arc<Question>, Vec<u8>)>,
 }
 
 impl Codec {
-    fn write(&mut self, visit: Visit, number: Timestamp) -> postcard::Result<Vec<u8>> {
+    pub(super) fn write(&mut self, visit: Visit, number: Timestamp) -> postcard::Result<Vec<u8>> {
         let Visit { ask: Ask { question, after, until, limit, .. }, admitted, ignored } = visit;
         let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &question));
         let bytes = known.map_or_else(|| postcard::to_allocvec(&*question), |(_, bytes)| Ok(bytes))?;
@@ -73,7 +73,11 @@ impl Codec {
         postcard::to_extend(&(after, until, limit, ignored), look)
     }
 
-    fn read(&mut self, partition: PartitionId, look: &[u8]) -> postcard::Result<(Timestamp, Visit)> {
+    pub(super) fn read(
+        &mut self,
+        partition: PartitionId,
+        look: &[u8],
+    ) -> postcard::Result<(Timestamp, Visit)> {
         let ((number, admitted), rest) = postcard::take_from_bytes(look)?;
         let (question, bytes) = match self.last.take().filter(|(_, bytes)| rest.starts_with(bytes)) {
             Some(known) => known,
@@ -336,7 +340,7 @@ impl Transactions {
     }
 }
 
-fn write_answer(looked: Answer) -> v1::LookAnswer {
+pub(super) fn write_answer(looked: Answer) -> v1::LookAnswer {
     match looked {
         Ok((index, looked)) => v1::LookAnswer {
             looked: postcard::to_allocvec(&(index.0, looked)).expect("plain data always encodes").into(),
@@ -350,7 +354,7 @@ fn write_answer(looked: Answer) -> v1::LookAnswer {
     }
 }
 
-fn read_answer(answer: &v1::LookAnswer) -> Answer {
+pub(super) fn read_answer(answer: &v1::LookAnswer) -> Answer {
     if !answer.error_code.is_empty() {
         return Err(ClusterError::from_wire(&answer.error_code, &answer.error_message));
     }

@@ -18,6 +18,8 @@ mod encounters;
 mod enter;
 mod errands;
 mod finding;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 pub(crate) mod graph;
 mod hops;
 mod looks;
