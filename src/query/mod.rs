@@ -16,6 +16,7 @@
 mod context;
 mod error;
 mod eval;
+mod excerpt;
 mod fragment;
 mod graph;
 mod lower;
@@ -39,6 +40,8 @@ mod value;
 pub(crate) use self::eval::functions::functions;
 #[cfg(feature = "node")]
 pub(crate) use self::eval::{Key, show};
+#[cfg(feature = "node")]
+pub(crate) use self::excerpt::excerpt;
 #[cfg(feature = "node")]
 pub(crate) use self::run::memory::weight;
 pub use self::{

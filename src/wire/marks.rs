@@ -6,7 +6,7 @@
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Block, GraphOperation, Properties, Value, single::Extras},
-    query::{self, temporal},
+    query::temporal,
 };
 
 /// Types of properties that stand for times.
@@ -44,6 +44,11 @@ fn fits(value: &Value, kind: &str) -> bool {
         (Value::Array(items), "point") if let [Value::Int(_), place @ ..] = &items[..] => {
             matches!(place.len(), 2 | 3) && place.iter().all(|it| matches!(it, Value::Float(_)))
         }
+        (Value::Array(items), "float") => {
+            let mut marked =
+                items.iter().filter(|item| !matches!(item, Value::Int(_) | Value::Float(_))).peekable();
+            marked.peek().is_some() && marked.all(|item| fits(item, kind))
+        }
         (Value::Array(items), _) => !items.is_empty() && items.iter().all(|item| fits(item, kind)),
         (Value::String(text), "float") => matches!(text.as_str(), "NaN" | "inf" | "-inf"),
         (Value::String(text), _) => {
@@ -55,6 +60,34 @@ fn fits(value: &Value, kind: &str) -> bool {
 
 /// The text that is stored for a time of ISO 8601.
 pub(crate) fn stored_time(kind: &str, text: &str) -> Option<String> {
-    let epoch = query::DateTime { seconds: 0, nanoseconds: 0, zone: query::Zone::Offset(0) };
-    temporal::to_text(&temporal::call(kind, &[query::Value::String(text.into())], &epoch)?.ok()?)
+    temporal::to_text(&temporal::from_external_text(kind, text)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn datetimes_fit_in_canonical_form_under_any_zone_rules() {
+        for (text, expected) in [
+            ("2020-01-15T09:00+01:00[Europe/Berlin]", true),
+            ("2020-01-15T09:00+05:00[Europe/Berlin]", true),
+            ("2020-01-15T09:00+05:00[Asia/Newtown]", true),
+            ("2020-01-15T09:00:00+01:00[Europe/Berlin]", false),
+            ("2020-01-15T09:00+01:00[europe/berlin]", false),
+            ("2020-01-15T09:00+05:00[europe/berlin]", false),
+            ("2020-01-15T09:00+05:00[GMT+02]", false),
+            ("2020-01-15T09:00+05:00[]", false),
+            ("2020-01-15T09:00[Asia/Newtown]", false),
+        ] {
+            assert_eq!(fits(&text.into(), "datetime"), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_list_is_marked_as_float_only_if_an_item_is_not_finite() {
+        for (item, expected) in [("NaN".into(), true), (Value::Int(1), false), ("1".into(), false)] {
+            assert_eq!(fits(&Value::Array(vec![Value::Float(1.5), item]), "float"), expected);
+        }
+    }
 }

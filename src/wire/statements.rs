@@ -10,7 +10,7 @@ use crate::{
     error::ClusterError,
     graph::Cid,
     limits::VALUE_DEPTH_MAX,
-    query::{DateTime, Map, Node, NodeId, Path, Point, Relationship, RelationshipId, Value, Zone, temporal},
+    query::{Map, Node, NodeId, Path, Point, Relationship, RelationshipId, Value, excerpt, temporal},
 };
 
 /// A value for the other side.
@@ -110,14 +110,8 @@ fn value_within(datum: v1::Datum, depth: usize) -> Result<Value, ClusterError> {
             Value::List(Arc::new(items.collect::<Result<_, _>>()?))
         }
         Some(Kind::Map(map)) => Value::Map(Arc::new(values_within(map.entries, deeper()?)?)),
-        Some(Kind::Temporal(v1::Temporal { kind, text })) => {
-            // Nothing here depends on the time.
-            let epoch = DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) };
-            match temporal::call(&kind, &[Value::String(text.as_str().into())], &epoch) {
-                Some(Ok(value)) => value,
-                Some(Err(_)) | None => return Err(malformed(format!("{text:?} is no {kind}"))),
-            }
-        }
+        Some(Kind::Temporal(v1::Temporal { kind, text })) => temporal::from_external_text(&kind, &text)
+            .ok_or_else(|| malformed(format!("{:?} is no {}", excerpt(&text), excerpt(&kind))))?,
         Some(Kind::Point(v1::Point { srid, x, y, z })) => Value::Point(Point { srid, x, y, z }),
         Some(Kind::Node(node)) => Value::Node(Arc::new(node_of(node, deeper()?)?)),
         Some(Kind::Relationship(relationship)) => {

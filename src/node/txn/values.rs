@@ -17,7 +17,7 @@ use crate::{
     },
     hashed::HashSet,
     query::{
-        DateTime, Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, Value, Zone, map_bytes,
+        Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, Value, excerpt, map_bytes,
         temporal,
     },
 };
@@ -111,18 +111,11 @@ fn value_of(value: graph::Value, kind: Option<&str>) -> Value {
             text.parse().map_or_else(|_| Value::String(text.into()), Value::Float)
         }
         (graph::Value::String(text), Some(kind)) => {
-            let text = Value::String(text.into());
-            match temporal::call(kind, std::slice::from_ref(&text), &EPOCH) {
-                Some(Ok(value)) => value,
-                Some(Err(_)) | None => text,
-            }
+            temporal::from_text(kind, &text).unwrap_or_else(|| Value::String(text.into()))
         }
         (graph::Value::String(text), None) => Value::String(text.into()),
     }
 }
-
-/// Nothing here depends on the time.
-const EPOCH: DateTime = DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) };
 
 #[expect(clippy::cast_precision_loss, reason = "coordinates are floats")]
 fn number(value: &graph::Value) -> Option<f64> {
@@ -163,12 +156,14 @@ pub(super) fn to_properties(
 }
 
 fn refuse(name: &str, why: &str) -> ClusterError {
-    ClusterError::new(ErrorCode::Statement, format!("property {name:?} cannot be stored: {why}"))
+    ClusterError::new(ErrorCode::Statement, format!("property {:?} cannot be stored: {why}", excerpt(name)))
 }
 
 fn to_value(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static str>), ClusterError> {
     let text = |kind| {
-        let text = temporal::to_text(value).ok_or_else(|| refuse(name, "it has no text"))?;
+        // A parameter can hold what no function returns, and that would be read back as a string.
+        let text = temporal::to_text(value).filter(|text| temporal::from_text(kind, text).is_some());
+        let text = text.ok_or_else(|| refuse(name, "its year, offset or zone name is out of range"))?;
         Ok((graph::Value::String(text), Some(kind)))
     };
     Ok(match value {
@@ -200,6 +195,9 @@ fn to_value(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static 
             let mut kinds = kinds.into_iter();
             match (kinds.next(), kinds.next()) {
                 (kind, None) => (graph::Value::Array(stored), kind.flatten()),
+                _ if items.iter().all(|item| matches!(item, Value::Integer(_) | Value::Float(_))) => {
+                    (graph::Value::Array(stored), Some(FLOAT))
+                }
                 _ => return Err(refuse(name, "it is a list of values of different kinds")),
             }
         }
@@ -273,13 +271,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn stored_values_are_rewritten_and_sought_unchanged() {
+        for (kind, stored) in [
+            ("datetime", graph::Value::from("2020-01-15T09:00+05:00[Europe/Berlin]")),
+            ("datetime", "2020-01-15T09:00+05:00[Asia/Newtown]".into()),
+            ("time", "07:15Z".into()),
+            (FLOAT, graph::Value::Array(vec![graph::Value::Float(1.5), "NaN".into(), "-inf".into()])),
+        ] {
+            let value = value_of(stored.clone(), Some(kind));
+            assert_eq!(brief_of("x", &value), brief(&stored, Some(kind)));
+            assert_eq!(to_value("x", &value).unwrap(), (stored, Some(kind)));
+        }
+    }
+
+    #[test]
+    fn values_that_would_change_their_type_are_refused() {
+        let ambiguous = Value::List(Arc::new(vec![Value::String("NaN".into()), Value::Float(f64::NAN)]));
+        for value in [ambiguous, Value::Date(crate::query::Date { days: i64::MAX })] {
+            assert!(to_value("x", &value).is_err(), "{value:?}");
+        }
+    }
+
+    #[test]
     fn times_are_sought_under_what_the_index_has_for_them() {
         for (kind, stored, sought) in [
             ("date", "2020-01-03", "2020003"),
             ("datetime", "2020-01-03T10:00Z", "2020-01-03T10:00:00.000+00:00"),
             ("duration", "PT1H", "PT60M"),
         ] {
-            let sought = value_of(graph::Value::from(sought), Some(kind));
+            let sought = temporal::from_external_text(kind, sought).unwrap();
             let asked = filter(&NodeFilter { labels: vec!["L".into()], equal: vec![("x".into(), sought)] });
             assert_eq!(asked.equal, [("x".to_owned(), brief(&stored.into(), Some(kind)).unwrap())]);
         }

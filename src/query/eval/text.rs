@@ -60,7 +60,7 @@ pub(super) fn to_text(value: &Value) -> Option<String> {
         Value::Integer(number) => Some(number.to_string()),
         Value::Float(number) => Some(float(*number)),
         Value::Point(point) => Some(point_text(point)),
-        other => temporal::to_text(other),
+        other => temporal::to_cypher_string(other),
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     calendar::{self, Civil},
     clock::{self, NANOSECONDS_OF_SECOND, SECONDS_OF_DAY},
     decimal::Decimal,
-    duration::{self, Amounts},
+    duration::{self, SECONDS_OF_MONTH},
     place::{self, Place},
 };
 use crate::query::{Date, DateTime, Duration, LocalDateTime, LocalTime, Time, Value};
@@ -46,7 +46,7 @@ pub fn subtract(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
 pub fn multiply(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
     match (a, b) {
         (Value::Duration(duration), number) | (number, Value::Duration(duration)) => {
-            scale(*duration, number, Decimal::times_whole)
+            scale(*duration, number, |fraction| fraction)
         }
         _ => None,
     }
@@ -58,7 +58,7 @@ pub fn divide(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
     if matches!(b, Value::Integer(0)) || matches!(b, Value::Float(number) if *number == 0.0) {
         return Some(Err(Problem::Argument("a duration cannot be divided by zero".into())));
     }
-    scale(*duration, b, Decimal::divide)
+    scale(*duration, b, |(numerator, denominator)| (denominator * numerator.signum(), numerator.abs()))
 }
 
 /// The same time of day so many months and days later.
@@ -69,7 +69,7 @@ pub(super) fn later_local(local: LocalDateTime, months: i64, days: i64) -> Resul
 
 /// Months and days are those of the place, however long they are there. Seconds are as long everywhere.
 fn later_moment(moment: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
-    let place = Place::from(&moment.zone);
+    let place = Place::from(moment);
     let moment = place.moment(later_local(place::local(moment), duration.months, duration.days)?)?;
     let utc = LocalDateTime { seconds: moment.seconds, nanoseconds: moment.nanoseconds };
     let utc = clock::after(utc, duration.seconds, i64::from(duration.nanoseconds))?;
@@ -102,24 +102,53 @@ fn sum(a: Duration, b: Duration) -> Option<Duration> {
     duration::new(months, days, seconds, i64::from(a.nanoseconds) + i64::from(b.nanoseconds))
 }
 
-/// Each part of the duration as the function makes it with the number. None where the value is no number.
+/// A numerator, and a denominator that is not negative.
+type Fraction = (i128, i128);
+
+/// The duration times the factor that `factor` derives from the number. None where the value is no number.
 fn scale(
     duration: Duration,
     number: &Value,
-    part: impl Fn(Decimal, i64) -> Option<Decimal>,
+    factor: fn(Fraction) -> Fraction,
 ) -> Option<Result<Value, Problem>> {
-    let number = match number {
-        Value::Integer(_) | Value::Float(_) => Decimal::of(number),
+    let relative_error = match number {
+        Value::Float(number) if !number.is_finite() => {
+            return Some(Err(Problem::Argument(format!("a duration cannot be scaled by {number}"))));
+        }
+        Value::Float(number) if number.fract() != 0.0 => 2.0 * f64::EPSILON,
+        Value::Integer(_) | Value::Float(_) => 0.0,
         _ => return None,
     };
-    let scaled = number.and_then(|number| {
-        let nanoseconds = part(number, i64::from(duration.nanoseconds))?.times(1, NANOSECONDS_OF_SECOND)?;
-        let amounts = Amounts {
-            months: part(number, duration.months)?,
-            days: part(number, duration.days)?,
-            seconds: part(number, duration.seconds)?.plus(nanoseconds)?,
-        };
-        amounts.duration()
-    });
+    let scaled =
+        Decimal::of(number).and_then(|number| product(duration, factor(number.fraction()), relative_error));
     Some(scaled.map(Value::Duration).ok_or_else(duration::too_long))
+}
+
+/// Remainders carry into the next smaller unit, and that of the nanoseconds is dropped. None on overflow.
+///
+/// A result that misses a whole nanosecond only by the factor's `relative_error` reaches it: a day times `1.0 / 3` is 8 hours.
+#[expect(clippy::cast_precision_loss, reason = "the floats only estimate an error")]
+fn product(duration: Duration, (numerator, denominator): Fraction, relative_error: f64) -> Option<Duration> {
+    let [month, day, second] = [SECONDS_OF_MONTH, SECONDS_OF_DAY, NANOSECONDS_OF_SECOND].map(i128::from);
+    let part = |amount: i128, carry: i128, unit: i128| {
+        let (sum, divisor) = (amount.checked_mul(numerator)?.checked_add(carry)?, denominator * unit);
+        Some((sum.checked_div(divisor)?, sum % divisor))
+    };
+    let (months, rest) = part(duration.months.into(), 0, 1)?;
+    let (days, rest) = part(i128::from(duration.days) * day, rest * month, day)?;
+    let (seconds, rest) = part(duration.seconds.into(), rest, 1)?;
+    let (nanoseconds, mut rest) = part(duration.nanoseconds.into(), rest * second, 1)?;
+    let mut nanoseconds = seconds.checked_mul(second)?.checked_add(nanoseconds)?;
+    // Truncation is towards zero, so the remainder needs the sign of the sum.
+    if nanoseconds.signum() * rest.signum() < 0 {
+        nanoseconds += rest.signum();
+        rest -= rest.signum() * denominator;
+    }
+    let length = super::sort_key_of_duration(&duration) as f64 * numerator as f64 / denominator as f64;
+    if ((denominator - rest.abs()) as f64 / denominator as f64) < (length.abs() * relative_error).min(0.5) {
+        nanoseconds = nanoseconds.checked_add(rest.signum())?;
+    }
+    let [months, days, seconds, nanoseconds] =
+        [months, days, nanoseconds / second, nanoseconds % second].map(|number| i64::try_from(number).ok());
+    duration::new(months?, days?, seconds?, nanoseconds?)
 }

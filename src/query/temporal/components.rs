@@ -6,7 +6,7 @@ use super::{
     parts::{Kind, Parts},
     place::Place,
 };
-use crate::query::{DateTime, Map, Value};
+use crate::query::{DateTime, Map, Value, excerpt::excerpt};
 
 /// What a map says.
 #[derive(Debug, Default)]
@@ -16,15 +16,18 @@ pub(super) struct Components {
     /// What changes those.
     fields: Fields,
     timezone: Option<Place>,
+    /// Whether a component was null.
+    has_null: bool,
 }
 
 impl Components {
     /// Refuses what a value of this type does not have.
     pub(super) fn read(kind: Kind, map: &Map) -> Result<Self, Problem> {
-        let mut components = Self::default();
+        let mut components =
+            Self { has_null: map.values().any(|value| *value == Value::Null), ..Self::default() };
         // What is null is not given.
         for (name, value) in map.iter().filter(|(_, value)| **value != Value::Null) {
-            match (&**name, value) {
+            match (excerpt(name).to_ascii_lowercase().as_str(), value) {
                 ("date", _) if kind.has_date() => components.take_date(name, value)?,
                 ("time", _) if kind.has_time() => components.take_time(name, value)?,
                 ("datetime", _) => components.take(kind, name, value)?,
@@ -34,17 +37,20 @@ impl Components {
                         "timezone must be a string, such as 'Europe/Stockholm'".into(),
                     ));
                 }
-                ("epochSeconds", Value::Integer(seconds)) if kind == Kind::DateTime => {
+                ("epochseconds", Value::Integer(seconds)) if kind == Kind::DateTime => {
                     components.take(kind, name, &Value::DateTime(Place::Offset(0).tell(*seconds, 0)?))?;
                 }
-                ("epochMillis", Value::Integer(milliseconds)) if kind == Kind::DateTime => {
+                ("epochmillis", Value::Integer(milliseconds)) if kind == Kind::DateTime => {
                     let seconds = milliseconds.div_euclid(1000);
                     components.take(kind, name, &Value::DateTime(Place::Offset(0).tell(seconds, 0)?))?;
                     // As a field, so that microseconds and nanoseconds add to it.
                     components.fields.set(Field::Millisecond, milliseconds.rem_euclid(1000));
                 }
+                ("epochseconds" | "epochmillis", _) if kind == Kind::DateTime => {
+                    return Err(Problem::Type(format!("{name} must be an integer")));
+                }
                 _ => {
-                    let field = names(kind).find(|field| field.name() == &**name);
+                    let field = names(kind).find(|field| field.name().eq_ignore_ascii_case(name));
                     let field = field.ok_or_else(|| unknown(kind, name))?;
                     let Value::Integer(number) = value else {
                         return Err(Problem::Type(format!("{name} must be an integer")));
@@ -60,6 +66,11 @@ impl Components {
     pub(super) fn parts(self, kind: Kind, now: &DateTime) -> Result<Parts, Problem> {
         if self.fields == Fields::default() && self.base == Parts::default() {
             return match self.timezone {
+                // A missing property must not turn into the current time.
+                _ if self.has_null => Err(Problem::Argument(format!(
+                    "the components of the {} are null: test them with IS NOT NULL first",
+                    kind.name()
+                ))),
                 Some(timezone) => Parts::from(now).told_at(timezone, now),
                 None => Err(Problem::Argument(format!("an empty map says no {}", kind.name()))),
             };
@@ -134,7 +145,8 @@ fn names(kind: Kind) -> impl Iterator<Item = Field> {
 fn unknown(kind: Kind, name: &str) -> Problem {
     let possible = names(kind).map(Field::name).collect::<Vec<_>>().join(", ");
     Problem::Argument(format!(
-        "{name} says nothing about a {}: possible are {possible}, and another value as datetime",
+        "{} says nothing about a {}: possible are {possible}, and another value as datetime",
+        excerpt(name),
         kind.name()
     ))
 }

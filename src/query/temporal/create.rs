@@ -7,12 +7,13 @@ use super::{
     place::Place,
     read,
 };
-use crate::query::{DateTime, Value};
+use crate::query::{DateTime, Value, excerpt::excerpt};
 
 /// The value that a string, a map or another value says.
 pub(super) fn create(kind: Kind, argument: &Value, now: &DateTime) -> Result<Value, Problem> {
     let parts = match argument {
         Value::String(text) => parse(kind, text)?,
+        Value::DateTime(_) if kind == Kind::DateTime => return Ok(argument.clone()),
         Value::Map(map) => Components::read(kind, map)?.parts(kind, now)?,
         value => Parts::of(value).ok_or_else(|| {
             Problem::Type(format!(
@@ -42,7 +43,7 @@ pub(super) fn from_epoch(seconds: i64, nanoseconds: i64) -> Result<Value, Proble
     Place::Offset(0).tell(seconds, nanoseconds).map(Value::DateTime)
 }
 
-fn parse(kind: Kind, text: &str) -> Result<Parts, Problem> {
+pub(super) fn parse(kind: Kind, text: &str) -> Result<Parts, Problem> {
     let parts = match kind {
         Kind::Date => Parts { date: Some(read::date(text)?), time: None, place: None },
         Kind::LocalTime | Kind::Time => {
@@ -52,7 +53,11 @@ fn parse(kind: Kind, text: &str) -> Result<Parts, Problem> {
         Kind::LocalDateTime | Kind::DateTime => read::date_and_time(text)?,
     };
     if parts.place.is_some() && !kind.has_place() {
-        return Err(Problem::Argument(format!("'{text}' has a time zone, and a {} has none", kind.name())));
+        return Err(Problem::Argument(format!(
+            "'{}' has a time zone, and a {} has none",
+            excerpt(text),
+            kind.name()
+        )));
     }
     Ok(parts)
 }

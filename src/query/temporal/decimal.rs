@@ -30,7 +30,8 @@ impl Decimal {
         if whole.is_empty() || !whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let mut number = i128::from(whole.parse::<i64>().ok()?) * ONE;
+        let largest = if negative { i64::MIN } else { i64::MAX }.unsigned_abs();
+        let mut number = i128::from(whole.parse::<u64>().ok().filter(|whole| *whole <= largest)?) * ONE;
         let mut unit = ONE;
         for digit in fraction.bytes().take(18) {
             unit /= 10;
@@ -49,17 +50,13 @@ impl Decimal {
         }
     }
 
-    /// A whole number divided by this one. None where this one is zero, or the result is out of range.
-    pub(super) fn divide(self, number: i64) -> Option<Self> {
-        let mut rest = i128::from(number) * ONE;
-        let Self(mut result) = i64::try_from(rest.checked_div(self.0)?).ok()?.into();
-        let mut unit = ONE;
-        while unit > 1 {
-            rest = rest % self.0 * 10;
-            unit /= 10;
-            result += rest / self.0 * unit;
+    /// Numerator and positive denominator, in lowest terms.
+    pub(super) fn fraction(self) -> (i128, i128) {
+        let (mut divisor, mut rest) = (ONE, self.0.abs());
+        while rest != 0 {
+            (divisor, rest) = (rest, divisor % rest);
         }
-        Some(Self(result))
+        (self.0 / divisor, ONE / divisor)
     }
 
     /// This number times a fraction, towards zero. The denominator is not zero.
@@ -67,11 +64,6 @@ impl Decimal {
         let (numerator, denominator) = (i128::from(numerator), i128::from(denominator));
         let whole = (self.0 / denominator).checked_mul(numerator)?;
         whole.checked_add(self.0 % denominator * numerator / denominator).map(Self)
-    }
-
-    /// This number so many times.
-    pub(super) fn times_whole(self, number: i64) -> Option<Self> {
-        self.times(number, 1)
     }
 
     pub(super) fn plus(self, other: Self) -> Option<Self> {
@@ -119,13 +111,10 @@ mod tests {
 
     #[test]
     fn fractions_are_exact() {
-        let third = Decimal(3 * ONE).divide(1).unwrap();
-        assert_eq!(third, Decimal(333_333_333_333_333_333));
-        assert_eq!(third.times(3, 1), Some(Decimal(999_999_999_999_999_999)));
-        assert_eq!(Decimal(-ONE / 2).divide(7), Some(Decimal(-14 * ONE)));
-        assert_eq!(Decimal(0).divide(7), None);
-        assert_eq!(Decimal(1).divide(i64::MAX), None);
-        assert_eq!(Decimal(i128::from(i64::MIN) * ONE).divide(i64::MIN), Some(Decimal(ONE)));
+        assert_eq!(
+            [0, -ONE / 2, 3 * ONE].map(|number| Decimal(number).fraction()),
+            [(0, 1), (-1, 2), (3, 1)]
+        );
         assert_eq!(Decimal(-7 * ONE / 2).split(3), Some((-1, Decimal(-ONE / 2))));
         assert_eq!(
             [-15, -5, 5, 6, 14, 15, 16].map(|tenths| Decimal(ONE / 10 * tenths).round().unwrap()),

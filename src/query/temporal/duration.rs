@@ -7,7 +7,7 @@ use super::{
     fields::Field,
     read,
 };
-use crate::query::{Duration, Map, Value};
+use crate::query::{Duration, Map, Value, excerpt::excerpt};
 
 /// The average: a twelfth of the 365.2425 days of a year.
 pub(super) const SECONDS_OF_MONTH: i64 = 2_629_746;
@@ -47,16 +47,16 @@ pub(super) fn too_long() -> Problem {
 
 /// Exact numbers of what has no fixed relation.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Amounts {
-    pub(super) months: Decimal,
-    pub(super) days: Decimal,
-    pub(super) seconds: Decimal,
+struct Amounts {
+    months: Decimal,
+    days: Decimal,
+    seconds: Decimal,
 }
 
 impl Amounts {
     /// What is less than a month is told in days and seconds, by the average length of a month, and what is less than a
     /// day in seconds. None where it is too long.
-    pub(super) fn duration(self) -> Option<Duration> {
+    fn duration(self) -> Option<Duration> {
         let (months, rest) = self.months.split(1)?;
         let days = self.days.times(SECONDS_OF_DAY, 1)?.plus(rest.times(SECONDS_OF_MONTH, 1)?)?;
         let (days, rest) = days.split(SECONDS_OF_DAY)?;
@@ -103,7 +103,7 @@ enum Unit {
 impl Unit {
     /// By the name that it has in maps.
     fn named(name: &str) -> Option<Self> {
-        Some(match name {
+        Some(match excerpt(name).to_ascii_lowercase().as_str() {
             "years" => Self::Years,
             "quarters" => Self::Quarters,
             "months" => Self::Months,
@@ -133,8 +133,9 @@ fn from_map(map: &Map) -> Result<Vec<(Decimal, Unit)>, Problem> {
         .map(|(name, value)| {
             let unit = Unit::named(name).ok_or_else(|| {
                 Problem::Argument(format!(
-                    "{name} is no unit of a duration: possible are years, quarters, months, weeks, days, hours, \
-                     minutes, seconds, milliseconds, microseconds and nanoseconds"
+                    "{} is no unit of a duration: possible are years, quarters, months, weeks, days, hours, \
+                     minutes, seconds, milliseconds, microseconds and nanoseconds",
+                    excerpt(name)
                 ))
             })?;
             let number = Decimal::of(value).ok_or_else(|| match value {
@@ -156,10 +157,30 @@ fn parse(text: &str) -> Result<Duration, Problem> {
         by_units(date, time).or_else(|| by_date(date, time))
     });
     let numbers = numbers.ok_or_else(|| {
-        Problem::Argument(format!("'{text}' is no duration: write one as P1Y2M10DT2H30M, P5M1.5D or PT-1.1S"))
+        Problem::Argument(format!(
+            "'{}' is no duration: write one as P1Y2M10DT2H30M, P5M1.5D or PT-1.1S",
+            excerpt(text)
+        ))
     })?;
     let duration = sum(numbers)?;
     if negative { negate(duration).ok_or_else(too_long) } else { Ok(duration) }
+}
+
+/// Parses canonical text. Accepts every duration, also those from parameters that are too long for arithmetic.
+pub(super) fn parse_canonical(text: &str) -> Option<Duration> {
+    let rest = text.strip_prefix('P')?;
+    let (date, time) = rest.split_once('T').map_or((rest, None), |(date, time)| (date, Some(time)));
+    let mut amounts = Amounts::default();
+    by_units(date, time)?.into_iter().try_for_each(|(number, unit)| amounts.add(number, unit))?;
+    let whole = |number: Decimal| number.split(1).filter(|(_, rest)| *rest == Decimal::default());
+    let (seconds, fraction) = amounts.seconds.split(1)?;
+    let nanoseconds = fraction.times(NANOSECONDS_OF_SECOND, 1)?.round()?;
+    Some(Duration {
+        months: whole(amounts.months)?.0,
+        days: whole(amounts.days)?.0,
+        seconds: seconds.checked_add(nanoseconds.div_euclid(NANOSECONDS_OF_SECOND))?,
+        nanoseconds: nanoseconds.rem_euclid(NANOSECONDS_OF_SECOND) as u32,
+    })
 }
 
 /// Reads numbers before letters, such as `1Y2M10D` and `2H30M`. Each letter can be there once, and they are in order.

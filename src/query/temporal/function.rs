@@ -5,7 +5,7 @@ use super::{
     between::{self, Unit},
     create, duration,
     parts::Kind,
-    truncate,
+    truncate, zones,
 };
 use crate::query::{DateTime, Value};
 
@@ -22,6 +22,7 @@ pub(super) enum Function {
     FromEpochMillis,
     Duration,
     Between(Unit),
+    TzdataVersion,
 }
 
 impl Function {
@@ -30,6 +31,7 @@ impl Function {
         Some(match name {
             "datetime.fromepoch" => Self::FromEpoch,
             "datetime.fromepochmillis" => Self::FromEpochMillis,
+            "datetime.tzdataversion" => Self::TzdataVersion,
             "duration" => Self::Duration,
             "duration.between" => Self::Between(Unit::Each),
             "duration.inmonths" => Self::Between(Unit::Months),
@@ -65,6 +67,7 @@ impl Function {
             (Self::FromEpochMillis, [Value::Integer(milliseconds)]) => {
                 create::from_epoch(milliseconds.div_euclid(1000), milliseconds.rem_euclid(1000) * 1_000_000)
             }
+            (Self::TzdataVersion, []) => Ok(Value::String(zones::version().into())),
             (Self::Duration, [argument]) => duration::create(argument),
             (Self::Between(unit), [start, end]) => between::between(unit, start, end),
             _ => return None,
@@ -79,6 +82,7 @@ impl Function {
             Self::Truncate(_) => "a unit as a string, a value that has a day or a time, and a map",
             Self::FromEpoch => "seconds and nanoseconds as integers",
             Self::FromEpochMillis => "milliseconds as an integer",
+            Self::TzdataVersion => "no arguments",
             Self::Duration => "a string or a map",
             Self::Between(_) => "two values that have a day or a time",
         }

@@ -20,6 +20,7 @@ mod parts;
 mod place;
 mod property;
 mod read;
+mod stored;
 mod text;
 mod truncate;
 mod zones;
@@ -28,10 +29,12 @@ mod zones;
 mod tests;
 
 use self::function::Function;
+pub(crate) use self::text::to_cypher_string;
 pub use self::{
     arithmetic::{add, divide, multiply, subtract},
     order::{compare, sort_key_of_duration},
     property::property,
+    stored::{follows_zone_rules, from_external_text, from_text},
     text::to_text,
 };
 use crate::query::{DateTime, Value};

@@ -65,7 +65,7 @@ pub(super) struct Parts {
 impl From<&DateTime> for Parts {
     fn from(moment: &DateTime) -> Self {
         let (date, time) = clock::split(place::local(moment));
-        Self { date: Some(date), time: Some(time), place: Some(Place::from(&moment.zone)) }
+        Self { date: Some(date), time: Some(time), place: Some(Place::from(moment)) }
     }
 }
 
@@ -102,7 +102,7 @@ impl Parts {
             Kind::Time => Value::Time(Time { nanoseconds: time()?, offset_seconds: self.offset(now)? }),
             Kind::LocalDateTime => Value::LocalDateTime(local()?),
             Kind::DateTime => {
-                let place = self.place.clone().unwrap_or_else(|| Place::from(&now.zone));
+                let place = self.place.clone().unwrap_or_else(|| Place::from(now));
                 Value::DateTime(place.moment(local()?)?)
             }
         })

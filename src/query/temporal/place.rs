@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::{
     Problem,
     clock::{self, SECONDS_OF_DAY},
-    read,
+    follows_zone_rules, read,
     zones::Rules,
 };
-use crate::query::{DateTime, LocalDateTime, Zone};
+use crate::query::{DateTime, LocalDateTime, Zone, excerpt::excerpt};
 
 /// No place on Earth is further from UTC, in seconds.
 const FURTHEST: i32 = 18 * 3600;
@@ -23,17 +23,21 @@ pub(super) enum Place {
     Zone(Arc<str>, Option<i32>),
 }
 
-impl From<&Zone> for Place {
-    fn from(zone: &Zone) -> Self {
-        match zone {
-            Zone::Offset(offset) => Self::Offset(*offset),
-            Zone::Named(name, offset) => Self::Zone(Arc::clone(name), Some(*offset)),
+impl From<&DateTime> for Place {
+    /// A datetime stored under other zone rules counts as having a fixed offset, which preserves both its instant and its
+    /// local time in calculations.
+    fn from(moment: &DateTime) -> Self {
+        match &moment.zone {
+            Zone::Named(name, offset) if follows_zone_rules(moment) => {
+                Self::Zone(Arc::clone(name), Some(*offset))
+            }
+            zone => Self::Offset(offset_of(zone)),
         }
     }
 }
 
 impl Place {
-    /// Reads an offset such as `+01:00` or `Z`, or the name of a zone.
+    /// Reads an offset such as `+01:00`, `GMT+01:00` or `Z`, or the name of a zone.
     pub(super) fn parse(text: &str) -> Result<Self, Problem> {
         if text.eq_ignore_ascii_case("z") {
             return Ok(Self::Offset(0));
@@ -41,12 +45,17 @@ impl Place {
         if text.starts_with(['+', '-']) {
             let offset = offset(text).ok_or_else(|| {
                 Problem::Argument(format!(
-                    "'{text}' is no offset: write one as +01:00, up to 18 hours, or as Z"
+                    "'{}' is no offset: write one as +01:00, up to 18 hours, or as Z",
+                    excerpt(text)
                 ))
             })?;
             return Ok(Self::Offset(offset));
         }
-        Ok(Self::Zone(Rules::named(text)?.name.into(), None))
+        // The database comes first: it has `GMT+0`.
+        match Rules::named(text) {
+            Ok(rules) => Ok(Self::Zone(rules.name.into(), None)),
+            Err(unknown) => prefixed_offset(text).map(Self::Offset).ok_or(unknown),
+        }
     }
 
     /// The moment as it is told here.
@@ -94,6 +103,17 @@ pub(super) fn local(moment: &DateTime) -> LocalDateTime {
 pub(super) fn offset_of(zone: &Zone) -> i32 {
     match zone {
         Zone::Offset(offset) | Zone::Named(_, offset) => *offset,
+    }
+}
+
+/// Reads `GMT+02:00`, `UTC-5` and the like, as Java's `ZoneId` does.
+fn prefixed_offset(text: &str) -> Option<i32> {
+    let rest = ["GMT", "UTC", "UT"].into_iter().find_map(|prefix| text.strip_prefix(prefix))?;
+    match rest.as_bytes() {
+        [] => Some(0),
+        [b'+' | b'-', _] => offset(&format!("{}0{}", &rest[..1], &rest[1..])),
+        [b'+' | b'-', ..] => offset(rest),
+        _ => None,
     }
 }
 

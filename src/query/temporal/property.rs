@@ -6,11 +6,12 @@ use super::{
     parts::Parts,
     text::Offset,
 };
-use crate::query::{Date, Duration, Value, Zone};
+use crate::query::{Date, Duration, Value, Zone, excerpt::excerpt};
 
 /// The property `name` of a value, such as `quarter` of a date. None where the value is of no temporal type or has no such
-/// property; null where the number is too large for an integer.
+/// property; null where the number is too large for an integer. Names are case-insensitive.
 pub fn property(value: &Value, name: &str) -> Option<Value> {
+    let name = &excerpt(name).to_ascii_lowercase();
     if let Value::Duration(duration) = value {
         return of_duration(duration, name).map(|number| number.map_or(Value::Null, Value::Integer));
     }
@@ -26,11 +27,11 @@ fn of_date(date: Date, name: &str) -> Option<i64> {
         "quarter" => civil.quarter(),
         "month" => civil.month,
         "week" => Week::of(date).week,
-        "weekYear" => Week::of(date).year,
+        "weekyear" => Week::of(date).year,
         "day" => civil.day,
-        "ordinalDay" => civil.ordinal_day(),
-        "weekDay" | "dayOfWeek" => Week::of(date).day,
-        "dayOfQuarter" => civil.day_of_quarter(),
+        "ordinalday" => civil.ordinal_day(),
+        "weekday" | "dayofweek" => Week::of(date).day,
+        "dayofquarter" | "quarterday" => civil.day_of_quarter(),
         _ => return None,
     })
 }
@@ -60,10 +61,10 @@ fn of_place(value: &Value, name: &str) -> Option<Value> {
     Some(match (name, value) {
         ("timezone", _) => Value::String(zone.unwrap_or_else(|| Offset(offset).to_string().into())),
         ("offset", _) => Value::String(Offset(offset).to_string().into()),
-        ("offsetMinutes", _) => Value::Integer(i64::from(offset / 60)),
-        ("offsetSeconds", _) => Value::Integer(i64::from(offset)),
-        ("epochSeconds", Value::DateTime(moment)) => Value::Integer(moment.seconds),
-        ("epochMillis", Value::DateTime(moment)) => {
+        ("offsetminutes", _) => Value::Integer(i64::from(offset / 60)),
+        ("offsetseconds", _) => Value::Integer(i64::from(offset)),
+        ("epochseconds", Value::DateTime(moment)) => Value::Integer(moment.seconds),
+        ("epochmillis", Value::DateTime(moment)) => {
             let milliseconds = moment.seconds.checked_mul(1000);
             let sum = milliseconds.and_then(|sum| sum.checked_add(i64::from(moment.nanoseconds / 1_000_000)));
             sum.map_or(Value::Null, Value::Integer)
@@ -92,15 +93,15 @@ fn of_duration(duration: &Duration, name: &str) -> Option<Option<i64>> {
         "milliseconds" => fine(1_000_000),
         "microseconds" => fine(1000),
         "nanoseconds" => fine(1),
-        "quartersOfYear" => Some(months / 3 % 4),
-        "monthsOfQuarter" => Some(months % 3),
-        "monthsOfYear" => Some(months % 12),
-        "daysOfWeek" => Some(days % 7),
-        "minutesOfHour" => Some(seconds / 60 % 60),
-        "secondsOfMinute" => Some(seconds % 60),
-        "millisecondsOfSecond" => Some(nanoseconds / 1_000_000),
-        "microsecondsOfSecond" => Some(nanoseconds / 1000),
-        "nanosecondsOfSecond" => Some(nanoseconds),
+        "quartersofyear" => Some(months / 3 % 4),
+        "monthsofquarter" => Some(months % 3),
+        "monthsofyear" => Some(months % 12),
+        "daysofweek" => Some(days % 7),
+        "minutesofhour" => Some(seconds / 60 % 60),
+        "secondsofminute" => Some(seconds % 60),
+        "millisecondsofsecond" => Some(nanoseconds / 1_000_000),
+        "microsecondsofsecond" => Some(nanoseconds / 1000),
+        "nanosecondsofsecond" => Some(nanoseconds),
         _ => return None,
     })
 }

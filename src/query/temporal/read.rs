@@ -6,8 +6,9 @@ use super::{
     fields::{Field, Fields},
     parts::Parts,
     place::{self, Place},
+    zones,
 };
-use crate::query::Date;
+use crate::query::{Date, excerpt::excerpt};
 
 /// What can follow a year. Lower-case letters are digits of a field; anything else is itself.
 const DATES: [&str; 15] = [
@@ -22,7 +23,8 @@ const TIMES: [&str; 5] = ["hh", "hh:ii", "hhii", "hh:ii:ss", "hhiiss"];
 pub(super) fn date(text: &str) -> Result<Date, Problem> {
     let fields = date_fields(text).ok_or_else(|| {
         Problem::Argument(format!(
-            "'{text}' is no date: write one as 2015-07-21, 2015-W30-2, 2015-Q3-21 or 2015-202"
+            "'{}' is no date: write one as 2015-07-21, 2015-W30-2, 2015-Q3-21 or 2015-202",
+            excerpt(text)
         ))
     })?;
     fields.date(None)
@@ -32,7 +34,10 @@ pub(super) fn date(text: &str) -> Result<Date, Problem> {
 pub(super) fn time(text: &str) -> Result<i64, Problem> {
     let fields = text.strip_prefix('T').unwrap_or(text);
     let fields = clock_fields(fields).ok_or_else(|| {
-        Problem::Argument(format!("'{text}' is no time of day: write one as 21:40:32.142 or 21:40"))
+        Problem::Argument(format!(
+            "'{}' is no time of day: write one as 21:40:32.142 or 21:40",
+            excerpt(text)
+        ))
     })?;
     fields.time(None)
 }
@@ -47,6 +52,12 @@ pub(super) fn time_and_place(text: &str) -> Result<(i64, Option<Place>), Problem
     let offset = if offset.is_empty() { None } else { Some(Place::parse(offset)?) };
     let place = match (zone, offset) {
         (Some(Place::Zone(name, _)), Some(Place::Offset(offset))) => Some(Place::Zone(name, Some(offset))),
+        (Some(zone), Some(offset)) if zone != offset => {
+            return Err(Problem::Argument(format!(
+                "'{}' has two different time zones: remove one",
+                excerpt(text)
+            )));
+        }
         (zone, offset) => zone.or(offset),
     };
     Ok((time(time_of_day)?, place))
@@ -64,7 +75,9 @@ pub(super) fn date_and_time(text: &str) -> Result<Parts, Problem> {
         && place::offset_of(&place.moment(clock::join(date, time)?)?.zone) != *offset
     {
         return Err(Problem::Argument(format!(
-            "the offset in '{text}' does not hold in {name} at that time"
+            "the offset in '{}' does not hold in {name} at that time (tzdata {}): remove the offset or the zone",
+            excerpt(text),
+            zones::version()
         )));
     }
     Ok(Parts { date: Some(date), time: Some(time), place })

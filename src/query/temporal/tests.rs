@@ -3,9 +3,10 @@
 use std::{cmp::Ordering, sync::Arc};
 
 use super::{
-    Problem, add, call, compare, divide, multiply, property, sort_key_of_duration, subtract, to_text,
+    Problem, add, call, compare, divide, from_text, multiply, property, sort_key_of_duration, subtract,
+    to_text,
 };
-use crate::query::{DateTime, Map, Value, Zone};
+use crate::query::{Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Time, Value, Zone};
 
 /// 2024-03-31T00:30Z, when clocks in Berlin were about to be set forward.
 const NOW: DateTime = DateTime { seconds: 1_711_845_000, nanoseconds: 0, zone: Zone::Offset(0) };
@@ -306,4 +307,71 @@ fn properties_are_numbers_and_text() {
         assert_eq!(property(&value(argument), name), expected, "{argument} {name}");
     }
     assert_eq!(property(&Value::Integer(1), "year"), None);
+}
+
+/// CIDs and index keys of stored data are hashes of these texts. Never change a row.
+#[test]
+fn the_canonical_text_is_frozen() {
+    let local_time = |nanoseconds| Value::LocalTime(LocalTime { nanoseconds });
+    let zoned = |zone| Value::DateTime(DateTime { zone, ..NOW });
+    let named = |name: &str, offset| zoned(Zone::Named(name.into(), offset));
+    let duration =
+        |months, days, seconds, nanoseconds| Value::Duration(Duration { months, days, seconds, nanoseconds });
+    for (kind, text, value) in [
+        ("date", "-0001-12-31", Value::Date(Date { days: -719_529 })),
+        ("date", "+10000-01-01", Value::Date(Date { days: 2_932_897 })),
+        ("localtime", "00:00", local_time(0)),
+        ("localtime", "00:00:10", local_time(10_000_000_000)),
+        ("localtime", "00:00:00.500", local_time(500_000_000)),
+        ("localtime", "00:00:00.000010", local_time(10_000)),
+        ("localtime", "00:00:00.000000010", local_time(10)),
+        ("time", "00:00-00:53:28", Value::Time(Time { nanoseconds: 0, offset_seconds: -3208 })),
+        (
+            "localdatetime",
+            "1970-01-01T00:01",
+            Value::LocalDateTime(LocalDateTime { seconds: 60, nanoseconds: 0 }),
+        ),
+        ("datetime", "2024-03-31T00:30Z", zoned(Zone::Offset(0))),
+        ("datetime", "2024-03-31T00:30Z[GMT+0]", named("GMT+0", 0)),
+        ("datetime", "2024-03-31T01:30+01:00[Europe/Berlin]", named("Europe/Berlin", 3600)),
+        ("datetime", "2024-03-31T02:30+02:00[Europe/Berlin]", named("Europe/Berlin", 7200)),
+        ("datetime", "2024-03-31T02:30+02:00[Asia/Newtown]", named("Asia/Newtown", 7200)),
+        ("duration", "PT0S", duration(0, 0, 0, 0)),
+        ("duration", "P1Y2M-3DT-1H-1M-0.5S", duration(14, -3, -3661, 500_000_000)),
+        ("duration", "P-9223372036854775808D", duration(0, i64::MIN, 0, 0)),
+        ("duration", "P768614336404564650Y7M", duration(i64::MAX, 0, 0, 0)),
+        ("duration", "PT-2562047788015215H-30M-7.999999999S", duration(0, 0, i64::MIN, 1)),
+    ] {
+        assert_eq!(to_text(&value).as_deref(), Some(text));
+        assert_eq!(from_text(kind, text), Some(value));
+    }
+}
+
+#[test]
+fn calculations_keep_the_instant_of_a_datetime_stored_under_other_rules() {
+    for zone in ["Europe/Berlin", "Asia/Newtown"] {
+        let stored = || from_text("datetime", &format!("2020-01-15T09:00+05:00[{zone}]")).unwrap();
+        assert_eq!(call("datetime", &[stored()], &NOW), Some(Ok(stored())));
+        assert_eq!(
+            called("datetime", &[map([("datetime", stored()), ("timezone", text("Z"))])]),
+            "2020-01-15T04:00Z"
+        );
+        assert_eq!(called("duration.between", &[stored(), value("datetime 2020-01-15T04:00Z")]), "PT0S");
+        assert_eq!(called("datetime.truncate", &[text("hour"), stored()]), "2020-01-15T09:00+05:00");
+        assert_eq!(shown(add(&stored(), &value("duration PT1H")).unwrap()), "2020-01-15T10:00+05:00");
+        assert_eq!(property(&stored(), "timezone"), Some(text(zone)));
+    }
+}
+
+#[test]
+fn messages_quote_only_the_beginning_of_long_input() {
+    let long = "é".repeat(5000);
+    let texts = ["", "12:00+", "2020T12:00Z"].map(|start| text(&format!("{start}{long}")));
+    for argument in texts.into_iter().chain([numbers(&[(&long, 1)]), map([("timezone", text(&long))])]) {
+        for function in ["date", "time", "datetime", "duration", "date.truncate", "date.realtime"] {
+            let (Problem::Type(message) | Problem::Argument(message)) =
+                call(function, std::slice::from_ref(&argument), &NOW).unwrap().unwrap_err();
+            assert!(message.len() < 500, "{function}: {message}");
+        }
+    }
 }

@@ -9,7 +9,9 @@ use super::{
 };
 use crate::query::{Date, DateTime, Duration, LocalDateTime, LocalTime, Time, Value, Zone};
 
-/// As `toString()` gives it, and as the functions of the types read it. None where the value is of no temporal type.
+/// The canonical text of a temporal value, as `Display` writes it. None for other values.
+///
+/// The format is frozen: blocks store it, and CIDs and index keys are hashes of it.
 pub fn to_text(value: &Value) -> Option<String> {
     Some(match value {
         Value::Date(value) => value.to_string(),
@@ -20,6 +22,34 @@ pub fn to_text(value: &Value) -> Option<String> {
         Value::Duration(value) => value.to_string(),
         _ => return None,
     })
+}
+
+/// The result of `toString()`. Unlike the canonical text it always has seconds, and no trailing zeros in their fraction.
+pub(crate) fn to_cypher_string(value: &Value) -> Option<String> {
+    let local = |local| {
+        let (date, nanoseconds) = clock::split(local);
+        format!("{date}T{}", with_seconds(nanoseconds))
+    };
+    Some(match value {
+        Value::LocalTime(time) => with_seconds(time.nanoseconds),
+        Value::Time(time) => format!("{}{}", with_seconds(time.nanoseconds), Offset(time.offset_seconds)),
+        Value::LocalDateTime(value) => local(*value),
+        Value::DateTime(moment) => match (local(place::local(moment)), &moment.zone) {
+            (local, Zone::Offset(offset)) => format!("{local}{}", Offset(*offset)),
+            (local, Zone::Named(name, offset)) => format!("{local}{}[{name}]", Offset(*offset)),
+        },
+        other => return to_text(other),
+    })
+}
+
+fn with_seconds(nanoseconds: i64) -> String {
+    let mut text = LocalTime { nanoseconds }.to_string();
+    if nanoseconds % NANOSECONDS_OF_MINUTE == 0 {
+        text.push_str(":00");
+    } else if nanoseconds % NANOSECONDS_OF_SECOND != 0 {
+        text.truncate(text.trim_end_matches('0').len());
+    }
+    text
 }
 
 impl Display for Date {

@@ -7,7 +7,7 @@ use super::{
     components::Components,
     parts::{Kind, Parts},
 };
-use crate::query::{Date, DateTime, Map, Value};
+use crate::query::{Date, DateTime, Map, Value, excerpt::excerpt};
 
 /// Units of whole days.
 const DATE_UNITS: [&str; 9] =
@@ -34,17 +34,18 @@ pub(super) fn truncate(
     let mut parts = parts.ok_or_else(|| {
         Problem::Type(format!("{}.truncate() takes a value that has a day or a time", kind.name()))
     })?;
-    if let Some((_, nanoseconds)) = time_units(kind).find(|(name, _)| *name == unit) {
+    if let Some((_, nanoseconds)) = time_units(kind).find(|(name, _)| name.eq_ignore_ascii_case(unit)) {
         let time = parts.time.unwrap_or(0);
         parts.time = Some(time - time % nanoseconds);
-    } else if date_units(kind).any(|name| name == unit) {
+    } else if let Some(unit) = date_units(kind).find(|name| name.eq_ignore_ascii_case(unit)) {
         parts.time = Some(0);
         parts.date = parts.date.map(|date| start(unit, date).ok_or_else(clock::out_of_range)).transpose()?;
     } else {
         let possible = date_units(kind).chain(time_units(kind).map(|(name, _)| name)).collect::<Vec<_>>();
         return Err(Problem::Argument(format!(
-            "{}.truncate() knows no unit '{unit}': possible are {}",
+            "{}.truncate() knows no unit '{}': possible are {}",
             kind.name(),
+            excerpt(unit),
             possible.join(", ")
         )));
     }
