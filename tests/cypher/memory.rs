@@ -13,6 +13,8 @@ use kotoba_db_cluster::query::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub(crate) const CONSTRAINT_FAILED: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
+
 /// Runs a future that yields but never waits.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
@@ -144,10 +146,7 @@ impl Scene for Database {
     }
 
     async fn commit(&mut self, transaction: Transaction) -> Result<(), Failure> {
-        if !transaction.pending_deletes.is_empty() {
-            let message = "A deleted node still has relationships".to_owned();
-            return Err(Failure { code: "Neo.ClientError.Schema.ConstraintValidationFailed", message });
-        }
+        transaction.check_deletes()?;
         self.graph = transaction.graph;
         Ok(())
     }
@@ -158,6 +157,15 @@ pub(crate) struct Transaction {
     conditions: Conditions,
     snapshot: (Vec<Arc<Node>>, Vec<Arc<Relationship>>),
     pending_deletes: BTreeSet<NodeId>,
+}
+
+impl Transaction {
+    fn check_deletes(&self) -> Result<(), Failure> {
+        if self.pending_deletes.is_empty() {
+            return Ok(());
+        }
+        Err(Failure { code: CONSTRAINT_FAILED, message: "A deleted node still has relationships".to_owned() })
+    }
 }
 
 impl Graph for Transaction {
@@ -184,6 +192,11 @@ impl Graph for Transaction {
 
     fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
         Some(&mut self.pending_deletes)
+    }
+
+    /// Lets `IN TRANSACTIONS` run. Unlike a cluster, this keeps no batch of a statement that fails.
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        self.check_deletes().map(|()| true)
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {

@@ -8,7 +8,7 @@ use super::super::{
 };
 
 #[derive(Clone, Debug, PartialEq)]
-pub(in super::super) enum Expected {
+pub(super) enum Expected {
     /// A value that is written in one way only.
     Simple(Value),
     List(Vec<Expected>),
@@ -29,7 +29,7 @@ pub(in super::super) enum Expected {
 }
 
 impl Expected {
-    pub(in super::super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut reader = Reader { text, at: 0 };
         let value = reader.value()?;
         reader.skip_space();
@@ -37,7 +37,7 @@ impl Expected {
     }
 
     /// The same as a value. None of a graph can be.
-    pub(in super::super) fn to_value(&self) -> Option<Value> {
+    pub(super) fn to_value(&self) -> Option<Value> {
         Some(match self {
             Self::Simple(value) => value.clone(),
             Self::List(items) => {
@@ -53,7 +53,7 @@ impl Expected {
     }
 
     /// Whether a value is this one. `in_order`: lists must have the same order.
-    pub(in super::super) fn matches(&self, value: &Value, in_order: bool) -> bool {
+    pub(super) fn matches(&self, value: &Value, in_order: bool) -> bool {
         match (self, value) {
             (Self::Simple(Value::Float(a)), Value::Float(b)) => a == b || (a.is_nan() && b.is_nan()),
             (Self::Simple(Value::String(a)), Value::String(b)) => a == b,
@@ -105,7 +105,7 @@ fn path_matches(nodes: &[Expected], relationships: &[(Expected, bool)], path: &P
 }
 
 /// Whether each item of one list has a partner of its own in the other.
-pub(in super::super) fn pairs_up<A, B>(a: &[A], b: &[B], matches: impl Fn(&A, &B) -> bool) -> bool {
+pub(super) fn pairs_up<A, B>(a: &[A], b: &[B], matches: impl Fn(&A, &B) -> bool) -> bool {
     let mut left: Vec<&B> = b.iter().collect();
     a.len() == b.len()
         && a.iter()

@@ -17,8 +17,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-#[cfg(test)]
-pub(super) use self::expected::{Expected, pairs_up};
 use self::gherkin::Feature;
 use super::graph::{Failure, Graph};
 

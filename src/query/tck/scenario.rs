@@ -120,10 +120,17 @@ impl<S: Scene> World<S> {
                 self.transaction.take().map(drop).ok_or_else(|| "no transaction is open".into())
             }
             "the plan should be" => self.compare_plan(document),
-            "the counters should be" => self.compare_counters(&step.table),
+            "the counters should be" | "the counters should be zero" => self.compare_counters(&step.table),
             "no side effects" => self.side_effects(&[]).await,
             "the side effects should be" => self.side_effects(&step.table).await,
             text => {
+                for (prefix, in_order) in
+                    [("the rows should be, in order:", true), ("the rows should be, in any order:", false)]
+                {
+                    if let Some(rows) = step.text.strip_prefix(prefix) {
+                        return self.compare_inline(rows, in_order);
+                    }
+                }
                 if let Some(expected) = text.strip_prefix("the statement type should be ") {
                     let found = self.table()?.summary.kind.code();
                     return ensure(found == expected, || format!("expected type {expected}, got {found}"));
@@ -191,6 +198,17 @@ impl<S: Scene> World<S> {
     fn table(&self) -> Result<&Table, String> {
         let result = self.result.as_ref().ok_or("there was no query")?;
         result.as_ref().map_err(|error| format!("unexpected error: {error}"))
+    }
+
+    /// Compares with rows that are written as lists: `[1, 'a'], [2, 'b']`.
+    fn compare_inline(&self, rows: &str, in_order: bool) -> Result<(), String> {
+        let table = self.table()?;
+        let found: Vec<_> = table.rows.iter().map(|row| Value::List(row.clone().into())).collect();
+        let is_right = match Expected::parse(&format!("[{rows}]"))? {
+            Expected::List(expected) if !in_order => pairs_up(&expected, &found, |a, b| a.matches(b, true)),
+            expected => expected.matches(&Value::List(found.into()), true),
+        };
+        ensure(is_right, || format!("expected{rows}, got {}", table.show()))
     }
 
     fn compare_plan(&self, expected: &str) -> Result<(), String> {
