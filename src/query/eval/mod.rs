@@ -8,6 +8,7 @@ mod environment;
 pub(super) mod functions;
 mod lists;
 mod text;
+mod value_type;
 
 use std::sync::Arc;
 

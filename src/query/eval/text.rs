@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use super::{
     super::{
         error::Error,
+        excerpt::{EXCERPT_BYTES_MAX, excerpt},
         syntax::ast::TextTest,
         temporal,
         value::{Point, Value},
@@ -113,37 +114,75 @@ pub(super) fn coordinate(point: &Point, name: &str) -> Result<Value, Error> {
             .into(),
         ),
         _ => {
-            let message = format!("Points have x, y, z, srid and crs, and no {name}");
+            let message = format!("Points have x, y, z, srid and crs, and no {}", excerpt(name));
             return Err(Error::run(Error::TYPE, "InvalidArgumentValue", message));
         }
     })
 }
 
-/// A value as it would be written in a statement, for plans and messages.
+/// A value as a literal, for plans and messages. A long one is cut off.
 pub(crate) fn show(value: &Value) -> String {
+    let mut text = String::new();
+    write_literal(&mut text, value);
+    excerpt(&text).into_owned()
+}
+
+fn write_literal(text: &mut String, value: &Value) {
     match value {
-        Value::String(text) => format!("{text:?}"),
-        Value::Null => "null".into(),
-        Value::List(items) => format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(", ")),
+        Value::String(string) => text.push_str(&format!("{:?}", excerpt(string))),
+        Value::Null => text.push_str("null"),
+        Value::List(items) => write_entries(text, ['[', ']'], items.iter().map(|item| (None, item))),
         Value::Map(map) => {
-            let entries: Vec<_> =
-                map.iter().map(|(name, value)| format!("{name}: {}", show(value))).collect();
-            format!("{{{}}}", entries.join(", "))
+            write_entries(text, ['{', '}'], map.iter().map(|(key, item)| (Some(&**key), item)))
         }
-        other => to_text(other).unwrap_or_else(|| kind_name(other).to_owned()),
+        other => text.push_str(to_text(other).as_deref().unwrap_or(kind_name(other))),
     }
 }
 
-/// The number that a text tells, as `toFloat()` reads it.
+fn write_entries<'a>(
+    text: &mut String,
+    [open, close]: [char; 2],
+    entries: impl Iterator<Item = (Option<&'a str>, &'a Value)>,
+) {
+    text.push(open);
+    for (index, (key, value)) in entries.enumerate() {
+        if text.len() > EXCERPT_BYTES_MAX {
+            return;
+        }
+        text.push_str(if index == 0 { "" } else { ", " });
+        if let Some(key) = key {
+            let _ = write!(text, "{}: ", excerpt(key));
+        }
+        write_literal(text, value);
+    }
+    text.push(close);
+}
+
+/// Parses a string for `toFloat()`.
 pub(super) fn parse_float(text: &str) -> Option<f64> {
     let text = text.trim();
-    let is_number = text.chars().all(|c| c.is_ascii_digit() || matches!(c, '+' | '-' | '.' | 'e' | 'E'));
+    let is_number = matches!(text, "NaN" | "Infinity" | "+Infinity" | "-Infinity")
+        || text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
     if is_number { text.parse().ok() } else { None }
 }
 
-/// The whole number that a text tells, as `toInteger()` reads it: what follows the dot is dropped.
+/// Parses a string for `toInteger()`: as an exact decimal, whose fraction is dropped. `None` if invalid or out of range.
 pub(super) fn parse_integer(text: &str) -> Option<i64> {
-    text.trim().parse().ok().or_else(|| parse_float(text).and_then(truncate))
+    let text = text.trim();
+    if let Ok(number) = text.parse() {
+        return Some(number);
+    }
+    // The float only validates the syntax and rules out extreme exponents.
+    if parse_float(text).filter(|number| number.is_finite())? == 0.0 {
+        return Some(0);
+    }
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let whole_digits = mantissa.trim_start_matches(['+', '-']).bytes().take_while(u8::is_ascii_digit).count();
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).chain(std::iter::repeat(b'0'));
+    digits
+        .take(whole_digits.saturating_add_signed(exponent.parse().ok()?))
+        .try_fold(0_i64, |number, digit| number.checked_mul(10)?.checked_add(sign * i64::from(digit - b'0')))
 }
 
 /// A float without what follows its dot. `None`: there is no such integer.
@@ -156,6 +195,22 @@ pub(crate) fn truncate(number: f64) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_values_are_shown_in_part() {
+        let list = |items: Vec<Value>| Value::List(items.into());
+        let map = |name: &str, value| Value::Map(crate::query::Map::from([(name.into(), value)]).into());
+        assert_eq!(
+            show(&list(vec![Value::Null, map("a", Value::String("b".into()))])),
+            r#"[null, {a: "b"}]"#
+        );
+        let long = "é".repeat(5000);
+        let doubled = (0..60).fold(Value::Null, |value, _| list(vec![value.clone(), value]));
+        for value in [map(&long, Value::Null), Value::String(long.into()), doubled] {
+            let shown = show(&value);
+            assert!(shown.len() <= EXCERPT_BYTES_MAX + 3 && shown.ends_with("..."), "{shown}");
+        }
+    }
 
     #[test]
     fn floats_look_like_javas() {

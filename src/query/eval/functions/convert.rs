@@ -6,7 +6,7 @@ use super::{
     super::{
         super::{error::Error, value::Value},
         arithmetic::to_float,
-        equal, text,
+        equal, text, value_type,
     },
     Function, Kind, mismatch,
 };
@@ -32,7 +32,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         Ok(if equal(&a[0], &a[1]) == Some(true) { Value::Null } else { a[0].clone() })
     })
     .with_null(),
-    Function::new("valueType", (1, 1), |a, _| Ok(Value::String(value_type(&a[0]).into())))
+    Function::new("valueType", (1, 1), |a, _| Ok(Value::String(value_type::name(&a[0]).into())))
         .with_null()
         .gives(Kind::STRING),
 ];
@@ -68,11 +68,11 @@ fn to_float_value(value: &Value) -> Result<Value, Error> {
 }
 
 fn to_string(value: &Value) -> Result<Value, Error> {
-    match (value, text::to_text(value)) {
-        (Value::Null, _) => Ok(Value::Null),
-        (_, Some(text)) => Ok(Value::String(text.into())),
-        (other, None) => Err(mismatch("toString", "a number, a boolean, a string, a time or a point", other)),
+    if matches!(value, Value::String(_) | Value::Null) {
+        return Ok(value.clone());
     }
+    let text = text::to_text(value).map(|text| Value::String(text.into()));
+    text.ok_or_else(|| mismatch("toString", "a number, a boolean, a string, a time or a point", value))
 }
 
 fn or_null(convert: fn(&Value) -> Result<Value, Error>, value: &Value) -> Value {
@@ -82,27 +82,4 @@ fn or_null(convert: fn(&Value) -> Result<Value, Error>, value: &Value) -> Value 
 fn each(name: &str, convert: fn(&Value) -> Result<Value, Error>, list: &Value) -> Result<Value, Error> {
     let Value::List(items) = list else { return Err(mismatch(name, "a list", list)) };
     Ok(Value::List(Arc::new(items.iter().map(|item| or_null(convert, item)).collect())))
-}
-
-fn value_type(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "NULL",
-        Value::Boolean(_) => "BOOLEAN NOT NULL",
-        Value::Integer(_) => "INTEGER NOT NULL",
-        Value::Float(_) => "FLOAT NOT NULL",
-        Value::String(_) => "STRING NOT NULL",
-        Value::Bytes(_) => "BYTES NOT NULL",
-        Value::List(_) => "LIST<ANY> NOT NULL",
-        Value::Map(_) => "MAP NOT NULL",
-        Value::Date(_) => "DATE NOT NULL",
-        Value::LocalTime(_) => "LOCAL TIME NOT NULL",
-        Value::Time(_) => "ZONED TIME NOT NULL",
-        Value::LocalDateTime(_) => "LOCAL DATETIME NOT NULL",
-        Value::DateTime(_) => "ZONED DATETIME NOT NULL",
-        Value::Duration(_) => "DURATION NOT NULL",
-        Value::Point(_) => "POINT NOT NULL",
-        Value::Node(_) => "NODE NOT NULL",
-        Value::Relationship(_) => "RELATIONSHIP NOT NULL",
-        Value::Path(_) => "PATH NOT NULL",
-    }
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::{
     super::{
-        super::{error::Error, value::Value},
+        super::{error::Error, excerpt::excerpt, value::Value},
         arithmetic::{overflow, to_float},
     },
     Environment, Function, Kind, mismatch,
@@ -85,24 +85,28 @@ fn fraction(env: &Environment<'_>) -> f64 {
     (env.draw() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// `round(3.14159, 2, 'HALF_UP')`. Without digits a half goes up, with them away from zero.
+/// `round(3.14159, 2, 'HALF_UP')`. Without a mode, a tie goes up at precision 0 and otherwise away from zero.
 ///
 /// What is rounded is the number as it is written: 1.005 is a half, although the nearest float is less.
 fn round(arguments: &[Value]) -> Result<Value, Error> {
     let number = float("round", &arguments[0])?;
     let places = match arguments.get(1) {
-        None if number - number.floor() < 0.5 => return Ok(Value::Float(number.floor() + 0.0)),
-        None => return Ok(Value::Float(number.ceil() + 0.0)),
+        None => 0,
         Some(Value::Integer(places)) => (*places).clamp(-400, 400),
         Some(other) => return Err(mismatch("round", "a whole number of digits", other)),
     };
     let mode = match arguments.get(2) {
+        None if places == 0 => {
+            let rounded = if number - number.floor() < 0.5 { number.floor() } else { number.ceil() };
+            return Ok(Value::Float(rounded + 0.0));
+        }
         None => "HALF_UP",
         Some(Value::String(mode)) => mode,
         Some(other) => return Err(mismatch("round", "the name of a mode", other)),
     };
-    let Some((kept, rest)) = cut(number.abs(), places) else { return Ok(Value::Float(number)) };
-    let goes_away = match mode.to_ascii_uppercase().as_str() {
+    let digits = cut(number.abs(), places);
+    let (kept, rest) = digits.unwrap_or((0, Ordering::Less));
+    let goes_away = match excerpt(mode).to_ascii_uppercase().as_str() {
         "UP" => true,
         "DOWN" => false,
         "CEILING" => number > 0.0,
@@ -117,6 +121,9 @@ fn round(arguments: &[Value]) -> Result<Value, Error> {
             return Err(Error::run(Error::ARGUMENT, "InvalidArgumentValue", message));
         }
     };
+    if digits.is_none() {
+        return Ok(Value::Float(number));
+    }
     let rounded: f64 = format!("{}e{}", kept + u64::from(goes_away), -places).parse().unwrap_or(number);
     Ok(Value::Float(rounded.copysign(number) + 0.0))
 }

@@ -11,6 +11,10 @@ use super::{
 /// The Earth's radius in metres, as Neo4j has it.
 const EARTH_RADIUS: f64 = 6_378_140.0;
 
+/// Coordinate reference systems: name and SRID.
+const SYSTEMS: [(&str, i64); 4] =
+    [("wgs-84", 4326), ("wgs-84-3d", 4979), ("cartesian", 7203), ("cartesian-3d", 9157)];
+
 pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("point", (1, 1), |a, _| point(&a[0])).of(Kind::MAP).gives(Kind::OTHER),
     Function::new("distance", (2, 2), |a, _| distance(&a[0], &a[1])),
@@ -20,42 +24,53 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 fn point(value: &Value) -> Result<Value, Error> {
     let Value::Map(map) = value else { return Err(mismatch("point", "a map", value)) };
-    let coordinate = |names: [&str; 2]| match names.iter().find_map(|name| map.get(*name)) {
-        None => Ok(None),
-        Some(Value::Null) => Ok(Some(None)),
-        Some(value) => math::float("point", value).map(|number| Some(Some(number))),
-    };
-    let is_geographic = map.contains_key("longitude") || map.contains_key("latitude");
-    let (x, y, z) =
-        (coordinate(["x", "longitude"])?, coordinate(["y", "latitude"])?, coordinate(["z", "height"])?);
+    let is_geographic = !(map.contains_key("x") && map.contains_key("y"));
+    let [x, y] = if is_geographic { ["longitude", "latitude"] } else { ["x", "y"] }.map(|key| map.get(key));
+    let z = map.get("z").or_else(|| map.get("height"));
+    if [x, y, z, map.get("srid"), map.get("crs")].contains(&Some(&Value::Null)) {
+        return Ok(Value::Null);
+    }
     let (Some(x), Some(y)) = (x, y) else {
         return Err(invalid("A point needs x and y, or longitude and latitude"));
     };
-    let (Some(x), Some(y)) = (x, y) else { return Ok(Value::Null) };
-    let z = match z {
-        Some(None) => return Ok(Value::Null),
-        Some(z) => z,
-        None => None,
-    };
+    let (mut x, y, z) = (coordinate(x)?, coordinate(y)?, z.map(coordinate).transpose()?);
     let srid = system(map, is_geographic, z.is_some())?;
-    if matches!(srid, 4326 | 4979) && !(-90.0..=90.0).contains(&y) {
-        return Err(invalid("A latitude is between -90 and 90"));
+    if matches!(srid, 4326 | 4979) {
+        if !(-90.0..=90.0).contains(&y) {
+            return Err(invalid("A latitude is between -90 and 90"));
+        }
+        x = wrap_longitude(x);
+    } else if is_geographic {
+        return Err(invalid("A Cartesian point has x and y, not longitude and latitude"));
     }
     Ok(Value::Point(Point { srid, x, y, z }))
 }
 
+fn coordinate(value: &Value) -> Result<f64, Error> {
+    let number = math::float("point", value)?;
+    if number.is_finite() { Ok(number) } else { Err(invalid("The coordinates of a point must be finite")) }
+}
+
+/// The same meridian, from -180 to 180.
+fn wrap_longitude(degrees: f64) -> f64 {
+    let degrees = degrees % 360.0;
+    if degrees.abs() > 180.0 { degrees - 360.0_f64.copysign(degrees) } else { degrees + 0.0 }
+}
+
 fn system(map: &Map, is_geographic: bool, has_height: bool) -> Result<u32, Error> {
+    let named = |name: &str| {
+        let found = SYSTEMS.iter().find(|system| system.0.eq_ignore_ascii_case(name)).map(|system| system.1);
+        found.ok_or_else(|| invalid("The systems are wgs-84, wgs-84-3d, cartesian and cartesian-3d"))
+    };
     let srid = match (map.get("srid"), map.get("crs")) {
-        (Some(Value::Integer(srid)), _) => *srid,
-        (_, Some(Value::String(name))) => match name.to_ascii_lowercase().as_str() {
-            "wgs-84" => 4326,
-            "wgs-84-3d" => 4979,
-            "cartesian" => 7203,
-            "cartesian-3d" => 9157,
-            _ => return Err(invalid("The systems are wgs-84, wgs-84-3d, cartesian and cartesian-3d")),
-        },
-        _ if is_geographic => 4326,
-        _ => 7203,
+        (Some(Value::Integer(srid)), Some(Value::String(name))) if named(name)? != *srid => {
+            return Err(invalid("The srid and the crs of a point name different systems: remove one"));
+        }
+        (Some(Value::Integer(srid)), None | Some(Value::String(_))) => *srid,
+        (None, Some(Value::String(name))) => named(name)?,
+        (None, None) if is_geographic => 4326,
+        (None, None) => 7203,
+        _ => return Err(invalid("A point's srid is an integer, and its crs a string")),
     };
     match (srid, has_height) {
         (4326, false) => Ok(4326),
