@@ -1,24 +1,12 @@
 //! What an expression can know beside its row.
 
-use std::{
-    cell::{Cell, RefCell},
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
-
-use regex::Regex;
+use std::{cell::Cell, collections::BTreeSet, sync::Arc};
 
 use super::super::{
     context::Context,
     error::Error,
     value::{Map, NodeId, RelationshipId, Value},
 };
-
-/// Regular expressions that are kept compiled.
-const PATTERNS_MAX: usize = 64;
-
-/// Bytes of one that is compiled.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// Entities that the statement has deleted.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +28,7 @@ pub(crate) struct Environment<'a> {
 pub(crate) struct Memo {
     pub(super) loops: super::bounds::Loops,
     draws: Cell<u64>,
-    patterns: RefCell<BTreeMap<Arc<str>, Regex>>,
+    patterns: super::regex::Patterns,
 }
 
 impl<'a> Environment<'a> {
@@ -90,26 +78,6 @@ impl<'a> Environment<'a> {
 
     /// Whether a regular expression matches all of a text.
     pub(crate) fn matches(&self, pattern: &Arc<str>, text: &str) -> Result<bool, Error> {
-        let mut patterns = self.memo.patterns.borrow_mut();
-        if let Some(regex) = patterns.get(pattern) {
-            return Ok(regex.is_match(text));
-        }
-        let compiled =
-            regex::RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
-        let regex = compiled.map_err(|error| {
-            let reason = error.to_string();
-            let reason = reason.lines().last().unwrap_or_default();
-            Error::run(
-                Error::ARGUMENT,
-                "InvalidArgumentValue",
-                format!("Invalid regular expression: {reason}"),
-            )
-        })?;
-        let is_match = regex.is_match(text);
-        if patterns.len() >= PATTERNS_MAX {
-            patterns.clear();
-        }
-        patterns.insert(Arc::clone(pattern), regex);
-        Ok(is_match)
+        self.memo.patterns.matches(pattern, text, None)
     }
 }

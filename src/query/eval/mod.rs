@@ -7,6 +7,7 @@ mod compare;
 mod environment;
 pub(super) mod functions;
 mod lists;
+mod regex;
 mod text;
 mod value_type;
 
