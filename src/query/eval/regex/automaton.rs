@@ -15,7 +15,9 @@ use super::{
 };
 use crate::query::Error;
 
-/// Bounds the time of compiling, too.
+/// Bounds the time of compiling, which cannot be interrupted. See [`cost`].
+const COST_MAX: usize = 100_000;
+
 const NFA_BYTES_MAX: usize = 2 << 20;
 
 /// Beyond this the DFA drops its states and computes them again. The library raises it to what a few states need.
@@ -36,6 +38,9 @@ enum Rest {
 impl Automaton {
     /// None if the pattern needs backtracking or is too large.
     pub(super) fn compile(root: &Node) -> Option<Self> {
+        if cost(root, 0) > COST_MAX {
+            return None;
+        }
         let hir = Hir::concat(vec![translate(root, Rest::Nothing)?, Hir::look(Look::End)]);
         let config =
             thompson::Config::new().nfa_size_limit(Some(NFA_BYTES_MAX)).which_captures(WhichCaptures::None);
@@ -85,6 +90,21 @@ impl Automaton {
 /// The DFA is configured never to give up, so this would be a bug.
 fn failed(error: impl Display) -> Error {
     Error::run(Error::DATABASE, "", format!("Matching a regular expression failed: {error}"))
+}
+
+/// Estimates the work of compiling: each repetition compiles a class again, and each enclosing node copies it.
+fn cost(node: &Node, depth: usize) -> usize {
+    depth.saturating_add(match node {
+        Node::Class(class) => class.ranges().len(),
+        Node::Sequence(nodes) | Node::Alternation(nodes) => {
+            nodes.iter().map(|node| cost(node, depth + 1)).fold(1, usize::saturating_add)
+        }
+        Node::Repeat(quantifier, node) => {
+            cost(node, depth + 1).saturating_mul(quantifier.max.unwrap_or(quantifier.min).max(1) as usize)
+        }
+        Node::Capture(_, node) => cost(node, depth),
+        Node::Assertion(_) | Node::Backreference(..) | Node::Atomic(..) | Node::Behind(_) => 1,
+    })
 }
 
 fn translate(node: &Node, rest: Rest) -> Option<Hir> {

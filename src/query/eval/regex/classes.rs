@@ -102,6 +102,9 @@ pub(super) fn property(name: &str, repertoire: Repertoire, case: Case) -> Option
         name.strip_prefix("Is").map_or((name, repertoire), |name| (name, Repertoire::Unicode));
     let name = name.to_ascii_lowercase();
     let name = name.strip_prefix("gc=").or_else(|| name.strip_prefix("general_category=")).unwrap_or(&name);
+    if name.split_once('=').is_some_and(|(key, _)| !matches!(key, "sc" | "script")) {
+        return None;
+    }
     let ignores_case = case != Case::Sensitive;
     parse(match name {
         "lu" | "ll" | "lt" if ignores_case => r"\p{Lu}\p{Ll}\p{Lt}",
