@@ -7,6 +7,8 @@ mod compare;
 mod environment;
 pub(super) mod functions;
 mod lists;
+#[cfg(test)]
+mod reference_tests;
 mod regex;
 mod text;
 mod value_type;
