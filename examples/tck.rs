@@ -15,7 +15,7 @@ use std::{
 
 use clap::Parser;
 use kotoba_db_cluster::{
-    ClusterConfig, ClusterError, KotobaCluster, NodeId, Parameters, Transaction,
+    ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, Transaction,
     query::{
         Failure,
         tck::{self, Outcome, Scene},
@@ -44,7 +44,12 @@ struct OnCluster<'c> {
 }
 
 fn failure(error: &ClusterError) -> Failure {
-    Failure { code: "Neo.DatabaseError.General.UnknownError", message: error.to_string() }
+    let code = match error.code() {
+        // A commit reports a deleted node that still has relationships as `Statement`.
+        ErrorCode::Constraint | ErrorCode::Statement => "Neo.ClientError.Schema.ConstraintValidationFailed",
+        _ => "Neo.DatabaseError.General.UnknownError",
+    };
+    Failure { code, message: error.to_string() }
 }
 
 impl Scene for OnCluster<'_> {
