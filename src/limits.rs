@@ -126,9 +126,17 @@ pub const VERIFY_VIEW_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Bytes of a statement's text, without its parameters.
 pub const STATEMENT_BYTES_MAX: usize = 1 << 20;
-/// Items of the lists that one comprehension, quantifier or `reduce` goes through, with those inside it.
+/// Items of the lists that one comprehension, quantifier or `reduce` goes through, with those inside it, if no `query::Monitor` can cancel it. Nodes have one.
 pub const EXPRESSION_ITEMS_MAX: usize = 20_000_000;
-/// Bytes of a text or list that `+` or `replace` makes.
+/// Levels of expressions inside one another in a statement.
+pub const EXPRESSION_NESTING_MAX: usize = 1000;
+/// Levels of subqueries inside one another. A branch of `CASE` around a subquery counts as two.
+pub const SUBQUERY_NESTING_MAX: usize = 200;
+/// Levels of lists and maps inside one another in a value that a statement makes.
+pub const VALUE_NESTING_MAX: usize = 100;
+/// Items of such a value at all levels, counting a shared part each time and 16 bytes of text as one.
+pub const VALUE_ITEMS_MAX: usize = 100_000_000;
+/// Bytes of a text that `+` or `replace` makes.
 pub const EXPRESSION_BYTES_MAX: usize = 64 << 20;
 /// Bytes of rows that wait for one client: of a statement that has committed, or unread when the next statement came.
 pub const STATEMENT_ROWS_BYTES_MAX: usize = 64 << 20;

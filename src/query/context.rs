@@ -10,7 +10,7 @@ pub struct Context {
     pub now: DateTime,
     /// What `rand()` and `randomUUID()` begin with.
     pub seed: u64,
-    /// Bytes that the rows which a statement holds may take. Beyond them it ends with an error that names the operator.
+    /// Bytes that a statement's rows, values and parameters may take. Beyond them it ends with an error that names the operator.
     pub memory_bytes_max: usize,
     /// What `elementId()` tells of a node's or relationship's name.
     pub element_id: fn(&[u8; 32]) -> String,

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use super::{
     context::Context,
     error::Error,
-    lower::lower,
+    lower::{Lowered, lower},
+    meter::Meter,
+    monitor::Monitor,
     plan::{Operator, Plan},
     pool::Pool,
     procedures::Procedures,
     run::{Run, run_over},
-    syntax,
+    stack, syntax,
     value::{Map, Node, Value},
 };
 
@@ -23,6 +25,8 @@ pub struct Fragment {
     text: Arc<str>,
     plan: Arc<Plan>,
     columns: usize,
+    width: usize,
+    levels: usize,
     pub(crate) parameters: Map,
 }
 
@@ -44,13 +48,21 @@ impl Fragment {
     ///
     /// Where they are no Cypher, need the graph, or could make more rows than they get.
     pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
-        let lowered = lower(&syntax::parse(&format!("UNWIND $nodes AS n {text}"))?, &Procedures::default())?;
+        let tree = syntax::parse(&format!("UNWIND $nodes AS n {text}"))?;
+        stack::with_levels(tree.levels, move || {
+            Self::new(text, &lower(&tree, &Procedures::default())?, parameters)
+        })
+    }
+
+    fn new(text: &str, lowered: &Lowered, parameters: Map) -> Result<Self, Error> {
         match &lowered.plan[..] {
             [Operator::Unwind { slot: 0, .. }, plan @ ..] if plan.iter().all(Operator::is_relational) => {
                 Ok(Self {
                     text: text.into(),
                     plan: Arc::new(plan.to_vec()),
                     columns: lowered.columns.len(),
+                    width: lowered.width,
+                    levels: lowered.levels,
                     parameters,
                 })
             }
@@ -92,8 +104,28 @@ impl Fragment {
         context: Context,
         pool: Pool,
     ) -> Result<Vec<Vec<Value>>, Error> {
-        let mut run = Run::new(context, self.parameters.clone(), super::Schema::default(), 0, pool);
-        let mut rows = run_over(&self.plan, nodes, &mut run)?;
+        self.apply_monitored(nodes, context, pool, None)
+    }
+
+    /// Like [`Fragment::apply`], under a monitor that can cancel it.
+    ///
+    /// # Errors
+    ///
+    /// Also where it is cancelled.
+    pub fn apply_monitored(
+        &self,
+        nodes: Vec<Arc<Node>>,
+        context: Context,
+        pool: Pool,
+        monitor: Option<Arc<dyn Monitor>>,
+    ) -> Result<Vec<Vec<Value>>, Error> {
+        let meter = Meter::new(pool, context.memory_bytes_max, monitor);
+        self.apply_in(nodes, &Run::new(context, self.parameters.clone(), self.width, meter)?)
+    }
+
+    /// Its rows, in a run that has its parameters.
+    pub(super) fn apply_in(&self, nodes: Vec<Arc<Node>>, run: &Run) -> Result<Vec<Vec<Value>>, Error> {
+        let mut rows = stack::with_levels(self.levels, || run_over(&self.plan, nodes, run))?;
         rows.iter_mut().for_each(|row| row.resize(self.columns, Value::Null));
         Ok(rows)
     }

@@ -10,6 +10,7 @@
 //! | `plan` | operators, and the order in which the parts of a pattern are found |
 //! | `run` | the operators at work, in batches of rows |
 //! | `eval` | what expressions are worth |
+//! | `meter` | accounting of work and memory |
 //! | `temporal` | dates, times and durations |
 //! | [`tck`] | runs the language's own test suite |
 
@@ -21,12 +22,14 @@ mod fragment;
 mod graph;
 mod lower;
 mod memory;
+mod meter;
 mod monitor;
 mod plan;
 mod planned;
 mod pool;
 mod procedures;
 mod run;
+mod stack;
 mod statement;
 mod summary;
 mod syntax;
@@ -43,7 +46,7 @@ pub(crate) use self::eval::{Key, show};
 #[cfg(feature = "node")]
 pub(crate) use self::excerpt::excerpt;
 #[cfg(feature = "node")]
-pub(crate) use self::run::memory::weight;
+pub(crate) use self::meter::weight;
 pub use self::{
     context::Context,
     error::{Error, Phase, Position},
@@ -65,4 +68,4 @@ pub use self::{
     },
 };
 #[cfg(feature = "node")]
-pub(crate) use self::{eval::Same, pool::Share, run::map_bytes, syntax::outline};
+pub(crate) use self::{eval::Same, meter::map_bytes, pool::Share, syntax::outline};

@@ -1,26 +1,31 @@
 //! A statement, and the rows that it gives.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, future::poll_fn, sync::Arc};
 
 use super::{
     context::Context,
     error::Error,
     graph::Graph,
     lower::{Lowered, lower},
+    meter::{Holding, Meter},
     plan::{Operator, describe},
     planned::{Known, Latest, Planned},
     procedures::Procedures,
-    run::{Pipeline, Run, Session},
+    run::{Pipeline, Row, Run, Session, rows_bytes},
+    stack,
     summary::{Kind, Summary},
     syntax::{self, ast::Mode},
     value::{Map, Value},
 };
 use crate::limits::STATEMENT_BYTES_MAX;
 
+/// Encoded bytes of the rows after which [`Cursor::next_batch`] returns.
+const BATCH_BYTES: usize = 4 << 20;
+
 /// A statement that makes sense. It can run as often as wanted, with other parameters.
 #[derive(Clone, Debug)]
 pub struct Statement {
-    lowered: Lowered,
+    lowered: Arc<Lowered>,
     mode: Mode,
     latest: Latest,
 }
@@ -49,7 +54,13 @@ impl Statement {
         }
         let parse = || {
             let tree = syntax::parse(text)?;
-            Ok(Self { lowered: lower(&tree, procedures)?, mode: tree.mode, latest: Latest::default() })
+            stack::with_levels(tree.levels, move || {
+                Ok(Self {
+                    lowered: Arc::new(lower(&tree, procedures)?),
+                    mode: tree.mode,
+                    latest: Latest::default(),
+                })
+            })
         };
         parse().map_err(|error: Error| error.locate(text))
     }
@@ -63,7 +74,7 @@ impl Statement {
     /// Whether it leaves the graph as it is.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        self.mode == Mode::Explain || !self.lowered.plan.iter().any(Operator::writes)
+        self.mode == Mode::Explain || !self.lowered.writes
     }
 
     /// Whether it has `IN TRANSACTIONS`.
@@ -99,24 +110,34 @@ impl Statement {
             return Err(Error::missing_parameter(name));
         }
         let schema = graph.schema().await?;
-        let planned = self.latest.plan(
-            &self.lowered.plan,
-            &Known {
-                schema: &schema,
-                estimate: &|counted| graph.estimate(counted),
-                is_spread: &|| graph.is_spread(),
-            },
-        );
+        let Lowered { plan, levels, width, .. } = &*self.lowered;
+        let meter = Meter::new(graph.pool(), context.memory_bytes_max, graph.monitor());
+        meter.hold(stack::bytes(*levels), "A deeply nested statement")?;
+        meter.tick(self.lowered.planning_work)?;
+        // A fragment would count the nodes whose deletion is pending.
+        let may_push_down = graph.pending_deletes().is_none_or(|pending| pending.is_empty());
+        let planned = stack::with_levels(*levels, || {
+            let is_spread = &|| may_push_down && graph.is_spread();
+            self.latest.plan(
+                plan,
+                &Known { schema: &schema, estimate: &|counted| graph.estimate(counted), is_spread },
+            )
+        });
         if !self.is_read_only() {
             graph.expect_changes();
         }
-        let operators = planned.plan.iter().map(Operator::size).sum();
-        let pipeline = Pipeline::new(&planned.plan, 0, vec![Vec::new()]);
-        let session = Session { run: Run::new(context, parameters, schema, operators, graph.pool()), graph };
+        let mut session = Session { run: Run::new(context, parameters, *width, meter)?, graph };
+        session.run.schema = schema;
+        if self.mode == Mode::Profile {
+            session.run.profile = vec![(0, 0); planned.plan.iter().map(Operator::size).sum()];
+        }
+        session.resume_deletes(plan);
         Ok(Cursor {
-            pipeline,
+            pipeline: Pipeline::new(&planned.plan, 0, vec![Vec::new()]),
             session,
-            columns: self.lowered.columns.clone(),
+            lowered: Arc::clone(&self.lowered),
+            ready_bytes: 0,
+            ready_memory: Holding::default(),
             ready: VecDeque::new(),
             is_complete: self.mode == Mode::Explain,
             mode: self.mode,
@@ -125,8 +146,9 @@ impl Statement {
         })
     }
 
+    /// Under EXPLAIN too it is that of the statement itself: tools tell reads from writes by it.
     fn kind(&self) -> Kind {
-        match (&self.lowered.plan[..], self.is_read_only(), self.lowered.columns.is_empty()) {
+        match (&self.lowered.plan[..], !self.lowered.writes, self.lowered.columns.is_empty()) {
             ([Operator::ChangeSchema { .. }], ..) => Kind::Schema,
             (_, true, _) => Kind::Read,
             (_, false, true) => Kind::Write,
@@ -141,8 +163,11 @@ pub struct Cursor<G> {
     planned: Arc<Planned>,
     pipeline: Pipeline,
     session: Session<G>,
-    columns: Vec<Arc<str>>,
-    ready: VecDeque<Vec<Value>>,
+    lowered: Arc<Lowered>,
+    /// Rows that wait, each with its encoded bytes, and the sum of those.
+    ready: VecDeque<(Vec<Value>, usize)>,
+    ready_bytes: usize,
+    ready_memory: Holding,
     is_complete: bool,
     mode: Mode,
     kind: Kind,
@@ -151,7 +176,7 @@ pub struct Cursor<G> {
 impl<G: Graph> Cursor<G> {
     /// The names of the columns.
     pub fn fields(&self) -> &[Arc<str>] {
-        &self.columns
+        &self.lowered.columns
     }
 
     /// The next rows, at most so many. Fewer only where there are no more.
@@ -160,11 +185,34 @@ impl<G: Graph> Cursor<G> {
     ///
     /// Where the statement cannot go on. There are no rows after an error.
     pub async fn next(&mut self, max: usize) -> Result<Vec<Vec<Value>>, Error> {
+        self.take(max, usize::MAX).await
+    }
+
+    /// Like [`Cursor::next`], but fewer rows where they are large. [`Cursor::is_complete`] tells whether there are more.
+    ///
+    /// # Errors
+    ///
+    /// Like [`Cursor::next`].
+    pub async fn next_batch(&mut self, max: usize) -> Result<Vec<Vec<Value>>, Error> {
+        self.take(max, BATCH_BYTES).await
+    }
+
+    async fn take(&mut self, rows_max: usize, bytes_max: usize) -> Result<Vec<Vec<Value>>, Error> {
         // One more than wanted: then it is known whether there are more.
-        while !self.is_complete && self.ready.len() <= max {
+        while !self.is_complete && self.ready.len() <= rows_max && self.ready_bytes < bytes_max {
             self.read().await?;
         }
-        Ok(self.ready.drain(..max.min(self.ready.len())).collect())
+        let (mut rows, mut taken) = (Vec::with_capacity(rows_max.min(self.ready.len())), 0);
+        while rows.len() < rows_max
+            && taken < bytes_max
+            && let Some((row, bytes)) = self.ready.pop_front()
+        {
+            taken += bytes;
+            rows.push(row);
+        }
+        self.ready_bytes -= taken;
+        self.ready_memory.release_part(rows.len(), rows.len() + self.ready.len(), &self.session.run.meter);
+        Ok(rows)
     }
 
     /// Whether all rows were taken.
@@ -173,22 +221,37 @@ impl<G: Graph> Cursor<G> {
     }
 
     async fn read(&mut self) -> Result<(), Error> {
-        let rows = match self.pipeline.next(&self.planned.plan, &mut self.session).await {
-            Ok(rows) => rows,
-            Err(error) => {
-                self.is_complete = true;
-                return Err(error);
-            }
-        };
-        let Some(rows) = rows else {
+        let mut next = self.pipeline.next(&self.planned.plan, &mut self.session);
+        let levels = self.lowered.levels;
+        let outcome =
+            match poll_fn(move |context| stack::with_levels(levels, || next.as_mut().poll(context))).await {
+                Ok(Some(rows)) => self.enqueue(rows),
+                Ok(None) => {
+                    self.is_complete = true;
+                    self.session.settle_deletes().await
+                }
+                Err(error) => Err(error),
+            };
+        if outcome.is_err() {
             self.is_complete = true;
+            self.ready.clear();
+            self.pipeline.close(&self.session.run.meter);
+        }
+        outcome
+    }
+
+    fn enqueue(&mut self, mut rows: Vec<Row>) -> Result<(), Error> {
+        let (Run { overlay, meter, .. }, columns) = (&self.session.run, self.lowered.columns.len());
+        if columns == 0 {
             return Ok(());
-        };
-        if !self.columns.is_empty() {
-            self.ready.extend(rows.into_iter().map(|mut row| {
-                row.values.resize(self.columns.len(), Value::Null);
-                row.values
-            }));
+        }
+        rows.iter_mut().for_each(|row| row.values.resize(columns, Value::Null));
+        overlay.apply(rows.iter_mut().flat_map(|row| &mut row.values), meter)?;
+        self.ready_memory.add(rows_bytes(&rows, meter), "The result", meter)?;
+        for row in rows {
+            let bytes = meter.encoded_bytes(&row.values)?;
+            self.ready_bytes += bytes;
+            self.ready.push_back((row.values, bytes));
         }
         Ok(())
     }
@@ -200,19 +263,16 @@ impl<G: Graph> Cursor<G> {
     /// Where that does not work.
     pub async fn finish(mut self) -> Result<(Summary, G), Error> {
         while !self.is_complete && self.kind != Kind::Read {
-            self.read().await?;
-            self.ready.clear();
+            self.next_batch(usize::MAX).await?;
         }
         Ok((self.summary(), self.session.graph))
     }
 
     /// What the statement did so far.
     pub fn summary(&self) -> Summary {
-        let plan = match self.mode {
-            Mode::Run => None,
-            Mode::Explain => Some(describe(&self.planned.plan, None)),
-            Mode::Profile => Some(describe(&self.planned.plan, Some(&self.session.run.profile))),
-        };
+        let profile = (self.mode == Mode::Profile).then_some(&self.session.run.profile[..]);
+        let described = || describe(&self.planned.plan, &self.lowered.names, profile);
+        let plan = (self.mode != Mode::Run).then(|| stack::with_levels(self.lowered.levels, described));
         Summary { kind: self.kind, counters: self.session.run.counters, plan }
     }
 }

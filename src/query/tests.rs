@@ -74,7 +74,7 @@ fn indexes_are_used() {
         assert_eq!(found, names, "{text}");
         let plan = summary.plan.unwrap();
         let is_used =
-            |step: &super::Description| step.operator.ends_with("IndexSeek") && step.details.ends_with(index);
+            |step: &super::Description| step.operator.ends_with("IndexSeek") && step.arguments().ends_with(index);
         assert!(plan.iter().any(is_used), "{text}: {plan:?}");
     }
 }
@@ -172,6 +172,8 @@ fn nesting_is_bounded_everywhere() {
             nested("CASE WHEN true THEN ", "1", " END", depth),
             nested("[x IN [1] | ", "1", "]", depth),
             nested("reduce(a = 1, x IN [1] | ", "1", ")", depth),
+            nested("CASE WHEN true THEN ", "COUNT { () }", " END", depth),
+            nested("reduce(a = 1, x IN [1] | ", "COUNT { () }", ")", depth),
             nested("COUNT { RETURN ", "1", " AS x }", depth),
             nested("[(a {x: ", "1", "})-->() | 1]", depth),
             nested("", "{a: 1}", ".a", depth),
@@ -180,7 +182,7 @@ fn nesting_is_bounded_everywhere() {
             nested("", "1", " IN [1]", depth),
             format!("MATCH (a:{}A{}) RETURN a", "!(".repeat(depth), ")".repeat(depth)),
             format!("MATCH (a) {} CREATE (a) {}", "FOREACH (x IN [1] | ".repeat(depth), ")".repeat(depth)),
-            format!("{} RETURN 1 AS x {}", "CALL { ".repeat(depth), " } RETURN 1 AS x".repeat(depth)),
+            format!("{} RETURN 1 AS x {}", "CALL { ".repeat(depth), " } RETURN x".repeat(depth)),
         ]
     };
     let wide = |count: usize| {
@@ -196,13 +198,17 @@ fn nesting_is_bounded_everywhere() {
         ]
     };
     let test = move || {
-        for depth in [1, 8, 12, 60, 64, 2_000] {
+        for depth in [1, 8, 12, 16, 32, 90, 199, 330, 499, 998, 2_500] {
             for text in statements(depth) {
-                let result = run(&mut MemoryGraph::new(), &text);
+                let result = run(&mut MemoryGraph::new(), &format!("PROFILE {text}"));
                 let is_refused = matches!(&result, Err(error) if error.message.contains("nested"));
-                assert!(!is_refused || depth > 8, "{text}: {result:?}");
-                assert!(is_refused || depth < 100, "{text}: {result:?}");
+                assert!(!is_refused || depth > 90, "{text}: {result:?}");
+                assert!(is_refused || depth < 1000, "{text}: {result:?}");
             }
+        }
+        // Query builders fold conditions in pairs, to the left or to the right.
+        for text in [nested("(", "true", " OR false)", 999), nested("(true AND (false OR ", "true", "))", 499)] {
+            assert_eq!(run(&mut MemoryGraph::new(), &text).unwrap().0, [[Value::Boolean(true)]]);
         }
         for text in wide(3_000) {
             let _ = run(&mut MemoryGraph::new(), &text);

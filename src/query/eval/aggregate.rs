@@ -1,12 +1,18 @@
 //! Functions over many rows.
 
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 use super::{
-    super::{error::Error, plan::Expr, syntax::ast::Arithmetic, value::Value},
+    super::{
+        error::Error,
+        meter::{Holding, Meter, VALUE_BYTES},
+        plan::Expr,
+        syntax::ast::Arithmetic,
+        value::Value,
+    },
     Environment, Same, Values,
     arithmetic::{apply, to_float},
-    evaluate, lists, order, text,
+    evaluate, order, text,
 };
 use crate::hashed::HashSet;
 
@@ -43,6 +49,21 @@ impl Aggregate {
 }
 
 impl AggregateKind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::CountRows | Self::Count => "count",
+            Self::Sum => "sum",
+            Self::Average => "avg",
+            Self::Min => "min",
+            Self::Max => "max",
+            Self::Collect => "collect",
+            Self::StandardDeviation => "stDev",
+            Self::StandardDeviationP => "stDevP",
+            Self::PercentileContinuous => "percentileCont",
+            Self::PercentileDiscrete => "percentileDisc",
+        }
+    }
+
     /// The function with this name, which takes that many arguments.
     pub(crate) fn named(name: &str) -> Option<(Self, usize)> {
         Some(match name.to_ascii_lowercase().as_str() {
@@ -68,6 +89,8 @@ pub(crate) struct Accumulator {
     count: u64,
     /// The sum, the smallest or the largest.
     value: Value,
+    /// The most bytes that `value` has had: so many are charged.
+    value_bytes: usize,
     values: Vec<Value>,
     /// Of a percentile.
     fraction: Option<f64>,
@@ -76,35 +99,37 @@ pub(crate) struct Accumulator {
 impl Accumulator {
     pub(crate) fn new(aggregate: &Aggregate) -> Self {
         let seen = aggregate.is_distinct.then(HashSet::default);
-        Self { seen, count: 0, value: Value::Null, values: Vec::new(), fraction: None }
+        Self { seen, count: 0, value: Value::Null, value_bytes: 0, values: Vec::new(), fraction: None }
     }
 
-    /// Takes a row. Returns the value that it now remembers, if any.
+    /// Takes a row, and charges what it retains of it.
     pub(crate) fn add(
         &mut self,
         aggregate: &Aggregate,
         row: &mut Values,
         env: &Environment<'_>,
-    ) -> Result<Option<Value>, Error> {
+        memory: &mut Holding,
+    ) -> Result<(), Error> {
+        const NAME: &str = "Aggregation";
         let Some(argument) = aggregate.arguments.first() else {
             self.count += 1;
-            return Ok(None);
+            return Ok(());
         };
         if let Some(fraction) = aggregate.arguments.get(1) {
             self.fraction = Some(percentile(&evaluate(fraction, row, env)?)?);
         }
         let value = evaluate(argument, row, env)?;
         if value == Value::Null {
-            return Ok(None);
+            return Ok(());
         }
-        if let Some(seen) = &mut self.seen
-            && !seen.insert(Same(value.clone()))
-        {
-            return Ok(None);
+        if let Some(seen) = &mut self.seen {
+            env.meter.tick(env.meter.cost(&value))?;
+            if !seen.insert(Same(value.clone())) {
+                return Ok(());
+            }
+            memory.retain([&value], 2 * VALUE_BYTES, NAME, env.meter)?;
         }
         self.count += 1;
-        let seen = self.seen.is_some().then(|| value.clone());
-        let is_better = |wanted| order(&value, &self.value) == wanted || self.value == Value::Null;
         match aggregate.kind {
             AggregateKind::CountRows | AggregateKind::Count => {}
             AggregateKind::Sum | AggregateKind::Average => {
@@ -116,39 +141,48 @@ impl Accumulator {
                     other => other,
                 };
                 let sum = std::mem::replace(&mut self.value, Value::Null);
-                self.value = if sum == Value::Null { value } else { apply(Arithmetic::Add, sum, value)? };
+                self.value =
+                    if sum == Value::Null { value } else { apply(Arithmetic::Add, sum, value, env.meter)? };
             }
-            AggregateKind::Min if is_better(std::cmp::Ordering::Less) => self.value = value,
-            AggregateKind::Max if is_better(std::cmp::Ordering::Greater) => self.value = value,
-            AggregateKind::Min | AggregateKind::Max => {}
-            AggregateKind::Collect => {
-                lists::check_depth(&value)?;
-                self.values.push(value.clone());
-                return Ok(Some(value));
+            AggregateKind::Min | AggregateKind::Max => {
+                env.meter.tick_comparison(&value, &self.value)?;
+                let better =
+                    if aggregate.kind == AggregateKind::Min { Ordering::Less } else { Ordering::Greater };
+                if self.value == Value::Null || order(&value, &self.value) == better {
+                    let growth = env.meter.size(&value).bytes.saturating_sub(self.value_bytes);
+                    memory.add(growth, NAME, env.meter)?;
+                    (self.value, self.value_bytes) = (value, self.value_bytes + growth);
+                }
             }
-            _ => {
-                self.values.push(number(value.clone())?);
-                return Ok(Some(value));
+            kind if kind == AggregateKind::Collect
+                || matches!(value, Value::Integer(_) | Value::Float(_)) =>
+            {
+                memory.push(&mut self.values, value, NAME, env.meter)?;
             }
+            _ => return Err(no_number(&value)),
         }
-        Ok(seen)
+        Ok(())
     }
 
-    pub(crate) fn finish(mut self, aggregate: &Aggregate) -> Result<Value, Error> {
+    pub(crate) fn finish(mut self, aggregate: &Aggregate, meter: &Meter) -> Result<Value, Error> {
+        meter.tick(1 + 4 * self.values.len())?;
         let count = i64::try_from(self.count).unwrap_or(i64::MAX);
         match aggregate.kind {
             AggregateKind::CountRows | AggregateKind::Count => Ok(Value::Integer(count)),
             AggregateKind::Sum if count == 0 => Ok(Value::Integer(0)),
             AggregateKind::Sum | AggregateKind::Min | AggregateKind::Max => Ok(self.value),
             AggregateKind::Average if count == 0 => Ok(Value::Null),
-            AggregateKind::Average => apply(Arithmetic::Divide, self.value, Value::Float(to_float(count))),
-            AggregateKind::Collect => Ok(Value::List(Arc::new(self.values))),
+            AggregateKind::Average => {
+                apply(Arithmetic::Divide, self.value, Value::Float(to_float(count)), meter)
+            }
+            AggregateKind::Collect => meter.adopt(Value::List(Arc::new(self.values)), "collect()"),
             AggregateKind::StandardDeviation => Ok(Value::Float(deviation(&self.values, 1.0))),
             AggregateKind::StandardDeviationP => Ok(Value::Float(deviation(&self.values, 0.0))),
             AggregateKind::PercentileContinuous | AggregateKind::PercentileDiscrete => {
-                self.values.sort_by(order);
                 Ok(match self.fraction {
-                    Some(fraction) if !self.values.is_empty() => pick(&self.values, fraction, aggregate.kind),
+                    Some(fraction) if !self.values.is_empty() => {
+                        pick(&mut self.values, fraction, aggregate.kind)
+                    }
                     _ => Value::Null,
                 })
             }
@@ -159,8 +193,12 @@ impl Accumulator {
 fn number(value: Value) -> Result<Value, Error> {
     match value {
         Value::Integer(_) | Value::Float(_) | Value::Duration(_) => Ok(value),
-        other => Err(Error::type_mismatch(format!("Expected a number, got {}", text::kind_name(&other)))),
+        other => Err(no_number(&other)),
     }
+}
+
+fn no_number(value: &Value) -> Error {
+    Error::type_mismatch(format!("Expected a number, got {}", text::kind_name(value)))
 }
 
 fn float(value: &Value) -> f64 {
@@ -197,14 +235,13 @@ fn deviation(values: &[Value], correction: f64) -> f64 {
     clippy::cast_sign_loss,
     reason = "within the list"
 )]
-fn pick(sorted: &[Value], fraction: f64, kind: AggregateKind) -> Value {
-    let last = sorted.len() - 1;
+fn pick(values: &mut [Value], fraction: f64, kind: AggregateKind) -> Value {
+    let (count, last) = (values.len(), values.len() - 1);
+    let mut nth = |place: usize| values.select_nth_unstable_by(place.min(last), order).1.clone();
     if kind == AggregateKind::PercentileDiscrete {
-        let place = (fraction * sorted.len() as f64).ceil() as usize;
-        return sorted[place.saturating_sub(1).min(last)].clone();
+        return nth(((fraction * count as f64).ceil() as usize).saturating_sub(1));
     }
     let place = fraction * last as f64;
-    let (below, above) =
-        (float(&sorted[place.floor() as usize]), float(&sorted[(place.ceil() as usize).min(last)]));
-    Value::Float(below + (above - below) * place.fract())
+    let [below, above] = [place.floor(), place.ceil()].map(|place| float(&nth(place as usize)));
+    Value::Float(if below == above { below } else { below + (above - below) * place.fract() })
 }

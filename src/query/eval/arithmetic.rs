@@ -1,10 +1,10 @@
 //! Operators on numbers, texts, lists and times.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
 use super::{
-    super::{error::Error, syntax::ast::Arithmetic, temporal, value::Value},
-    bounds, lists, text,
+    super::{error::Error, meter::Meter, syntax::ast::Arithmetic, temporal, value::Value},
+    ListBuilder, bounds, text,
 };
 
 #[expect(
@@ -15,17 +15,20 @@ pub(super) fn to_float(integer: i64) -> f64 {
     integer as f64
 }
 
-pub(super) fn apply(operator: Arithmetic, left: Value, right: Value) -> Result<Value, Error> {
+pub(super) fn apply(operator: Arithmetic, left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
     match (&left, &right) {
         (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
+        (Value::String(_), Value::String(_)) | (Value::List(_), Value::List(_))
+            if operator == Arithmetic::Concatenate =>
+        {
+            add(left, right, meter)
+        }
+        _ if operator == Arithmetic::Concatenate => Err(mismatch(operator, &left, &right)),
         (Value::Integer(a), Value::Integer(b)) => integers(operator, *a, *b),
         (Value::Integer(a), Value::Float(b)) => Ok(floats(operator, to_float(*a), *b)),
         (Value::Float(a), Value::Integer(b)) => Ok(floats(operator, *a, to_float(*b))),
         (Value::Float(a), Value::Float(b)) => Ok(floats(operator, *a, *b)),
-        _ if operator == Arithmetic::Add => {
-            bounds::check_bytes("+", bounds::length(&left) + bounds::length(&right))?;
-            add(left, right)
-        }
+        _ if operator == Arithmetic::Add => add(left, right, meter),
         _ => {
             let result = match operator {
                 Arithmetic::Subtract => temporal::subtract(&left, &right),
@@ -49,7 +52,7 @@ fn mismatch(operator: Arithmetic, left: &Value, right: &Value) -> Error {
 
 fn integers(operator: Arithmetic, a: i64, b: i64) -> Result<Value, Error> {
     let result = match operator {
-        Arithmetic::Add => a.checked_add(b),
+        Arithmetic::Add | Arithmetic::Concatenate => a.checked_add(b),
         Arithmetic::Subtract => a.checked_sub(b),
         Arithmetic::Multiply => a.checked_mul(b),
         Arithmetic::Divide | Arithmetic::Modulo if b == 0 => {
@@ -73,7 +76,7 @@ pub(super) fn overflow(what: &str) -> Error {
 
 fn floats(operator: Arithmetic, a: f64, b: f64) -> Value {
     Value::Float(match operator {
-        Arithmetic::Add => a + b,
+        Arithmetic::Add | Arithmetic::Concatenate => a + b,
         Arithmetic::Subtract => a - b,
         Arithmetic::Multiply => a * b,
         Arithmetic::Divide => a / b,
@@ -83,38 +86,42 @@ fn floats(operator: Arithmetic, a: f64, b: f64) -> Value {
 }
 
 /// Joins texts and lists, and adds to times.
-fn add(left: Value, right: Value) -> Result<Value, Error> {
+fn add(left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
+    fn as_text(value: &Value) -> Option<Cow<'_, str>> {
+        if let Value::String(text) = value {
+            Some(Cow::Borrowed(text))
+        } else {
+            text::to_text(value).map(Cow::Owned)
+        }
+    }
     match (left, right) {
-        (Value::List(mut left), Value::List(right)) => {
-            Arc::make_mut(&mut left).extend(right.iter().cloned());
-            Ok(Value::List(left))
+        (Value::List(left), right) => {
+            let more = if let Value::List(items) = &right { items } else { std::slice::from_ref(&right) };
+            let mut list = ListBuilder::from_list(left, more.len(), "+", meter)?;
+            list.extend(more.iter().cloned())?;
+            list.finish()
         }
-        (Value::List(mut list), item) => {
-            lists::check_depth(&item)?;
-            Arc::make_mut(&mut list).push(item);
-            Ok(Value::List(list))
+        (item, Value::List(list)) => {
+            ListBuilder::collect(std::iter::once(item).chain(list.iter().cloned()), "+", meter)
         }
-        (item, Value::List(list)) => lists::nest(std::iter::once(item).chain(list.iter().cloned()).collect()),
         (left, right) => {
-            let is_text = matches!(left, Value::String(_)) || matches!(right, Value::String(_));
-            match (is_text, text::to_text(&left), text::to_text(&right)) {
-                (true, Some(left), Some(right)) => Ok(Value::String(format!("{left}{right}").into())),
-                _ => match temporal::add(&left, &right) {
-                    Some(result) => Ok(result?),
-                    None => Err(mismatch(Arithmetic::Add, &left, &right)),
-                },
+            if (matches!(left, Value::String(_)) || matches!(right, Value::String(_)))
+                && let (Some(left), Some(right)) = (as_text(&left), as_text(&right))
+            {
+                return bounds::build_text("+", left.len() + right.len(), meter, || [left, right].concat());
             }
+            Ok(temporal::add(&left, &right).ok_or_else(|| mismatch(Arithmetic::Add, &left, &right))??)
         }
     }
 }
 
-pub(super) fn negate(value: Value) -> Result<Value, Error> {
+pub(super) fn negate(value: Value, meter: &Meter) -> Result<Value, Error> {
     match value {
         Value::Integer(number) => {
             number.checked_neg().map(Value::Integer).ok_or_else(|| overflow(&format!("-({number})")))
         }
         Value::Float(number) => Ok(Value::Float(-number)),
-        Value::Duration(_) => apply(Arithmetic::Multiply, value, Value::Integer(-1)),
+        Value::Duration(_) => apply(Arithmetic::Multiply, value, Value::Integer(-1), meter),
         Value::Null => Ok(Value::Null),
         other => Err(Error::type_mismatch(format!("{} has no negative", text::kind_name(&other)))),
     }

@@ -1,8 +1,8 @@
-//! What one expression may take. It cannot give way or be cancelled, so everybody on its thread waits for it.
+//! Bounds on steps of an expression that cannot be interrupted.
 
 use std::cell::Cell;
 
-use super::super::{error::Error, value::Value};
+use super::super::{error::Error, meter::Meter, value::Value};
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_ITEMS_MAX};
 
 /// Loops over lists that are under way, one inside the other.
@@ -17,9 +17,10 @@ pub(super) struct Loops {
 pub(super) struct Loop<'a>(&'a Loops);
 
 impl Loops {
-    pub(super) fn enter(&self, items: usize) -> Result<Loop<'_>, Error> {
-        self.items.set(items + if self.depth.get() == 0 { 0 } else { self.items.get() });
-        if self.items.get() > EXPRESSION_ITEMS_MAX {
+    /// Begins a loop. Without a monitor nothing could cancel it, so its length is bounded.
+    pub(super) fn enter(&self, items: usize, meter: &Meter) -> Result<Loop<'_>, Error> {
+        self.items.set(items.saturating_add(if self.depth.get() == 0 { 0 } else { self.items.get() }));
+        if self.items.get() > EXPRESSION_ITEMS_MAX && meter.monitor().is_none() {
             let message = format!(
                 "An expression goes through more than {EXPRESSION_ITEMS_MAX} items of lists: make rows of them with UNWIND"
             );
@@ -36,19 +37,19 @@ impl Drop for Loop<'_> {
     }
 }
 
-/// Bytes that are copied where a value is joined to another one.
-pub(super) fn length(value: &Value) -> usize {
-    match value {
-        Value::String(text) => text.len(),
-        Value::List(items) => size_of_val(&items[..]),
-        _ => 0,
-    }
-}
-
-/// Refuses a value before it is made.
-pub(super) fn check_bytes(maker: &str, bytes: usize) -> Result<(), Error> {
+/// Builds a text of about this length, if the limits allow it.
+pub(super) fn build_text(
+    maker: &str,
+    bytes: usize,
+    meter: &Meter,
+    build: impl FnOnce() -> String,
+) -> Result<Value, Error> {
     if bytes <= EXPRESSION_BYTES_MAX {
-        return Ok(());
+        // The text is copied once more into its shared allocation.
+        let reservation = meter.reserve(2 * bytes, maker)?;
+        let text = Value::String(build().into());
+        drop(reservation);
+        return meter.adopt(text, maker);
     }
     let message = format!(
         "{maker} would make a value of more than {} MiB: keep its parts in rows",

@@ -239,8 +239,16 @@ fn hash(value: &Value, state: &mut impl Hasher) {
         },
         Value::String(text) => state.write(text.as_bytes()),
         Value::Bytes(bytes) => state.write(bytes),
-        Value::List(items) => items.iter().for_each(|item| hash(item, state)),
-        Value::Map(map) => map.values().for_each(|item| hash(item, state)),
+        Value::List(items) => {
+            state.write_usize(items.len());
+            items.iter().for_each(|item| hash(item, state));
+        }
+        Value::Map(map) => {
+            for (name, item) in map.iter() {
+                state.write(name.as_bytes());
+                hash(item, state);
+            }
+        }
         Value::Date(date) => date.hash(state),
         Value::LocalTime(time) => time.hash(state),
         Value::Time(time) => time.hash(state),
@@ -248,7 +256,9 @@ fn hash(value: &Value, state: &mut impl Hasher) {
         Value::DateTime(moment) => moment.hash(state),
         Value::Duration(duration) => duration.hash(state),
         // Without the sign of zero, so that what `=` takes for the same has one hash, too.
-        Value::Point(point) => [point.x + 0.0, point.y + 0.0].map(f64::to_bits).hash(state),
+        Value::Point(point) => {
+            [point.x + 0.0, point.y + 0.0, point.z.unwrap_or(0.0) + 0.0].map(f64::to_bits).hash(state)
+        }
         Value::Node(node) => node.id.hash(state),
         Value::Relationship(relationship) => relationship.id.hash(state),
         Value::Path(path) => {

@@ -1,25 +1,21 @@
 //! What an expression can know beside its row.
 
-use std::{cell::Cell, collections::BTreeSet, sync::Arc};
+use std::{cell::Cell, sync::Arc};
 
 use super::super::{
     context::Context,
     error::Error,
-    value::{Map, NodeId, RelationshipId, Value},
+    meter::Meter,
+    value::{Map, Value},
 };
-
-/// Entities that the statement has deleted.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Gone {
-    pub(crate) nodes: BTreeSet<NodeId>,
-    pub(crate) relationships: BTreeSet<RelationshipId>,
-}
+use super::Overlay;
 
 #[derive(Debug)]
 pub(crate) struct Environment<'a> {
     pub(crate) context: &'a Context,
     pub(crate) parameters: &'a Map,
-    pub(crate) gone: &'a Gone,
+    pub(crate) overlay: &'a Overlay,
+    pub(crate) meter: &'a Meter,
     pub(crate) memo: &'a Memo,
 }
 
@@ -27,6 +23,7 @@ pub(crate) struct Environment<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Memo {
     pub(super) loops: super::bounds::Loops,
+    pub(super) lists: super::membership::ListIndexes,
     draws: Cell<u64>,
     patterns: super::regex::Patterns,
 }
@@ -38,23 +35,22 @@ impl<'a> Environment<'a> {
 
     /// Refuses to look into what the statement has deleted.
     pub(crate) fn check(&self, entity: &Value) -> Result<(), Error> {
-        let is_gone = match entity {
-            Value::Node(node) => self.gone.nodes.contains(&node.id),
-            Value::Relationship(relationship) => self.gone.relationships.contains(&relationship.id),
-            _ => false,
-        };
-        if !is_gone {
+        if !self.overlay.is_deleted(entity) {
             return Ok(());
         }
         let message = "This was deleted by the same statement: read what you need of it before DELETE";
         Err(Error::run(Error::ENTITY, "DeletedEntityAccess", message))
     }
 
-    pub(crate) fn properties<'v>(&self, entity: &'v Value) -> Result<&'v Map, Error> {
+    /// The latest properties of an entity, or the entries of a map.
+    pub(crate) fn properties<'v>(&self, entity: &'v Value) -> Result<&'v Map, Error>
+    where
+        'a: 'v,
+    {
         self.check(entity)?;
         match entity {
-            Value::Node(node) => Ok(&node.properties),
-            Value::Relationship(relationship) => Ok(&relationship.properties),
+            Value::Node(node) => Ok(&self.overlay.node(node).properties),
+            Value::Relationship(relationship) => Ok(&self.overlay.relationship(relationship).properties),
             Value::Map(map) => Ok(map),
             other => {
                 let message = format!(
@@ -78,6 +74,6 @@ impl<'a> Environment<'a> {
 
     /// Whether a regular expression matches all of a text.
     pub(crate) fn matches(&self, pattern: &Arc<str>, text: &str) -> Result<bool, Error> {
-        self.memo.patterns.matches(pattern, text, None)
+        self.memo.patterns.matches(pattern, text, self.meter.monitor())
     }
 }

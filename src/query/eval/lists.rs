@@ -1,47 +1,24 @@
 //! Lists: access, comprehensions, quantifiers.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::ops::ControlFlow;
 
 use super::{
     super::{
         error::Error,
         plan::{Expr, Slot},
         syntax::ast::Quantifier,
-        value::{Map, Value},
+        value::Value,
     },
-    Environment, Values, compare, evaluate, property_of, put, text, truth, truth_value,
+    Environment, Items, ListBuilder, Values, arithmetic, evaluate, property_of, put, text, truth,
+    truth_value,
 };
 
-/// Lists and maps inside one another. Whoever walks over a value recurses that deep.
-const VALUE_DEPTH_MAX: usize = 100;
-
-/// A list that is not too deep.
-pub(crate) fn nest(items: Vec<Value>) -> Result<Value, Error> {
-    items.iter().try_for_each(check_depth)?;
-    Ok(Value::List(Arc::new(items)))
-}
-
-pub(super) fn nest_map(map: Map) -> Result<Value, Error> {
-    map.values().try_for_each(check_depth)?;
-    Ok(Value::Map(Arc::new(map)))
-}
-
-/// Whether a value can go into another one.
-pub(super) fn check_depth(value: &Value) -> Result<(), Error> {
-    if is_within(value, VALUE_DEPTH_MAX - 1) {
-        return Ok(());
+pub(super) fn literal(items: &[Expr], row: &mut Values, env: &Environment<'_>) -> Result<Value, Error> {
+    let mut list = ListBuilder::new(items.len(), "A list", env.meter)?;
+    for item in items {
+        list.push(evaluate(item, row, env)?)?;
     }
-    let message =
-        format!("More than {VALUE_DEPTH_MAX} lists and maps are nested: keep nodes or rows instead");
-    Err(Error::run(Error::ARGUMENT, "InvalidArgumentValue", message))
-}
-
-fn is_within(value: &Value, depth: usize) -> bool {
-    match value {
-        Value::List(items) => depth > 0 && items.iter().all(|item| is_within(item, depth - 1)),
-        Value::Map(map) => depth > 0 && map.values().all(|item| is_within(item, depth - 1)),
-        _ => true,
-    }
+    list.finish()
 }
 
 /// The place that an index means: negative ones count from the end.
@@ -74,7 +51,12 @@ pub(super) fn index(list: &Value, index: &Value, env: &Environment<'_>) -> Resul
     }
 }
 
-pub(super) fn slice(list: &Value, from: Option<&Value>, to: Option<&Value>) -> Result<Value, Error> {
+pub(super) fn slice(
+    list: &Value,
+    from: Option<&Value>,
+    to: Option<&Value>,
+    env: &Environment<'_>,
+) -> Result<Value, Error> {
     let Value::List(items) = list else {
         if *list == Value::Null {
             return Ok(Value::Null);
@@ -97,40 +79,13 @@ pub(super) fn slice(list: &Value, from: Option<&Value>, to: Option<&Value>) -> R
         ))),
     };
     Ok(match (bound(from, 0)?, bound(to, items.len())?) {
-        (Some(from), Some(to)) => Value::List(Arc::new(items.get(from..to).unwrap_or_default().to_vec())),
+        (Some(from), Some(to)) => ListBuilder::collect(
+            items.get(from..to).unwrap_or_default().iter().cloned(),
+            "A slice",
+            env.meter,
+        )?,
         _ => Value::Null,
     })
-}
-
-pub(super) fn contains(item: &Value, list: &Value) -> Result<Value, Error> {
-    let items = match list {
-        Value::Null => return Ok(Value::Null),
-        Value::List(items) => items,
-        other => {
-            return Err(Error::type_mismatch(format!(
-                "IN looks into a list, not into {}",
-                text::kind_name(other)
-            )));
-        }
-    };
-    let mut is_known = true;
-    for candidate in items.iter() {
-        match compare::equal(item, candidate) {
-            Some(true) => return Ok(Value::Boolean(true)),
-            Some(false) => {}
-            None => is_known = false,
-        }
-    }
-    Ok(truth_value(is_known.then_some(false)))
-}
-
-/// The items of a list. `None`: there is no list.
-fn items(list: &Expr, row: &mut Values, env: &Environment<'_>) -> Result<Option<Arc<Vec<Value>>>, Error> {
-    match evaluate(list, row, env)? {
-        Value::Null => Ok(None),
-        Value::List(items) => Ok(Some(items)),
-        other => Err(Error::type_mismatch(format!("Expected a list, got {}", text::kind_name(&other)))),
-    }
 }
 
 pub(super) fn comprehension(
@@ -141,16 +96,18 @@ pub(super) fn comprehension(
     row: &mut Values,
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
-    let Some(items) = items(list, row, env)? else { return Ok(Value::Null) };
-    let _loop = env.memo.loops.enter(items.len())?;
-    let mut results = Vec::new();
-    for item in items.iter() {
-        put(row, slot, item.clone());
+    let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
+    let _loop = env.memo.loops.enter(items.left(), env.meter)?;
+    let capacity = if condition.is_none() { items.left() } else { 0 };
+    let mut results = ListBuilder::new(capacity, "A list comprehension", env.meter)?;
+    for item in items {
+        put(row, slot, item);
         if condition.map_or(Ok(Some(true)), |condition| truth(condition, row, env))? == Some(true) {
-            results.push(map.map_or(Ok(item.clone()), |map| evaluate(map, row, env))?);
+            results.push(evaluate(map.unwrap_or(&Expr::Slot(slot)), row, env)?)?;
         }
     }
-    nest(results)
+    put(row, slot, Value::Null);
+    results.finish()
 }
 
 pub(super) fn quantifier(
@@ -161,11 +118,11 @@ pub(super) fn quantifier(
     row: &mut Values,
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
-    let Some(items) = items(list, row, env)? else { return Ok(Value::Null) };
-    let _loop = env.memo.loops.enter(items.len())?;
-    let (mut hits, mut unknown) = (0, 0);
-    for item in items.iter() {
-        put(row, slot, item.clone());
+    let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
+    let _loop = env.memo.loops.enter(items.left(), env.meter)?;
+    let (mut hits, mut is_known) = (0, true);
+    for item in items {
+        put(row, slot, item);
         let decided = match (kind, truth(condition, row, env)?) {
             (Quantifier::All, Some(false)) => ControlFlow::Break(false),
             (Quantifier::Any, Some(true)) => ControlFlow::Break(true),
@@ -176,7 +133,7 @@ pub(super) fn quantifier(
                 ControlFlow::Continue(())
             }
             (_, None) => {
-                unknown += 1;
+                is_known = false;
                 ControlFlow::Continue(())
             }
         };
@@ -184,7 +141,7 @@ pub(super) fn quantifier(
             return Ok(Value::Boolean(decided));
         }
     }
-    Ok(truth_value((unknown == 0).then_some(match kind {
+    Ok(truth_value(is_known.then_some(match kind {
         Quantifier::All | Quantifier::None => true,
         Quantifier::Any => false,
         Quantifier::Single => hits == 1,
@@ -199,12 +156,26 @@ pub(super) fn reduce(
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
     let mut result = evaluate(start, row, env)?;
-    let Some(items) = items(list, row, env)? else { return Ok(Value::Null) };
-    let _loop = env.memo.loops.enter(items.len())?;
-    for item in items.iter() {
-        put(row, accumulator, result);
-        put(row, slot, item.clone());
-        result = evaluate(step, row, env)?;
+    let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
+    let _loop = env.memo.loops.enter(items.left(), env.meter)?;
+    // In `list + item` the accumulator is not read again, so it can be extended in place instead of copied.
+    let appended = match (step, &result) {
+        (Expr::Arithmetic(first, rest), Value::List(_)) if **first == Expr::Slot(accumulator) => {
+            Some(rest).filter(|rest| rest.iter().all(|(_, operand)| !operand.slots().contains(&accumulator)))
+        }
+        _ => None,
+    };
+    for item in items {
+        put(row, slot, item);
+        if let Some(rest) = appended {
+            for (operator, operand) in rest {
+                result = arithmetic::apply(*operator, result, evaluate(operand, row, env)?, env.meter)?;
+            }
+        } else {
+            put(row, accumulator, result);
+            result = evaluate(step, row, env)?;
+        }
     }
+    put(row, accumulator, Value::Null);
     Ok(result)
 }

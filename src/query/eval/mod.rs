@@ -6,7 +6,11 @@ mod bounds;
 mod compare;
 mod environment;
 pub(super) mod functions;
+mod items;
+mod list_builder;
 mod lists;
+mod membership;
+mod overlay;
 #[cfg(test)]
 mod reference_tests;
 mod regex;
@@ -19,13 +23,16 @@ pub use self::compare::equal;
 pub(crate) use self::{
     aggregate::{Accumulator, Aggregate, AggregateKind},
     compare::{Key, Same, order},
-    environment::{Environment, Gone, Memo},
+    environment::{Environment, Memo},
     functions::{Function, Kind, function},
-    lists::nest,
+    items::Items,
+    list_builder::ListBuilder,
+    overlay::Overlay,
     text::{kind_name, show, truncate},
 };
 use super::{
     error::Error,
+    excerpt::excerpt,
     plan::{Expr, ProjectedEntry, Slot},
     syntax::ast::{Comparison, LabelExpression},
     temporal,
@@ -47,6 +54,7 @@ pub(crate) fn put(row: &mut Values, slot: Slot, value: Value) {
 
 /// The value of an expression. The row is only changed where the expression has variables of its own.
 pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> Result<Value, Error> {
+    env.meter.tick(1)?;
     match expr {
         Expr::Constant(value) => Ok(value.clone()),
         Expr::Slot(slot) => Ok(row.get(*slot).cloned().unwrap_or(Value::Null)),
@@ -61,13 +69,14 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
         Expr::Arithmetic(first, rest) => {
             let mut result = evaluate(first, row, env)?;
             for (operator, operand) in rest {
-                result = arithmetic::apply(*operator, result, evaluate(operand, row, env)?)?;
+                result = arithmetic::apply(*operator, result, evaluate(operand, row, env)?, env.meter)?;
             }
             Ok(result)
         }
-        Expr::Negate(inner) => arithmetic::negate(evaluate(inner, row, env)?),
+        Expr::Negate(inner) => arithmetic::negate(evaluate(inner, row, env)?, env.meter),
         Expr::Plus(inner) => arithmetic::plus(evaluate(inner, row, env)?),
-        Expr::List(items) => nest(all(items, row, env)?),
+        Expr::List(items) => lists::literal(items, row, env),
+        Expr::IsNode(slot) => is_node(row.get(*slot).unwrap_or(&Value::Null), env),
         Expr::Map(entries) => map(entries, row, env),
         Expr::MapProjection(base, entries) => map_projection(base, entries, row, env),
         Expr::Index(list, index) => {
@@ -78,11 +87,13 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
         Expr::Labels(inner, labels) => has_labels(&evaluate(inner, row, env)?, labels, env),
         Expr::Text(test, left, right) => {
             let left = evaluate(left, row, env)?;
-            text::test(*test, &left, &evaluate(right, row, env)?, env)
+            let right = evaluate(right, row, env)?;
+            env.meter.tick(env.meter.cost(&left) + env.meter.cost(&right))?;
+            text::test(*test, &left, &right, env)
         }
         Expr::In(item, list) => {
             let item = evaluate(item, row, env)?;
-            lists::contains(&item, &evaluate(list, row, env)?)
+            membership::contains(&item, &evaluate(list, row, env)?, env)
         }
         Expr::Case { subject, branches, other } => {
             case(subject.as_deref(), branches, other.as_deref(), row, env)
@@ -91,9 +102,10 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
             let mut values = arguments.iter().map(|argument| evaluate(argument, row, env));
             values.find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
         }
-        Expr::Call(function, arguments) => function.call(&all(arguments, row, env)?, env),
+        Expr::Call(function, arguments) => function.call(all(arguments, row, env)?, env),
         Expr::Temporal(name, arguments) => {
             let arguments = all(arguments, row, env)?;
+            env.meter.tick(arguments.iter().map(|argument| 16 + env.meter.cost(argument)).sum())?;
             let unknown = || Err(Error::type_mismatch(format!("{name}() does not take these arguments")));
             temporal::call(name, &arguments, &env.context.now).map_or_else(unknown, |result| Ok(result?))
         }
@@ -165,6 +177,7 @@ fn comparison(
     let mut is_known = true;
     for (operator, operand) in rest {
         let right = evaluate(operand, row, env)?;
+        env.meter.tick_comparison(&left, &right)?;
         match compare::holds(*operator, &left, &right) {
             Some(false) => return Ok(Value::Boolean(false)),
             Some(true) => {}
@@ -193,7 +206,7 @@ pub(crate) fn property_of(value: &Value, name: &str, env: &Environment<'_>) -> R
                 Error::run(
                     Error::TYPE,
                     "InvalidArgumentType",
-                    format!("There is no .{name} in {}", kind_name(other)),
+                    format!("There is no .{} in {}", excerpt(name), kind_name(other)),
                 )
             });
         }
@@ -206,7 +219,7 @@ fn map(entries: &[(Arc<str>, Expr)], row: &mut Values, env: &Environment<'_>) ->
     for (name, value) in entries {
         map.insert(Arc::clone(name), evaluate(value, row, env)?);
     }
-    lists::nest_map(map)
+    env.meter.adopt(Value::Map(Arc::new(map)), "A map")
 }
 
 fn map_projection(
@@ -221,19 +234,18 @@ fn map_projection(
     }
     let mut map = Map::new();
     for entry in entries {
-        match (entry, &base) {
-            (ProjectedEntry::Entry(name, value), _) => {
+        match entry {
+            ProjectedEntry::Entry(name, value) => {
                 map.insert(Arc::clone(name), evaluate(value, row, env)?);
             }
-            (ProjectedEntry::All, Value::Map(all)) => {
-                map.extend(all.iter().map(|(k, v)| (Arc::clone(k), v.clone())));
-            }
-            (ProjectedEntry::All, _) => {
-                map.extend(env.properties(&base)?.iter().map(|(k, v)| (Arc::clone(k), v.clone())));
+            ProjectedEntry::All => {
+                let all = env.properties(&base)?;
+                env.meter.tick(8 * all.len())?;
+                map.extend(all.iter().map(|(name, value)| (Arc::clone(name), value.clone())));
             }
         }
     }
-    lists::nest_map(map)
+    env.meter.adopt(Value::Map(Arc::new(map)), "A map")
 }
 
 fn slice(
@@ -246,14 +258,24 @@ fn slice(
     let list = evaluate(list, row, env)?;
     let from = from.map(|from| evaluate(from, row, env)).transpose()?;
     let to = to.map(|to| evaluate(to, row, env)).transpose()?;
-    lists::slice(&list, from.as_ref(), to.as_ref())
+    lists::slice(&list, from.as_ref(), to.as_ref(), env)
+}
+
+fn is_node(value: &Value, env: &Environment<'_>) -> Result<Value, Error> {
+    match value {
+        Value::Null => Ok(Value::Boolean(false)),
+        Value::Node(_) => Ok(Value::Boolean(!env.overlay.is_deleted(value))),
+        other => Err(Error::type_mismatch(format!("A pattern matches nodes, not {}", kind_name(other)))),
+    }
 }
 
 fn has_labels(value: &Value, labels: &LabelExpression, env: &Environment<'_>) -> Result<Value, Error> {
+    env.meter.tick(labels.size())?;
     match value {
         Value::Null => Ok(Value::Null),
         Value::Node(node) => {
             env.check(value)?;
+            let node = env.overlay.node(node);
             Ok(Value::Boolean(matches_labels(
                 labels,
                 &|label| node.labels.contains(label),
@@ -288,7 +310,11 @@ fn case(
     for (condition, value) in branches {
         let is_chosen = match &subject {
             None => truth(condition, row, env)? == Some(true),
-            Some(subject) => equal(subject, &evaluate(condition, row, env)?) == Some(true),
+            Some(subject) => {
+                let candidate = evaluate(condition, row, env)?;
+                env.meter.tick_comparison(subject, &candidate)?;
+                equal(subject, &candidate) == Some(true)
+            }
         };
         if is_chosen {
             return evaluate(value, row, env);

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     super::{
         error::Error,
-        plan::{Expr, Operator},
+        plan::{self, Expr, Operator, RowOrder, live_slots},
         procedures::Procedure,
-        syntax::ast::{Batches, Clause, ClauseKind, Imports, Name, ProcedureCall, Query, Yields},
+        syntax::ast::{Batches, ClauseKind, Imports, Name, ProcedureCall, Query, Yields},
         value::Value,
     },
     Lowering, Type,
@@ -27,10 +27,10 @@ impl Lowering<'_> {
             Some(_) => self.arguments(call, &procedure, at)?,
             None => procedure.arguments.iter().map(|(name, _)| Expr::Parameter(Arc::clone(name))).collect(),
         };
-        if let Yields::These(_) = call.yields {
+        if matches!(call.yields, Yields::These(_)) || self.scope.width > 0 {
             let columns = self.yielded(call, &procedure, arguments)?;
             let items = columns.iter().map(|name| Expr::Slot(self.scope.names[name].slot)).collect();
-            self.plan.push(Operator::Project { keep: 0, items });
+            self.project(0, items, &columns);
             return Ok(columns);
         }
         let names: Vec<_> = procedure.columns.iter().map(|(name, _)| Arc::clone(name)).collect();
@@ -129,10 +129,12 @@ impl Lowering<'_> {
             .parts
             .iter()
             .all(|part| part.last().is_some_and(|clause| matches!(clause.kind, ClauseKind::Return(_))));
-        let mut inner = self.inner(self.imported(query, imports)?);
+        let mut inner = self.inner(self.imported(imports)?);
+        inner.imports_by_with = imports.is_none();
+        let names = inner.first_names.clone();
         let columns = inner.query(query)?;
         if !returns {
-            self.plan.push(Operator::Perform { plan: inner.plan, list: None });
+            self.plan.push(Operator::Perform { plan: inner.plan, list: None, names });
             return Ok(());
         }
         let mut slots = Vec::new();
@@ -146,21 +148,28 @@ impl Lowering<'_> {
             slots.push(self.scope.define(column, kind));
         }
         let writes = inner.plan.iter().any(Operator::writes);
-        self.plan.push(Operator::Call { plan: inner.plan, columns: slots, writes });
+        self.plan.push(Operator::Call {
+            plan: inner.plan,
+            columns: slots,
+            writes,
+            order: RowOrder::Any,
+            names,
+        });
         Ok(())
     }
 
-    /// The subquery that was just lowered runs `IN TRANSACTIONS`.
-    pub(super) fn in_batches(&mut self, batches: &Batches) -> Result<(), Error> {
-        let plan = self.plan.pop().into_iter().collect();
+    /// The subquery that was just lowered runs `IN TRANSACTIONS`, on rows of this width.
+    pub(super) fn in_batches(&mut self, batches: &Batches, width: usize) -> Result<(), Error> {
+        let plan = Vec::from_iter(self.plan.pop());
+        let imports = live_slots(&plan, width, 0).into_iter().collect();
         let rows = self.count(batches.rows.as_deref(), "OF .. ROWS")?;
-        self.plan
-            .push(Operator::Batches { plan, rows: rows.unwrap_or(Expr::Constant(Value::Integer(1000))) });
+        let rows = rows.unwrap_or(Expr::Constant(Value::Integer(1000)));
+        self.plan.push(Operator::Batches(plan::Batches { plan, rows, imports, exports: Vec::new() }));
         Ok(())
     }
 
     /// The names that a subquery sees.
-    fn imported(&self, query: &Query, imports: Option<&Imports>) -> Result<Scope, Error> {
+    fn imported(&self, imports: Option<&Imports>) -> Result<Scope, Error> {
         let names = match imports {
             Some(Imports::All) => self.scope.names.clone(),
             Some(Imports::These(names)) => {
@@ -172,14 +181,7 @@ impl Lowering<'_> {
             }
             // An old form: a WITH at the beginning takes names along, and nothing else can.
             None => {
-                let begins_with = |part: &Vec<_>| {
-                    part.first().is_some_and(|clause: &Clause| matches!(clause.kind, ClauseKind::With(_)))
-                };
-                let names = if query.parts.iter().any(begins_with) {
-                    self.scope.names.clone()
-                } else {
-                    BTreeMap::new()
-                };
+                let names = self.scope.names.clone();
                 return Ok(Scope { names, width: self.scope.width, ..Scope::default() });
             }
         };

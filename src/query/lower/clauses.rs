@@ -6,7 +6,7 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
-        plan::{Expr, Operator, SetItem},
+        plan::{Assignment, Expr, Operator, RowOrder, SetItem},
         syntax::ast::{self, Clause, ClauseKind, Expression, ExpressionKind, Name, Projection, RemoveItem},
         value::Value,
     },
@@ -19,6 +19,9 @@ impl Lowering<'_> {
     /// Lowers the clauses of one query, and says what its columns are.
     pub(super) fn clauses(&mut self, clauses: &[Clause]) -> Result<Vec<Arc<str>>, Error> {
         let Some((last, rest)) = clauses.split_last() else { return Ok(Vec::new()) };
+        if self.imports_by_with && !matches!(clauses[0].kind, ClauseKind::With(_)) {
+            self.scope.names.clear();
+        }
         for clause in rest {
             if let ClauseKind::Return(_) = clause.kind {
                 let message = "RETURN ends a query: use WITH to go on, or UNION for another query";
@@ -41,11 +44,12 @@ impl Lowering<'_> {
                 let message = "A query cannot end here: add RETURN, or a clause that writes";
                 Err(Error::syntax("InvalidClauseComposition", last.at, message))
             }
-            _ => self.clause(last).map(|()| Vec::new()),
+            _ => self.clause(last).and_then(|()| self.check_budget(last.at)).map(|()| Vec::new()),
         }
     }
 
     fn clause(&mut self, clause: &Clause) -> Result<(), Error> {
+        self.check_budget(clause.at)?;
         let writes = matches!(
             clause.kind,
             ClauseKind::Create(_)
@@ -65,12 +69,13 @@ impl Lowering<'_> {
             }
             ClauseKind::Match { is_optional: true, patterns, condition } => {
                 let first = self.scope.width;
-                let mut inner = self.inner(self.scope.clone());
-                inner.find(patterns, condition.as_ref(), NewNames::Allowed)?;
-                let found = inner.scope.names.values().map(|variable| variable.slot);
-                let slots = found.filter(|slot| *slot >= first).collect();
-                self.scope = inner.scope;
-                self.plan.push(Operator::Optional { plan: inner.plan, slots });
+                let (plan, ()) =
+                    self.capture(|lowering| lowering.find(patterns, condition.as_ref(), NewNames::Allowed))?;
+                self.plan.push(Operator::Optional {
+                    plan,
+                    slots: (first..self.scope.width).collect(),
+                    order: RowOrder::Any,
+                });
                 Ok(())
             }
             ClauseKind::Unwind { list, variable } => self.unwind(list, variable),
@@ -78,18 +83,15 @@ impl Lowering<'_> {
             ClauseKind::Return(projection) => self.projection(projection, clause.at, 0).map(|_| ()),
             ClauseKind::Create(patterns) => self.create(patterns),
             ClauseKind::Merge { pattern, on_create, on_match } => self.merge(pattern, on_create, on_match),
-            ClauseKind::Set(items) => {
-                let items = self.set_items(items)?;
-                self.plan.push(Operator::Set(items));
-                Ok(())
-            }
+            ClauseKind::Set(items) => self.set(items),
             ClauseKind::Remove(items) => self.remove(items),
             ClauseKind::Delete { detaches, entities } => self.delete(entities, *detaches),
             ClauseKind::Foreach { variable, list, body } => self.foreach(variable, list, body),
             ClauseKind::Call(call) => self.procedure(call, clause.at),
             ClauseKind::Subquery { query, imports, batches } => {
+                let width = self.scope.width;
                 self.call_subquery(query, imports.as_ref())?;
-                batches.as_ref().map_or(Ok(()), |batches| self.in_batches(batches))
+                batches.as_ref().map_or(Ok(()), |batches| self.in_batches(batches, width))
             }
         }
     }
@@ -135,67 +137,56 @@ impl Lowering<'_> {
         Err(Error::syntax("InvalidArgumentType", entity.at, message))
     }
 
-    pub(super) fn set_items(&mut self, items: &[ast::SetItem]) -> Result<Vec<SetItem>, Error> {
-        let entity = Kind::NODE.or(Kind::RELATIONSHIP);
-        items
-            .iter()
-            .map(|item| {
-                Ok(match item {
-                    ast::SetItem::Property { entity, name, value } => SetItem::Property {
-                        entity: self.owner(entity)?,
-                        name: Expr::Constant(Value::String(Arc::clone(name))),
+    pub(super) fn set(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
+        let mut lowered = Vec::new();
+        for item in items {
+            match item {
+                ast::SetItem::Property { entity, name, value } => {
+                    assign(
+                        &mut lowered,
+                        Assignment {
+                            entity: self.owner(entity)?,
+                            name: text(name),
+                            value: self.expression(value)?.0,
+                        },
+                    );
+                }
+                ast::SetItem::Dynamic { entity, name, value } => {
+                    let (entity, name) = (self.owner(entity)?, self.expression(name)?.0);
+                    assign(&mut lowered, Assignment { entity, name, value: self.expression(value)?.0 });
+                }
+                ast::SetItem::Replace { entity, value } | ast::SetItem::Merge { entity, value } => lowered
+                    .push(SetItem::Properties {
+                        entity: self.entity(entity, Kind::NODE.or(Kind::RELATIONSHIP))?.slot,
                         value: self.expression(value)?.0,
-                    },
-                    ast::SetItem::Dynamic { entity, name, value } => SetItem::Property {
-                        entity: self.owner(entity)?,
-                        name: self.expression(name)?.0,
-                        value: self.expression(value)?.0,
-                    },
-                    ast::SetItem::Replace { entity: name, value } => SetItem::Properties {
-                        entity: self.entity(name, entity)?.slot,
-                        value: self.expression(value)?.0,
-                        replaces: true,
-                    },
-                    ast::SetItem::Merge { entity: name, value } => SetItem::Properties {
-                        entity: self.entity(name, entity)?.slot,
-                        value: self.expression(value)?.0,
-                        replaces: false,
-                    },
-                    ast::SetItem::Labels { entity, labels } => SetItem::Labels {
-                        entity: self.entity(entity, Kind::NODE)?.slot,
-                        labels: labels.clone(),
-                        removes: false,
-                    },
-                })
-            })
-            .collect()
+                        replaces: matches!(item, ast::SetItem::Replace { .. }),
+                    }),
+                ast::SetItem::Labels { entity, labels } => {
+                    let entity = self.entity(entity, Kind::NODE)?.slot;
+                    lowered.push(SetItem::Labels { entity, labels: labels.clone(), removes: false });
+                }
+            }
+        }
+        self.plan.push(Operator::Set(lowered));
+        Ok(())
     }
 
     /// REMOVE sets properties to null.
     fn remove(&mut self, items: &[RemoveItem]) -> Result<(), Error> {
-        let items: Result<_, Error> = items
-            .iter()
-            .map(|item| {
-                Ok(match item {
-                    RemoveItem::Property { entity, name } => SetItem::Property {
-                        entity: self.owner(entity)?,
-                        name: Expr::Constant(Value::String(Arc::clone(name))),
-                        value: Expr::NULL,
-                    },
-                    RemoveItem::Dynamic { entity, name } => SetItem::Property {
-                        entity: self.owner(entity)?,
-                        name: self.expression(name)?.0,
-                        value: Expr::NULL,
-                    },
-                    RemoveItem::Labels { entity, labels } => SetItem::Labels {
-                        entity: self.entity(entity, Kind::NODE)?.slot,
-                        labels: labels.clone(),
-                        removes: true,
-                    },
-                })
-            })
-            .collect();
-        self.plan.push(Operator::Set(items?));
+        let mut lowered = Vec::new();
+        for item in items {
+            let (entity, name) = match item {
+                RemoveItem::Property { entity, name } => (self.owner(entity)?, text(name)),
+                RemoveItem::Dynamic { entity, name } => (self.owner(entity)?, self.expression(name)?.0),
+                RemoveItem::Labels { entity, labels } => {
+                    let entity = self.entity(entity, Kind::NODE)?.slot;
+                    lowered.push(SetItem::Labels { entity, labels: labels.clone(), removes: true });
+                    continue;
+                }
+            };
+            assign(&mut lowered, Assignment { entity, name, value: Expr::NULL });
+        }
+        self.plan.push(Operator::Set(lowered));
         Ok(())
     }
 
@@ -225,7 +216,7 @@ impl Lowering<'_> {
 
     fn foreach(&mut self, variable: &Name, list: &Expression, body: &[Clause]) -> Result<(), Error> {
         let (list_lowered, kind) = self.expression(list)?;
-        let mut scope = self.scope.clone();
+        let mut scope = self.scope.fork();
         let slot = scope.define(&variable.text, kind.item());
         let mut inner = self.inner(scope);
         for clause in body {
@@ -244,7 +235,22 @@ impl Lowering<'_> {
             }
             inner.clause(clause)?;
         }
-        self.plan.push(Operator::Perform { plan: inner.plan, list: Some((list_lowered, slot)) });
+        self.plan.push(Operator::Perform {
+            plan: inner.plan,
+            list: Some((list_lowered, slot)),
+            names: inner.first_names,
+        });
         Ok(())
     }
+}
+
+fn assign(items: &mut Vec<SetItem>, assignment: Assignment) {
+    match items.last_mut() {
+        Some(SetItem::Assignments(before)) => before.push(assignment),
+        _ => items.push(SetItem::Assignments(vec![assignment])),
+    }
+}
+
+fn text(name: &Arc<str>) -> Expr {
+    Expr::Constant(Value::String(Arc::clone(name)))
 }

@@ -7,16 +7,21 @@ use super::{
         context::Context,
         error::Error,
         eval::{AggregateKind, Kind, function},
-        plan::{Expr, ProjectedEntry},
-        syntax::ast::{Expression, ExpressionKind, MapItem, Name},
+        plan::{Expr, Operator, ProjectedEntry},
+        syntax::ast::{Expression, ExpressionKind, MapItem, Name, Quantifier},
         temporal,
+        value::Value,
     },
     Lowering, Type,
-    patterns::{asks_graph, is_endpoint},
+    budget::EXPRESSION_UNITS,
+    patterns::is_endpoint,
+    subqueries::unless_null,
 };
 
 impl Lowering<'_> {
     pub(super) fn expression(&mut self, expression: &Expression) -> Result<(Expr, Type), Error> {
+        self.budget.spend(EXPRESSION_UNITS);
+        self.check_budget(expression.at)?;
         if let Some(mut grouping) = self.grouping.take() {
             let result = self.grouped(&mut grouping, expression);
             self.grouping = Some(grouping);
@@ -48,15 +53,7 @@ impl Lowering<'_> {
                 self.comprehension(variable, list, condition.as_deref(), map.as_deref())
             }
             ExpressionKind::Quantifier { kind, variable, list, condition } => {
-                if asks_graph(condition) {
-                    return self.asking_quantifier(*kind, variable, list, condition);
-                }
-                let (list, items) = self.list_operand(list)?;
-                let (slot, condition) =
-                    self.with_local(variable, items.item(), |lowering| lowering.condition(condition))?;
-                let quantifier =
-                    Expr::Quantifier { kind: *kind, slot, list: list.into(), condition: condition.into() };
-                Ok((quantifier, Type::of(Kind::BOOLEAN)))
+                self.quantifier(*kind, variable, list, condition)
             }
             ExpressionKind::Reduce { accumulator, start, variable, list, step } => {
                 self.reduce((accumulator, start), (variable, list), step)
@@ -77,7 +74,7 @@ impl Lowering<'_> {
     }
 
     /// A list, or nothing that is known not to be one.
-    fn list_operand(&mut self, list: &Expression) -> Result<(Expr, Type), Error> {
+    pub(super) fn list_operand(&mut self, list: &Expression) -> Result<(Expr, Type), Error> {
         let (lowered, kind) = self.expression(list)?;
         if kind.kind.meets(Kind::LIST) {
             return Ok((lowered, kind));
@@ -86,7 +83,7 @@ impl Lowering<'_> {
     }
 
     /// Lowers something in which a name has another meaning.
-    fn with_local<T>(
+    pub(super) fn with_local<T>(
         &mut self,
         name: &Name,
         kind: Type,
@@ -108,7 +105,15 @@ impl Lowering<'_> {
             lowered.push(item);
             common = Some(common.map_or(kind.clone(), |common| common.or(&kind)));
         }
-        Ok((Expr::List(lowered), Type::list(common.unwrap_or(Type::ANY))))
+        // A flat list of literals is built once, not for each row.
+        let literals = lowered.iter().map(|item| match item {
+            Expr::Constant(value) if !matches!(value, Value::List(_)) => Some(value.clone()),
+            _ => None,
+        });
+        let list = literals
+            .collect::<Option<_>>()
+            .map_or(Expr::List(lowered), |items| Expr::Constant(Value::List(Arc::new(items))));
+        Ok((list, Type::list(common.unwrap_or(Type::ANY))))
     }
 
     fn map_projection(&mut self, variable: &Name, items: &[MapItem]) -> Result<(Expr, Type), Error> {
@@ -145,25 +150,6 @@ impl Lowering<'_> {
         Ok((Expr::MapProjection(base.into(), entries), Type::of(Kind::MAP)))
     }
 
-    fn case(
-        &mut self,
-        subject: Option<&Expression>,
-        branches: &[(Expression, Expression)],
-        other: Option<&Expression>,
-    ) -> Result<(Expr, Type), Error> {
-        let subject =
-            subject.map(|subject| self.expression(subject).map(|(lowered, _)| lowered.into())).transpose()?;
-        let mut lowered = Vec::new();
-        for (condition, value) in branches {
-            let condition =
-                if subject.is_some() { self.expression(condition)?.0 } else { self.condition(condition)? };
-            lowered.push((condition, self.expression(value)?.0));
-        }
-        let other =
-            other.map(|other| self.expression(other).map(|(lowered, _)| lowered.into())).transpose()?;
-        Ok((Expr::Case { subject, branches: lowered, other }, Type::ANY))
-    }
-
     fn comprehension(
         &mut self,
         variable: &Name,
@@ -171,25 +157,50 @@ impl Lowering<'_> {
         condition: Option<&Expression>,
         map: Option<&Expression>,
     ) -> Result<(Expr, Type), Error> {
-        if condition.into_iter().chain(map).any(asks_graph) {
-            return self.asking_comprehension(variable, list, condition, map);
-        }
         let (list, items) = self.list_operand(list)?;
-        let (slot, (condition, map)) = self.with_local(variable, items.item(), |lowering| {
-            let condition = condition.map(|condition| lowering.condition(condition)).transpose()?;
-            Ok((condition, map.map(|map| lowering.expression(map)).transpose()?))
+        let (slot, ((mut plan, condition), (mapping, map))) =
+            self.with_local(variable, items.item(), |lowering| {
+                let condition = lowering.capture(|lowering| {
+                    condition.map(|condition| lowering.condition(condition)).transpose()
+                })?;
+                Ok((
+                    condition,
+                    lowering.capture(|lowering| map.map(|map| lowering.expression(map)).transpose())?,
+                ))
+            })?;
+        let (map, item) = map.map_or((None, items.item()), |(map, kind)| (Some(map), kind));
+        if plan.is_empty() && mapping.is_empty() {
+            let (condition, map) = (condition.map(Box::new), map.map(Box::new));
+            return Ok((Expr::Comprehension { slot, list: list.into(), condition, map }, Type::list(item)));
+        }
+        plan.extend(condition.map(|condition| Operator::Filter(vec![condition])).into_iter().chain(mapping));
+        Ok((self.each_item(slot, list, (plan, map.unwrap_or(Expr::Slot(slot)))), Type::list(item)))
+    }
+
+    fn quantifier(
+        &mut self,
+        kind: Quantifier,
+        variable: &Name,
+        list: &Expression,
+        condition: &Expression,
+    ) -> Result<(Expr, Type), Error> {
+        let (mut list, items) = self.list_operand(list)?;
+        let (slot, (plan, mut condition)) = self.with_local(variable, items.item(), |lowering| {
+            lowering.capture(|lowering| lowering.condition(condition))
         })?;
-        let (map, item) = map.map_or((None, items.item()), |(map, kind)| (Some(map.into()), kind));
-        let condition = condition.map(Box::new);
-        Ok((Expr::Comprehension { slot, list: list.into(), condition, map }, Type::list(item)))
+        if !plan.is_empty() {
+            (list, condition) = (self.each_item(slot, list, (plan, condition)), Expr::Slot(slot));
+        }
+        Ok((
+            Expr::Quantifier { kind, slot, list: list.into(), condition: condition.into() },
+            Type::of(Kind::BOOLEAN),
+        ))
     }
 
     /// Lowers what is true or false. Here, and only here, it can be a pattern.
     pub(super) fn condition(&mut self, condition: &Expression) -> Result<Expr, Error> {
         let (lowered, kind) = match &condition.kind {
-            ExpressionKind::Pattern(pattern) if self.grouping.is_none() => {
-                self.pattern_expression(pattern)?
-            }
+            ExpressionKind::Pattern(pattern) => self.pattern_expression(pattern)?,
             _ => self.expression(condition)?,
         };
         if kind.kind.meets(Kind::BOOLEAN) {
@@ -205,17 +216,23 @@ impl Lowering<'_> {
         (variable, list): (&Name, &Expression),
         step: &Expression,
     ) -> Result<(Expr, Type), Error> {
-        if asks_graph(step) {
-            let message =
-                "reduce() cannot ask the graph: collect what it needs with a list comprehension first";
-            return Err(Error::syntax("UnexpectedSyntax", step.at, message));
-        }
-        let start = self.expression(start)?.0.into();
+        let start = self.expression(start)?.0;
         let (list, items) = self.list_operand(list)?;
-        let (accumulator, (slot, step)) = self.with_local(accumulator, Type::ANY, |lowering| {
-            lowering.with_local(variable, items.item(), |lowering| Ok(lowering.expression(step)?.0))
-        })?;
-        Ok((Expr::Reduce { accumulator, start, slot, list: list.into(), step: step.into() }, Type::ANY))
+        let (accumulator, (slot, (mut plan, step))) =
+            self.with_local(accumulator, Type::ANY, |lowering| {
+                lowering.with_local(variable, items.item(), |lowering| lowering.operand(step))
+            })?;
+        if plan.is_empty() {
+            let [start, list, step] = [start, list, step].map(Box::new);
+            return Ok((Expr::Reduce { accumulator, start, slot, list, step }, Type::ANY));
+        }
+        let list = self.store(list);
+        plan.push(Operator::Extend(vec![(accumulator, step)]));
+        self.plan.extend([
+            Operator::Extend(vec![(accumulator, start)]),
+            Operator::Reduce { list: list.clone(), slot, plan },
+        ]);
+        Ok((unless_null(list, Expr::Slot(accumulator)), Type::ANY))
     }
 
     fn call(&mut self, expression: &Expression) -> Result<(Expr, Type), Error> {
@@ -238,6 +255,18 @@ impl Lowering<'_> {
             {
                 return self.pattern_expression(pattern);
             }
+        }
+        if let Some(coalesce) =
+            function(name).filter(|function| function.name == "coalesce" && !arguments.is_empty())
+        {
+            let operands =
+                arguments.iter().map(|argument| self.operand(argument)).collect::<Result<_, _>>()?;
+            let call = self.short_circuit(
+                operands,
+                |operands| Expr::Call(coalesce, operands),
+                |so_far| Expr::IsNull(so_far.into()),
+            );
+            return Ok((call, Type::ANY));
         }
         let mut lowered = Vec::new();
         let mut kinds = Vec::new();

@@ -13,9 +13,11 @@ use super::{
         syntax::ast::{Expression, ExpressionKind},
     },
     Lowering, Type,
+    budget::VARIABLE_UNITS,
     expressions::is_aggregate,
-    patterns::{ambiguous, undefined},
+    patterns::{ambiguous, asks_graph, undefined},
     scope::{Scope, Variable},
+    slots_read,
 };
 
 /// What there is behind an aggregation or DISTINCT.
@@ -27,6 +29,8 @@ pub(super) struct Grouping {
     /// What the rows were grouped by, and where it lies now.
     pub(super) keys: Vec<(Expr, Variable)>,
     pub(super) aggregates: Vec<(Aggregate, Variable)>,
+    /// Keys and aggregates with variables or subqueries of their own, as written: lowering them twice gives different slots.
+    pub(super) written: Vec<(Expression, Variable)>,
     /// Where new aggregates go. `None`: there can be no more, since ORDER BY and WHERE come too late.
     pub(super) next: Option<Slot>,
     /// Names of columns, which ORDER BY and WHERE can use.
@@ -43,19 +47,45 @@ impl Grouping {
             let is_key = |(key, _): &&(Expr, Variable)| *key == Expr::Slot(before.slot);
             self.keys.iter().find(is_key).map(|(_, behind)| (name, behind))
         });
-        keys.chain(&self.aliases)
+        self.aliases.iter().chain(keys)
     }
+
+    /// Adds a key, which `written` means unless `*` brought it.
+    pub(super) fn add_key(&mut self, key: Expr, written: Option<&Expression>, variable: Variable) {
+        self.written.extend(
+            written
+                .filter(|written| defines_slots(written))
+                .map(|written| (written.clone(), variable.clone())),
+        );
+        self.keys.push((key, variable));
+    }
+
+    fn find_written(&self, expression: &Expression) -> Option<&Variable> {
+        self.written.iter().find(|(written, _)| written == expression).map(|(_, variable)| variable)
+    }
+}
+
+fn defines_slots(expression: &Expression) -> bool {
+    asks_graph(expression)
+        || expression.any(&|part| {
+            matches!(
+                part.kind,
+                ExpressionKind::ListComprehension { .. }
+                    | ExpressionKind::Quantifier { .. }
+                    | ExpressionKind::Reduce { .. }
+            )
+        })
 }
 
 impl Lowering<'_> {
     /// Lowers an expression behind an aggregation.
-    pub(super) fn behind(
+    pub(super) fn behind<T>(
         &mut self,
         grouping: &mut Grouping,
-        expression: &Expression,
-    ) -> Result<(Expr, Type), Error> {
+        rule: impl FnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let outer = self.grouping.replace(std::mem::take(grouping));
-        let result = self.expression(expression);
+        let result = rule(self);
         *grouping = std::mem::replace(&mut self.grouping, outer).unwrap_or_default();
         result
     }
@@ -85,6 +115,7 @@ impl Lowering<'_> {
         grouping: &mut Grouping,
         expression: &Expression,
     ) -> Result<Option<(Expr, Type)>, Error> {
+        self.budget.spend((grouping.keys.len() + grouping.aggregates.len()) * VARIABLE_UNITS);
         if is_aggregate(expression) {
             return self.aggregate(grouping, expression).map(Some);
         }
@@ -100,19 +131,8 @@ impl Lowering<'_> {
             ExpressionKind::Literal(_) | ExpressionKind::Parameter(_) => false,
             _ => grouping.takes_long_keys,
         };
-        if can_be_key {
-            let place = grouping.plan.len();
-            // What uses a comprehension's variable is no key, even if a variable before had the same name.
-            let locals = self.scope.names.keys();
-            let hidden: Vec<_> = locals.filter_map(|name| grouping.before.names.remove_entry(name)).collect();
-            let lowered = self.before(grouping, false, |lowering| lowering.expression(expression));
-            grouping.before.names.extend(hidden);
-            grouping.plan.truncate(place);
-            if let Ok((lowered, _)) = lowered
-                && let Some((_, variable)) = grouping.keys.iter().find(|(key, _)| *key == lowered)
-            {
-                return Ok(Some((Expr::Slot(variable.slot), variable.kind.clone())));
-            }
+        if can_be_key && let Some(variable) = self.key(grouping, expression) {
+            return Ok(Some((Expr::Slot(variable.slot), variable.kind)));
         }
         let ExpressionKind::Variable(name) = &expression.kind else { return Ok(None) };
         let Some(variable) = grouping.before.names.get(name) else {
@@ -125,10 +145,40 @@ impl Lowering<'_> {
         Err(ambiguous(name, expression.at))
     }
 
+    /// The key that an expression repeats, provided that its names still mean what they meant before the aggregation.
+    fn key(&mut self, grouping: &mut Grouping, expression: &Expression) -> Option<Variable> {
+        let width = grouping.before.width;
+        let lowered = self.before(grouping, false, |lowering| lowering.operand(expression));
+        grouping.before.width = width;
+        let (plan, lowered) = lowered.ok().filter(|(_, lowered)| !lowered.is_volatile())?;
+        let by_value = grouping.keys.iter().find(|(key, _)| *key == lowered).map(|(_, variable)| variable);
+        let key = by_value.or_else(|| grouping.find_written(expression))?;
+        let reads = slots_read(&plan, &lowered, width);
+        let read =
+            |name: &Arc<str>| grouping.before.names.get(name).filter(|before| reads.contains(&before.slot));
+        let is_shadowed = |(name, column): (&Arc<str>, &Variable)| {
+            let Some(before) = read(name) else { return false };
+            let is_same = grouping
+                .keys
+                .iter()
+                .any(|(key, behind)| *key == Expr::Slot(before.slot) && behind.slot == column.slot);
+            // In `n.name AS n ORDER BY n.name`, only the earlier `n` can have that property.
+            let is_own_property = column.slot == key.slot
+                && matches!(before.kind.kind, Kind::NODE | Kind::RELATIONSHIP)
+                && matches!(&lowered, Expr::Property(owner, _) if **owner == Expr::Slot(before.slot));
+            !is_same && !is_own_property
+        };
+        let reads_local = self.scope.names.keys().any(|name| read(name).is_some());
+        (!reads_local && !grouping.aliases.iter().any(is_shadowed)).then(|| key.clone())
+    }
+
     fn aggregate(&mut self, grouping: &mut Grouping, expression: &Expression) -> Result<(Expr, Type), Error> {
         if !self.scope.names.is_empty() {
             let message = "An aggregation cannot be inside a comprehension: name it in a WITH before";
             return Err(Error::syntax("InvalidAggregation", expression.at, message));
+        }
+        if let Some(variable) = grouping.find_written(expression) {
+            return Ok((Expr::Slot(variable.slot), variable.kind.clone()));
         }
         let place = grouping.plan.len();
         let (aggregate, kind) =
@@ -142,7 +192,9 @@ impl Lowering<'_> {
             return Err(Error::syntax("UndefinedVariable", expression.at, message));
         };
         grouping.next = Some(slot + 1);
-        grouping.aggregates.push((aggregate, Variable { slot, kind: kind.clone() }));
+        let variable = Variable { slot, kind: kind.clone() };
+        grouping.written.extend(defines_slots(expression).then(|| (expression.clone(), variable.clone())));
+        grouping.aggregates.push((aggregate, variable));
         Ok((Expr::Slot(slot), kind))
     }
 

@@ -3,48 +3,83 @@
 //! Expressions become [`Expr`], which never waits. Where one asks the graph (a pattern as a condition, a subquery), an
 //! operator that fills a slot goes before, for a whole batch of rows at a time, and the expression reads the slot.
 
+mod branches;
+mod budget;
 mod calls;
 mod clauses;
 mod creates;
 mod expressions;
 mod grouping;
+mod merge;
 mod operators;
 mod patterns;
 mod projection;
 mod scope;
 mod subqueries;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use self::{
+    budget::{Budget, VARIABLE_UNITS},
     grouping::Grouping,
     scope::{Scope, Type},
 };
 use super::{
     error::Error,
     graph::{Index, SchemaChange},
-    plan::{Expr, Operator, Plan},
+    plan::{Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots},
     procedures::Procedures,
     syntax::ast::{Body, ClauseKind, Query, SchemaCommand, Statement},
 };
+use crate::limits::SUBQUERY_NESTING_MAX;
+
+/// Running a plan inside another takes the stack of so many levels of an expression.
+const SUBQUERY_LEVELS: usize = 4;
 
 /// What a statement means.
-#[derive(Clone, Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Lowered {
     /// What it does, before the graph's indexes are known.
     pub(crate) plan: Plan,
     pub(crate) columns: Vec<Arc<str>>,
     /// The parameters that it cannot do without.
     pub(crate) parameters: BTreeSet<Arc<str>>,
+    /// The names of the slots before the first projection.
+    pub(crate) names: Names,
+    pub(crate) writes: bool,
+    /// Slots of its widest row.
+    pub(crate) width: usize,
+    /// About the units of a meter that planning it takes.
+    pub(crate) planning_work: usize,
+    /// How deep planning and running it recurse.
+    pub(crate) levels: usize,
 }
 
 pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lowered, Error> {
     let mut parameters = statement.parameters.clone();
     match &statement.body {
         Body::Query(query) => {
-            let mut lowering = Lowering::new(procedures, Scope::default());
+            let budget = Budget::default();
+            let mut lowering = Lowering::new(procedures, &budget, Scope::default());
+
             let columns = lowering.query(query)?;
+            lowering.check_budget(query.at)?;
+            let depth = lowering.plan.iter().map(Operator::depth).max().unwrap_or(0);
+            if depth > SUBQUERY_NESTING_MAX {
+                return Err(too_deep(query.at));
+            }
+            let (width, levels) = (budget.width_max.get(), statement.levels + depth * SUBQUERY_LEVELS);
             check_batches(&lowering.plan, query.at)?;
+            if let Some(place) =
+                lowering.plan.iter().position(|operator| matches!(operator, Operator::Batches(_)))
+                && let [Operator::Batches(batches), rest @ ..] = &mut lowering.plan[place..]
+            {
+                batches.exports.extend(live_slots(rest, width, columns.len()));
+            }
+            keep_row_order(&mut lowering.plan);
             // A call without parentheses takes its arguments from parameters that the statement does not name.
             if let Some(Operator::Procedure { arguments, .. }) = lowering.plan.first() {
                 parameters.extend(arguments.iter().filter_map(|argument| match argument {
@@ -52,7 +87,17 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
                     _ => None,
                 }));
             }
-            Ok(Lowered { plan: lowering.plan, columns, parameters })
+            let writes = lowering.plan.iter().any(Operator::writes);
+            Ok(Lowered {
+                plan: lowering.plan,
+                writes,
+                columns,
+                parameters,
+                names: lowering.first_names,
+                width,
+                planning_work: budget.work(),
+                levels,
+            })
         }
         Body::Schema(command) => {
             let is_constraint = matches!(
@@ -61,9 +106,16 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
             );
             let change = schema_change(command);
             let plan = vec![Operator::ChangeSchema { change, is_constraint }];
-            Ok(Lowered { plan, columns: Vec::new(), parameters })
+            Ok(Lowered { plan, parameters, writes: true, ..Lowered::default() })
         }
     }
+}
+
+fn too_deep(at: usize) -> Error {
+    let message = format!(
+        "More than {SUBQUERY_NESTING_MAX} subqueries are nested: name some of their results in a WITH"
+    );
+    Error::syntax("UnexpectedSyntax", at, message)
 }
 
 /// Other writes would be committed with a batch, or repeated with the statement after batches were.
@@ -72,7 +124,7 @@ fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
         matches!(operator, Operator::Batches { .. })
     }
     fn holds_batches(operator: &Operator) -> bool {
-        operator.plans().iter().flatten().any(|inner| is_batches(inner) || holds_batches(inner))
+        operator.children().any(|inner| is_batches(inner) || holds_batches(inner))
     }
     let is_not_alone =
         plan.iter().any(is_batches) && plan.iter().filter(|operator| operator.writes()).count() > 1;
@@ -85,6 +137,11 @@ fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
 
 struct Lowering<'a> {
     procedures: &'a Procedures,
+    budget: &'a Budget,
+    /// Subqueries around this one.
+    depth: usize,
+    /// The names of the slots before the first projection.
+    first_names: Names,
     scope: Scope,
     plan: Plan,
     /// Set behind an aggregation, where only what it left can be read.
@@ -93,16 +150,62 @@ struct Lowering<'a> {
     only_reads: bool,
     /// Whether this is the argument of a function over many rows.
     in_aggregate: bool,
+    /// Whether this is a `CALL { }` without a list of variables, which sees only those that a leading WITH imports.
+    imports_by_with: bool,
 }
 
 impl<'a> Lowering<'a> {
-    fn new(procedures: &'a Procedures, scope: Scope) -> Self {
-        Self { procedures, scope, plan: Plan::new(), grouping: None, only_reads: false, in_aggregate: false }
+    fn new(procedures: &'a Procedures, budget: &'a Budget, scope: Scope) -> Self {
+        Self {
+            procedures,
+            budget,
+            depth: 0,
+            imports_by_with: false,
+            first_names: scope.slot_names.clone(),
+            scope,
+            plan: Plan::new(),
+            grouping: None,
+            only_reads: false,
+            in_aggregate: false,
+        }
     }
 
     /// One for a subquery.
     fn inner(&self, scope: Scope) -> Self {
-        Self { only_reads: self.only_reads, ..Self::new(self.procedures, scope) }
+        // Copies of scopes inside one another are alive at the same time.
+        self.budget.spend(
+            (scope.names.len() + scope.outer.len() + scope.hidden.len())
+                * VARIABLE_UNITS
+                * (1 + self.depth).pow(2).min(64),
+        );
+        Self {
+            only_reads: self.only_reads,
+            depth: self.depth + 1,
+            ..Self::new(self.procedures, self.budget, scope)
+        }
+    }
+
+    fn check_budget(&self, at: usize) -> Result<(), Error> {
+        self.budget.width_max.update(|width| width.max(self.scope.width));
+        if self.depth > SUBQUERY_NESTING_MAX { Err(too_deep(at)) } else { self.budget.check(at) }
+    }
+
+    /// Lowers something, and returns the operators that it needs instead of adding them to the plan.
+    fn capture<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<(Plan, T), Error> {
+        let outer = std::mem::take(&mut self.plan);
+        let result = rule(self);
+        let plan = std::mem::replace(&mut self.plan, outer);
+        Ok((plan, result?))
+    }
+
+    /// Evaluates an expression once for each row, into a slot.
+    fn store(&mut self, value: Expr) -> Expr {
+        if let Expr::Slot(_) = value {
+            return value;
+        }
+        let slot = self.scope.slot();
+        self.plan.push(Operator::Extend(vec![(slot, value)]));
+        Expr::Slot(slot)
     }
 
     /// Lowers a query, whose rows are its columns. Without RETURN there are none.
@@ -115,7 +218,9 @@ impl<'a> Lowering<'a> {
         let mut plans = Vec::new();
         let mut first: Option<Vec<Arc<str>>> = None;
         for part in &query.parts {
-            let mut lowering = self.inner(self.scope.clone());
+            let mut lowering = self.inner(self.scope.fork());
+            lowering.imports_by_with = self.imports_by_with;
+
             let columns = lowering.clauses(part)?;
             let at = part.last().map_or(query.at, |clause| clause.at);
             if !matches!(part.last().map(|clause| &clause.kind), Some(ClauseKind::Return(_))) {
@@ -126,7 +231,8 @@ impl<'a> Lowering<'a> {
                 ));
             }
             let wanted = first.get_or_insert_with(|| columns.clone());
-            let places = wanted.iter().map(|name| columns.iter().position(|column| column == name));
+            let by_name: BTreeMap<_, Slot> = columns.iter().zip(0..).collect();
+            let places = wanted.iter().map(|name| by_name.get(name).copied());
             let Some(places) = places.collect::<Option<Vec<_>>>().filter(|_| columns.len() == wanted.len())
             else {
                 let message =
@@ -135,9 +241,9 @@ impl<'a> Lowering<'a> {
             };
             if !places.iter().copied().eq(0..places.len()) {
                 let items = places.into_iter().map(Expr::Slot).collect();
-                lowering.plan.push(Operator::Project { keep: 0, items });
+                lowering.project(0, items, wanted);
             }
-            plans.push(lowering.plan);
+            plans.push((lowering.plan, lowering.first_names));
         }
         let columns = first.unwrap_or_default();
         self.plan.push(Operator::Union(plans));
@@ -146,6 +252,13 @@ impl<'a> Lowering<'a> {
         }
         Ok(columns)
     }
+}
+
+/// The slots below `width` that an expression and its operators read.
+fn slots_read(plan: &Plan, value: &Expr, width: usize) -> BTreeSet<Slot> {
+    let mut slots = live_slots(plan, width, 0);
+    slots.extend(value.slots().range(..width));
+    slots
 }
 
 fn schema_change(command: &SchemaCommand) -> SchemaChange {

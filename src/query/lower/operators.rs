@@ -18,9 +18,9 @@ const BOOLEAN: Type = Type::of(Kind::BOOLEAN);
 impl Lowering<'_> {
     pub(super) fn operator(&mut self, expression: &Expression) -> Result<(Expr, Type), Error> {
         Ok(match &expression.kind {
-            ExpressionKind::Or(items) => (Expr::Or(self.conditions(items)?), BOOLEAN),
+            ExpressionKind::Or(items) => (self.connective(items, true)?, BOOLEAN),
             ExpressionKind::Xor(items) => (Expr::Xor(self.conditions(items)?), BOOLEAN),
-            ExpressionKind::And(items) => (Expr::And(self.conditions(items)?), BOOLEAN),
+            ExpressionKind::And(items) => (self.connective(items, false)?, BOOLEAN),
             ExpressionKind::Not(inner) => (Expr::Not(self.condition(inner)?.into()), BOOLEAN),
             ExpressionKind::IsNull(inner) => (Expr::IsNull(self.expression(inner)?.0.into()), BOOLEAN),
             ExpressionKind::IsNotNull(inner) => {
@@ -149,6 +149,10 @@ fn arithmetic_type(operator: Arithmetic, left: &Type, right: &Type) -> Option<Ty
                 || both(other)
                 || both(Kind::ANY) && (left.kind.meets(Kind::LIST) || right.kind.meets(Kind::LIST)))
             .then(|| if is_number(left) && is_number(right) { Type::of(number) } else { Type::ANY })
+        }
+        Arithmetic::Concatenate => {
+            let common = Kind(left.kind.0 & right.kind.0 & Kind::STRING.or(Kind::LIST).0);
+            common.meets(Kind::ANY).then(|| Type::of(common))
         }
         Arithmetic::Modulo | Arithmetic::Power => both(number).then(|| Type::of(number)),
         _ => both(other)

@@ -1,15 +1,24 @@
 //! Patterns that are looked for.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     super::{
         error::Error,
         eval::Kind,
-        plan::{Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot},
-        syntax::ast::{self, Comparison, Expression, ExpressionKind, LabelExpression, Length, Name},
+        plan::{
+            Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot,
+            StepSubquery, SubqueryCondition,
+        },
+        syntax::ast::{self, Comparison, Expression, ExpressionKind, LabelExpression, Name, Quantifier},
     },
     Lowering, Type,
+    branches::Operand,
+    budget::VARIABLE_UNITS,
+    slots_read,
 };
 
 /// What a pattern can mean by a name that it is the first to use.
@@ -24,6 +33,8 @@ pub(super) enum NewNames {
 #[derive(Default)]
 struct Builder<'p> {
     pattern: Pattern,
+    /// The place of each node in the pattern.
+    places: BTreeMap<Slot, usize>,
     /// Relationships that this clause has named.
     relationships: BTreeSet<Slot>,
     /// Properties come after all names are known: they may use any.
@@ -40,31 +51,103 @@ impl Lowering<'_> {
         condition: Option<&Expression>,
         names: NewNames,
     ) -> Result<(), Error> {
-        let mut builder = Builder::default();
+        let (first, mut builder) = (self.scope.width, Builder::default());
         for pattern in patterns {
             self.pattern(&mut builder, pattern, names)?;
         }
-        for (node, properties) in std::mem::take(&mut builder.nodes) {
-            builder.pattern.nodes[node].equal.extend(self.properties(properties)?);
+        let Builder { mut pattern, nodes, edges, mut conditions, .. } = builder;
+        let width = self.scope.width;
+        // Such a value is not known before the search, so its equality is a condition on the match.
+        let reads_pattern = |(plan, value): &Operand| slots_read(plan, value, width).last() >= Some(&first);
+        for (node, map) in nodes {
+            for (name, value) in entries(map)? {
+                let (name, operand) = (Arc::clone(name), self.operand(value)?);
+                if !operand.0.is_empty() && reads_pattern(&operand) {
+                    let condition = Expr::property_equals(pattern.nodes[node].slot, name, operand.1);
+                    add_condition(&mut pattern, (operand.0, condition), width, None);
+                } else {
+                    self.plan.extend(operand.0);
+                    pattern.nodes[node].equal.push((name, operand.1));
+                }
+            }
         }
-        for (edge, properties) in std::mem::take(&mut builder.edges) {
-            builder.pattern.relationships[edge].properties = self.properties(properties)?;
+        for (edge, map) in edges {
+            for (name, value) in entries(map)? {
+                let (name, operand) = (Arc::clone(name), self.operand(value)?);
+                if reads_pattern(&operand) || operand.1.is_volatile() {
+                    let condition = self.each_has_property(&pattern.relationships[edge], name, operand.1);
+                    add_condition(&mut pattern, (operand.0, condition), width, None);
+                } else {
+                    self.plan.extend(operand.0);
+                    pattern.relationships[edge].properties.push((name, operand.1));
+                }
+            }
         }
-        let place = self.plan.len();
-        self.plan.push(Operator::Match(Pattern::default()));
-        let mut conditions = builder.conditions;
         condition.into_iter().for_each(|condition| conjuncts(condition, &mut conditions));
-        // Cheap conditions go into the pattern. Those that ask the graph once more see only what is left.
-        let (cheap, dear): (Vec<_>, Vec<_>) =
-            conditions.into_iter().partition(|condition| !asks_graph(condition));
-        for condition in cheap {
-            builder.pattern.conditions.push(self.condition(condition)?);
+        let has_shortest = patterns.iter().any(|pattern| pattern.shortest.is_some());
+        for condition in conditions {
+            let operand = self.capture(|lowering| lowering.condition(condition))?;
+            let step = if has_shortest && !operand.0.is_empty() {
+                self.step_subquery(condition, width)?
+            } else {
+                None
+            };
+            add_condition(&mut pattern, operand, width, step);
         }
-        self.plan[place] = Operator::Match(builder.pattern);
-        for condition in dear {
-            self.filter(condition)?;
-        }
+        self.spend_on_pattern(&pattern, patterns.first().map_or(0, |pattern| pattern.at))?;
+        self.plan.push(Operator::Match(pattern));
         Ok(())
+    }
+
+    /// Charges the search for a join order: each step ranks all parts that are left, and looks at all conditions.
+    pub(super) fn spend_on_pattern(&self, pattern: &Pattern, at: usize) -> Result<(), Error> {
+        let parts = pattern.nodes.len() + pattern.relationships.len();
+        let values = pattern.nodes.iter().flat_map(|node| &node.equal).map(|(_, value)| value);
+        let labels: usize = pattern.nodes.iter().map(|node| node.labels.len()).sum();
+        let size = labels
+            + pattern.subqueries.len()
+            + values.chain(&pattern.conditions).map(Expr::size).sum::<usize>();
+        let ranking =
+            parts.saturating_mul(VARIABLE_UNITS + pattern.relationships.len() + pattern.conditions.len());
+        self.budget.spend(parts.saturating_mul(ranking.saturating_add(4 * size * VARIABLE_UNITS)));
+        self.check_budget(at)
+    }
+
+    /// The condition that a relationship, or each step of a variable-length one, has a property.
+    fn each_has_property(&mut self, edge: &PatternRelationship, name: Arc<str>, value: Expr) -> Expr {
+        if edge.length.is_none() {
+            return Expr::property_equals(edge.slot, name, value);
+        }
+        let slot = self.scope.slot();
+        let condition = Expr::property_equals(slot, name, value).into();
+        Expr::Quantifier { kind: Quantifier::All, slot, list: Expr::Slot(edge.slot).into(), condition }
+    }
+
+    /// What `all()` or `none()` demands of one item, so that a search can check it at each step.
+    fn step_subquery(&mut self, condition: &Expression, width: usize) -> Result<Option<StepSubquery>, Error> {
+        let ExpressionKind::Quantifier {
+            kind: kind @ (Quantifier::All | Quantifier::None),
+            variable,
+            list,
+            condition,
+        } = &condition.kind
+        else {
+            return Ok(None);
+        };
+        if asks_graph(list) {
+            return Ok(None);
+        }
+        let (list, items) = self.list_operand(list)?;
+        let (slot, (mut plan, condition)) = self.with_local(variable, items.item(), |lowering| {
+            lowering.capture(|lowering| lowering.condition(condition))
+        })?;
+        let (reads, is_volatile) = (slots_read(&plan, &condition, width), condition.is_volatile());
+        plan.push(Operator::Filter(vec![if *kind == Quantifier::All {
+            condition
+        } else {
+            Expr::Not(condition.into())
+        }]));
+        Ok((!is_volatile).then_some(StepSubquery { list, slot, plan, reads }))
     }
 
     /// Drops rows for which a condition does not hold.
@@ -86,11 +169,7 @@ impl Lowering<'_> {
         for (relationship, node) in &pattern.steps {
             let edge = self.relationship(builder, relationship, names)?;
             let right = self.node(builder, node, names)?;
-            let edge = PatternRelationship { left, right, shortest: pattern.shortest, ..edge };
-            let mut edge = edge;
-            if pattern.shortest.is_some() {
-                edge.length = edge.length.or(Some(Length { min: 1, max: Some(1) }));
-            }
+            let mut edge = PatternRelationship { left, right, shortest: pattern.shortest, ..edge };
             if edge.length.is_some() && pattern.variable.is_some() {
                 edge.route = Some(self.scope.slot());
             }
@@ -126,8 +205,7 @@ impl Lowering<'_> {
                 None => (self.scope.define(&name.text, Type::of(Kind::NODE)), false),
             },
         };
-        let known = builder.pattern.nodes.iter().position(|node| node.slot == slot);
-        let place = known.unwrap_or_else(|| {
+        let place = *builder.places.entry(slot).or_insert_with(|| {
             builder.pattern.nodes.push(PatternNode { slot, is_bound, labels: Vec::new(), equal: Vec::new() });
             builder.pattern.nodes.len() - 1
         });
@@ -170,6 +248,7 @@ impl Lowering<'_> {
                 }
                 Some(variable) => (variable.slot, true),
                 None if names == NewNames::Refused => return Err(undefined(&name.text, name.at)),
+                None if self.scope.hidden.contains(&name.text) => return Err(ambiguous(&name.text, name.at)),
                 None => (self.scope.define(&name.text, wanted), false),
             },
         };
@@ -203,15 +282,30 @@ impl Lowering<'_> {
             shortest: None,
         })
     }
+}
 
-    /// The map of a pattern that is looked for.
-    fn properties(&mut self, properties: &Expression) -> Result<Vec<(Arc<str>, Expr)>, Error> {
-        let ExpressionKind::Map(entries) = &properties.kind else {
-            let message = "A parameter cannot be all properties of a pattern: write {name: $name}";
-            return Err(Error::syntax("InvalidParameterUse", properties.at, message));
-        };
-        entries.iter().map(|(name, value)| Ok((Arc::clone(name), self.expression(value)?.0))).collect()
+/// The map of a pattern that is looked for.
+fn entries(map: &Expression) -> Result<&[(Arc<str>, Expression)], Error> {
+    let ExpressionKind::Map(entries) = &map.kind else {
+        let message = "A parameter cannot be all properties of a pattern: write {name: $name}";
+        return Err(Error::syntax("InvalidParameterUse", map.at, message));
+    };
+    Ok(entries)
+}
+
+/// Adds a condition to a pattern whose slots end at `width`.
+fn add_condition(
+    pattern: &mut Pattern,
+    (mut plan, condition): Operand,
+    width: usize,
+    step: Option<StepSubquery>,
+) {
+    if plan.is_empty() {
+        return pattern.conditions.push(condition);
     }
+    let reads = slots_read(&plan, &condition, width);
+    plan.push(Operator::Filter(vec![condition]));
+    pattern.subqueries.push(SubqueryCondition { plan, reads, step });
 }
 
 /// The labels, if all of them are wanted and nothing else.

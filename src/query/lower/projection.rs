@@ -3,17 +3,21 @@
 //! ORDER BY and WHERE may read the old names and the new ones. So the new values first join the old row, and the row is cut
 //! down last. Behind an aggregation or DISTINCT the old row is gone; [`Grouping`] says what can still be read.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     super::{
         error::Error,
         eval::Kind,
-        plan::{Expr, Operator, SortKey},
+        plan::{Expr, Names, Operator, SortKey},
         syntax::ast::{Arithmetic, Comparison, Expression, ExpressionKind, Projection, SortItem},
         value::Value,
     },
     Lowering, Type,
+    budget::{EXPRESSION_UNITS, VARIABLE_UNITS},
     expressions::is_aggregate,
     grouping::Grouping,
     patterns::asks_graph,
@@ -35,6 +39,7 @@ impl Lowering<'_> {
         keep: usize,
     ) -> Result<Vec<Arc<str>>, Error> {
         let items = self.items(projection, at)?;
+        self.budget.spend(items.len() * EXPRESSION_UNITS + self.scope.outer.len() * VARIABLE_UNITS);
         let has_aggregates = items.iter().filter_map(|item| item.expression).any(contains_aggregate);
         let columns: Vec<_> = items.iter().map(|item| Arc::clone(&item.name)).collect();
         let values = match (has_aggregates, projection.is_distinct) {
@@ -43,9 +48,12 @@ impl Lowering<'_> {
             (true, _) => self.aggregated(projection, &items)?,
         };
         let is_in_place = values.iter().enumerate().all(|(place, value)| value.slot == keep + place);
-        if !is_in_place || self.scope.width > keep + values.len() {
+        self.check_budget(at)?;
+        let named =
+            columns.iter().zip(&values).filter(|(name, value)| self.scope.slot_names.name(value.slot, name));
+        if named.count() < values.len() || !is_in_place || self.scope.width > keep + values.len() {
             let items = values.iter().map(|value| Expr::Slot(value.slot)).collect();
-            self.plan.push(Operator::Project { keep, items });
+            self.project(keep, items, &columns);
         }
         let mut names = if keep > 0 { self.scope.outer.clone() } else { BTreeMap::new() };
         for (place, (name, value)) in columns.iter().zip(&values).enumerate() {
@@ -53,6 +61,15 @@ impl Lowering<'_> {
         }
         (self.scope.names, self.scope.width) = (names, keep + columns.len());
         Ok(columns)
+    }
+
+    /// Makes rows of these columns, after the first `keep` slots.
+    pub(super) fn project(&mut self, keep: usize, items: Vec<Expr>, columns: &[Arc<str>]) {
+        self.scope.slot_names = Names::of(keep..keep + items.len());
+        for (slot, name) in (keep..).zip(columns) {
+            self.scope.slot_names.name(slot, name);
+        }
+        self.plan.push(Operator::Project { keep, items, names: Some(self.scope.slot_names.clone()) });
     }
 
     fn items<'p>(&self, projection: &'p Projection, at: usize) -> Result<Vec<Item<'p>>, Error> {
@@ -67,8 +84,9 @@ impl Lowering<'_> {
                 .iter()
                 .map(|item| Item { name: Arc::clone(&item.name), expression: Some(&item.expression) }),
         );
-        for (place, item) in items.iter().enumerate() {
-            if items[..place].iter().any(|other| other.name == item.name) {
+        let mut taken = BTreeSet::new();
+        for item in &items {
+            if !taken.insert(&item.name) {
                 let message =
                     format!("Two columns have the name {}: give one of them another, with AS", item.name);
                 let at = item.expression.map_or(at, |expression| expression.at);
@@ -119,15 +137,15 @@ impl Lowering<'_> {
         for (place, item) in items.iter().enumerate() {
             let (expr, kind) = self.item(item)?;
             let variable = Variable { slot: keep + place, kind };
-            grouping.keys.push((expr.clone(), variable.clone()));
+            grouping.add_key(expr.clone(), item.expression, variable.clone());
             grouping.aliases.insert(Arc::clone(&item.name), variable);
             lowered.push(expr);
         }
         let slots = (keep..keep + items.len()).collect();
-        self.plan.push(Operator::Project { keep, items: lowered });
+        self.leave(&mut grouping, keep + items.len());
+        self.project(keep, lowered, &[]);
         self.plan.push(Operator::Distinct(slots));
         let values = grouping.keys.iter().map(|(_, variable)| variable.clone()).collect();
-        self.leave(&mut grouping, keep + items.len());
         self.tail(projection, Some(&mut grouping))?;
         Ok(values)
     }
@@ -140,7 +158,7 @@ impl Lowering<'_> {
         for item in items.iter().filter(|item| !item.expression.is_some_and(contains_aggregate)) {
             let (expr, kind) = self.item(item)?;
             let variable = Variable { slot: keep + keys.len(), kind };
-            grouping.keys.push((expr.clone(), variable));
+            grouping.add_key(expr.clone(), item.expression, variable);
             keys.push(expr);
         }
         let first = keep + keys.len();
@@ -155,20 +173,28 @@ impl Lowering<'_> {
         for item in items {
             let variable = match item.expression.filter(|expression| contains_aggregate(expression)) {
                 None => groups.next().unwrap_or(Variable { slot: 0, kind: Type::ANY }),
-                Some(expression) => match self.behind(&mut grouping, expression)? {
-                    (Expr::Slot(slot), kind) => Variable { slot, kind },
-                    (expr, kind) => {
-                        let slot = self.scope.slot();
-                        added.push((slot, expr));
-                        Variable { slot, kind }
+                Some(expression) => {
+                    match self.behind(&mut grouping, |lowering| lowering.expression(expression))? {
+                        (Expr::Slot(slot), kind) => Variable { slot, kind },
+                        (expr, kind) => {
+                            let slot = self.scope.slot();
+                            added.push((slot, expr));
+                            Variable { slot, kind }
+                        }
                     }
-                },
+                }
             };
             values.push(variable);
         }
         let aggregates = grouping.aggregates.iter().map(|(aggregate, _)| aggregate.clone()).collect();
         let behind = std::mem::replace(&mut self.plan, std::mem::take(&mut grouping.plan));
-        self.plan.push(Operator::Aggregate { keep, keys, aggregates });
+        self.plan.push(Operator::Aggregate {
+            keep,
+            keys,
+            aggregates,
+            is_input_ordered: false,
+            names: self.scope.slot_names.clone(),
+        });
         self.plan.extend(behind);
         if !added.is_empty() {
             self.plan.push(Operator::Extend(added));
@@ -184,7 +210,12 @@ impl Lowering<'_> {
 
     /// Leaves the rows before a grouping behind: from now on slots below `width` are taken, and no name is known.
     fn leave(&mut self, grouping: &mut Grouping, width: usize) {
-        let behind = Scope { names: BTreeMap::new(), width, ..self.scope.clone() };
+        let behind = Scope {
+            names: BTreeMap::new(),
+            width,
+            slot_names: Names::of(self.scope.keep..width),
+            ..self.scope.clone()
+        };
         grouping.before = std::mem::replace(&mut self.scope, behind);
     }
 
@@ -203,17 +234,18 @@ impl Lowering<'_> {
                 (Some(skip), Some(limit)) => Some(saturating_sum(skip, limit)),
                 _ => None,
             };
-            self.plan.push(Operator::Sort { keys, limit: enough });
+            self.plan.push(Operator::Sort { keys, limit: enough.filter(|enough| !enough.is_volatile()) });
         }
         self.plan.extend(skip.map(Operator::Skip));
         if let Some(count) = limit {
+            self.budget.spend(self.plan.iter().map(Operator::size).sum::<usize>() * VARIABLE_UNITS);
             let exhausts = self.plan.iter().any(Operator::writes);
             self.plan.push(Operator::Limit { count, exhausts });
         }
         let Some(condition) = &projection.condition else { return Ok(()) };
         let Some(grouping) = grouping else { return self.filter(condition) };
         grouping.takes_long_keys = true;
-        let (lowered, _) = self.behind(grouping, condition)?;
+        let lowered = self.behind(grouping, |lowering| lowering.condition(condition))?;
         self.plan.push(Operator::Filter(vec![lowered]));
         Ok(())
     }
@@ -223,7 +255,7 @@ impl Lowering<'_> {
             None => self.expression(&item.expression)?.0,
             Some(grouping) => {
                 grouping.takes_long_keys = !contains_aggregate(&item.expression);
-                self.behind(grouping, &item.expression)?.0
+                self.behind(grouping, |lowering| lowering.expression(&item.expression))?.0
             }
         };
         Ok(SortKey { value, is_descending: item.is_descending })

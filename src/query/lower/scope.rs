@@ -5,7 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use super::super::{eval::Kind, plan::Slot, value::Value};
+use super::super::{
+    eval::Kind,
+    plan::{Names, Slot},
+    value::Value,
+};
 
 /// What an expression can be.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +27,10 @@ impl Type {
     }
 
     pub(crate) fn list(items: Self) -> Self {
-        Self { kind: Kind::LIST, items: Some(Arc::new(items)) }
+        /// Each clause can add a level, and comparing or dropping a type recurses.
+        const LEVELS_MAX: usize = 8;
+        let levels = std::iter::successors(Some(&items), |list| list.items.as_deref()).count();
+        Self { kind: Kind::LIST, items: (levels < LEVELS_MAX).then(|| Arc::new(items)) }
     }
 
     /// What can be either.
@@ -90,22 +97,30 @@ pub(crate) struct Scope {
     pub(crate) keep: usize,
     /// Names that an aggregation has left without a value. A pattern behind it must not take them for new ones.
     pub(crate) hidden: BTreeSet<Arc<str>>,
+    pub(crate) slot_names: Names,
 }
 
 impl Scope {
     pub(crate) fn slot(&mut self) -> Slot {
+        self.slot_names.add(self.width);
         self.width += 1;
         self.width - 1
     }
 
     pub(crate) fn define(&mut self, name: &Arc<str>, kind: Type) -> Slot {
         let slot = self.slot();
+        self.slot_names.name(slot, name);
         self.names.insert(Arc::clone(name), Variable { slot, kind });
         slot
     }
 
     /// What a subquery begins with that sees all names.
     pub(crate) fn inner(&self) -> Self {
-        Self { outer: self.names.clone(), keep: self.width, ..self.clone() }
+        Self { outer: self.names.clone(), keep: self.width, ..self.fork() }
+    }
+
+    /// A copy whose new slots are its own.
+    pub(crate) fn fork(&self) -> Self {
+        Self { slot_names: Names::default(), ..self.clone() }
     }
 }

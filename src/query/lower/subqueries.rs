@@ -6,11 +6,12 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
-        plan::{Expr, Operator, Rollup, Slot},
-        syntax::ast::{Expression, Name, Pattern, Quantifier, Query, Shortest, SubqueryKind},
+        plan::{Expr, Names, Operator, Rollup, Slot},
+        syntax::ast::{Expression, Name, Pattern, Query, Shortest, SubqueryKind},
         value::Value,
     },
     Lowering, Type,
+    branches::Operand,
     grouping::Grouping,
     patterns::{NewNames, undefined},
     scope::Variable,
@@ -20,11 +21,15 @@ impl Lowering<'_> {
     /// One for a subquery in an expression.
     fn reader(&self) -> Self {
         let mut scope = self.scope.clone();
+        if let Some(grouping) = &self.grouping {
+            self.budget.spend(grouping.before.names.len() * (1 + grouping.keys.len()));
+        }
         let kept = self.scope.outer.iter().filter(|_| self.grouping.is_some());
         for (name, variable) in self.grouping.iter().flat_map(Grouping::names).chain(kept) {
             scope.names.entry(Arc::clone(name)).or_insert_with(|| variable.clone());
         }
-        if let Some(grouping) = &self.grouping {
+        // In ORDER BY and WHERE the earlier names are out of scope, and free to be used anew.
+        if let Some(grouping) = self.grouping.as_ref().filter(|grouping| grouping.next.is_some()) {
             let before = grouping.before.names.keys();
             scope.hidden.extend(before.filter(|name| !scope.names.contains_key(*name)).cloned());
         }
@@ -35,7 +40,7 @@ impl Lowering<'_> {
 
     fn rollup(&mut self, inner: Self, kind: Rollup) -> Expr {
         let slot = self.scope.slot();
-        self.plan.push(Operator::Rollup { plan: inner.plan, kind, slot });
+        self.plan.push(Operator::Rollup { plan: inner.plan, kind, slot, names: inner.first_names });
         Expr::Slot(slot)
     }
 
@@ -106,49 +111,21 @@ impl Lowering<'_> {
         Ok((Expr::Slot(slot), Type::of(Kind::NODE)))
     }
 
-    /// A value for each item of a list, where it takes the graph to find it. Returns the list, too.
-    fn each_item(
-        &mut self,
-        variable: &Name,
-        list: &Expression,
-        value: impl FnOnce(&mut Self, Slot) -> Result<Expr, Error>,
-    ) -> Result<(Expr, Expr), Error> {
-        let (list, kind) = self.expression(list)?;
-        let mut inner = self.reader();
-        let slot = inner.scope.define(&variable.text, kind.item());
-        inner.plan.push(Operator::Unwind { list: list.clone(), slot });
-        let value = value(&mut inner, slot)?;
-        Ok((self.rollup(inner, Rollup::Collect(value)), list))
-    }
-
-    /// A list comprehension with a pattern or subquery in it.
-    pub(super) fn asking_comprehension(
-        &mut self,
-        variable: &Name,
-        list: &Expression,
-        condition: Option<&Expression>,
-        map: Option<&Expression>,
-    ) -> Result<(Expr, Type), Error> {
-        let (items, list) = self.each_item(variable, list, |inner, slot| {
-            condition.map_or(Ok(()), |condition| inner.filter(condition))?;
-            map.map_or(Ok(Expr::Slot(slot)), |map| Ok(inner.expression(map)?.0))
-        })?;
-        Ok((unless_null(list, items), Type::of(Kind::LIST)))
-    }
-
-    /// A quantifier with a pattern or subquery in its condition.
-    pub(super) fn asking_quantifier(
-        &mut self,
-        kind: Quantifier,
-        variable: &Name,
-        list: &Expression,
-        condition: &Expression,
-    ) -> Result<(Expr, Type), Error> {
-        let (truths, list) = self.each_item(variable, list, |inner, _| inner.condition(condition))?;
+    /// The list of a value for each item of a list, where the value needs operators. They find the item in `item`.
+    pub(super) fn each_item(&mut self, item: Slot, list: Expr, (mut plan, value): Operand) -> Expr {
+        let list = self.store(list);
+        // UNWIND would take a value that is no list for a list of one.
+        let checked =
+            Expr::Comprehension { slot: item, list: list.clone().into(), condition: None, map: None };
+        plan.insert(0, Operator::Unwind { list: checked, slot: item });
         let slot = self.scope.slot();
-        let condition = Expr::Slot(slot).into();
-        let quantifier = Expr::Quantifier { kind, slot, list: truths.into(), condition };
-        Ok((unless_null(list, quantifier), Type::of(Kind::BOOLEAN)))
+        self.plan.push(Operator::Rollup {
+            plan,
+            kind: Rollup::Collect(value),
+            slot,
+            names: Names::default(),
+        });
+        unless_null(list, Expr::Slot(slot))
     }
 
     /// What a name means in an expression.
@@ -161,7 +138,7 @@ fn one() -> Expr {
     Expr::Constant(Value::Integer(1))
 }
 
-fn unless_null(list: Expr, result: Expr) -> Expr {
+pub(super) fn unless_null(list: Expr, result: Expr) -> Expr {
     let branches = vec![(Expr::IsNull(list.into()), Expr::NULL)];
     Expr::Case { subject: None, branches, other: Some(result.into()) }
 }

@@ -17,6 +17,8 @@ use super::{
 pub(crate) enum Expr {
     Constant(Value),
     Slot(Slot),
+    /// Whether a bound variable of a pattern is a node that exists.
+    IsNode(Slot),
     Parameter(Arc<str>),
     List(Vec<Expr>),
     Map(Vec<(Arc<str>, Expr)>),
@@ -75,6 +77,21 @@ pub(crate) enum ProjectedEntry {
 impl Expr {
     pub(crate) const NULL: Self = Self::Constant(Value::Null);
 
+    /// `slot.name = value`
+    pub(crate) fn property_equals(slot: Slot, name: Arc<str>, value: Self) -> Self {
+        Self::Comparison(
+            Self::Property(Self::Slot(slot).into(), name).into(),
+            vec![(Comparison::Equal, value)],
+        )
+    }
+
+    /// The number of expressions in it, itself included.
+    pub(crate) fn size(&self) -> usize {
+        let mut size = 1;
+        self.each_child(&mut |child| size += child.size());
+        size
+    }
+
     /// The slots that it reads, without those that it fills itself.
     pub(crate) fn slots(&self) -> BTreeSet<Slot> {
         let mut slots = BTreeSet::new();
@@ -83,7 +100,7 @@ impl Expr {
     }
 
     fn add_slots(&self, slots: &mut BTreeSet<Slot>) {
-        if let Self::Slot(slot) = self {
+        if let Self::Slot(slot) | Self::IsNode(slot) = self {
             slots.insert(*slot);
         }
         self.each_child(&mut |child| child.add_slots(slots));
@@ -108,7 +125,7 @@ impl Expr {
 
     pub(crate) fn each_child(&self, visit: &mut dyn FnMut(&Self)) {
         match self {
-            Self::Constant(_) | Self::Slot(_) | Self::Parameter(_) => {}
+            Self::Constant(_) | Self::Slot(_) | Self::IsNode(_) | Self::Parameter(_) => {}
             Self::List(items) | Self::Or(items) | Self::Xor(items) | Self::And(items) => {
                 items.iter().for_each(visit);
             }

@@ -8,9 +8,13 @@
 
 mod describe;
 mod expression;
+mod liveness;
+mod names;
 mod narrow;
 mod pattern;
+mod printer;
 mod push_down;
+mod row_order;
 mod solve;
 mod written;
 
@@ -20,9 +24,14 @@ pub use self::describe::Description;
 pub(crate) use self::{
     describe::describe,
     expression::{Expr, ProjectedEntry},
+    liveness::live_slots,
+    names::Names,
     narrow::{Wanted, narrow},
-    pattern::{Pattern, PatternNode, PatternPath, PatternRelationship, Segment},
+    pattern::{
+        Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,
+    },
     push_down::push_down,
+    row_order::{RowOrder, keep_row_order},
     solve::solve,
 };
 use super::{
@@ -64,7 +73,7 @@ pub(crate) enum Operator {
         one_of: Option<(Arc<str>, Expr)>,
         access: Access,
     },
-    /// The nodes with these element ids: a text, or a list of them.
+    /// The nodes with these element ids, which are a list.
     FindNodes {
         slot: Slot,
         ids: Expr,
@@ -79,12 +88,7 @@ pub(crate) enum Operator {
         length: Length,
     },
     /// The fewest steps between two nodes that are known.
-    ShortestPath {
-        expand: Expand,
-        length: Length,
-        kind: Shortest,
-        demands: Demands,
-    },
+    ShortestPath(Box<ShortestPath>),
     /// The nodes that a known relationship connects.
     Endpoints(Expand),
     /// The node that a relationship leaves, or the one it enters.
@@ -107,11 +111,16 @@ pub(crate) enum Operator {
     Project {
         keep: usize,
         items: Vec<Expr>,
+        /// `None`: the slots keep their names.
+        names: Option<Names>,
     },
     Aggregate {
         keep: usize,
         keys: Vec<Expr>,
         aggregates: Vec<Aggregate>,
+        /// Groups come in the order of their first rows, else in the order of their keys.
+        is_input_ordered: bool,
+        names: Names,
     },
     Distinct(Vec<Slot>),
     /// Sorts. With a limit it remembers no more rows than that.
@@ -130,11 +139,29 @@ pub(crate) enum Operator {
     Optional {
         plan: Plan,
         slots: Vec<Slot>,
+        order: RowOrder,
+    },
+    /// What the plan finds, in the order of the input rows.
+    Ordered {
+        plan: Plan,
+        order: RowOrder,
+    },
+    /// Runs a plan that only fills slots, for the rows where a condition is true.
+    Conditional {
+        condition: Expr,
+        plan: Plan,
+    },
+    /// Runs a plan that only fills slots, once for each item of a list: `reduce()` with a subquery.
+    Reduce {
+        list: Expr,
+        slot: Slot,
+        plan: Plan,
     },
     /// Puts into a slot what the plan finds for a row.
     Rollup {
         plan: Plan,
         kind: Rollup,
+        names: Names,
         slot: Slot,
     },
     /// Joins each row with those that the plan finds for it.
@@ -142,19 +169,19 @@ pub(crate) enum Operator {
         plan: Plan,
         columns: Vec<Slot>,
         writes: bool,
+        order: RowOrder,
+        names: Names,
     },
     /// The same, for a plan without result: each row stays as it is.
     Perform {
         plan: Plan,
         list: Option<(Expr, Slot)>,
+        names: Names,
     },
     /// Runs a plan for so many rows at a time, each time in a transaction of its own.
-    Batches {
-        plan: Plan,
-        rows: Expr,
-    },
+    Batches(Batches),
     /// What any of the plans finds.
-    Union(Vec<Plan>),
+    Union(Vec<(Plan, Names)>),
     Procedure {
         procedure: Arc<Procedure>,
         arguments: Vec<Expr>,
@@ -162,8 +189,8 @@ pub(crate) enum Operator {
         is_void: bool,
     },
 
-    /// Creates patterns, one after the other for each row.
-    Create(Vec<CreatePattern>),
+    /// Creates entities, one after the other for each row.
+    Create(Vec<Creation>),
     Merge(Box<Merge>),
     Set(Vec<SetItem>),
     Delete {
@@ -184,6 +211,19 @@ pub(crate) struct Gather {
     pub(crate) parameters: Properties,
     /// Where its columns go.
     pub(crate) slots: Vec<Slot>,
+    /// The names after the last projection in the fragment.
+    pub(crate) names: Option<Names>,
+}
+
+/// `CALL { } IN TRANSACTIONS`
+#[derive(Clone, Debug)]
+pub(crate) struct Batches {
+    pub(crate) plan: Plan,
+    pub(crate) rows: Expr,
+    /// The slots that the subquery reads. Their entities are read again in each transaction.
+    pub(crate) imports: Vec<Slot>,
+    /// The slots that later clauses read. Their entities are read again after the last transaction.
+    pub(crate) exports: Vec<Slot>,
 }
 
 /// How nodes are found.
@@ -234,6 +274,8 @@ pub(crate) struct Expand {
     pub(crate) each: Vec<StepCondition>,
     /// Where the way goes that many steps took. Its order is that of the pattern.
     pub(crate) route: Option<Slot>,
+    /// Whether `relationship` gets a list.
+    pub(crate) is_list: bool,
     /// The pattern leads the other way.
     pub(crate) is_reversed: bool,
     /// `None`: all rows, and all of each.
@@ -252,12 +294,17 @@ pub(crate) struct StepCondition {
     pub(crate) is_of_nodes: bool,
 }
 
-/// Conditions that a longer path may meet where the shortest does not, like `length(p) > 1`.
 #[derive(Clone, Debug)]
-pub(crate) struct Demands {
-    /// The named paths that they look at.
-    pub(crate) paths: Vec<PatternPath>,
-    pub(crate) conditions: Vec<Expr>,
+pub(crate) struct ShortestPath {
+    pub(crate) expand: Expand,
+    pub(crate) length: Length,
+    pub(crate) kind: Shortest,
+    /// Filters whole paths by conditions that a longer one may meet where the shortest does not, like `length(p) > 1`.
+    pub(crate) path_filter: Plan,
+    /// Filters single steps by conditions with subqueries, which find the step's node and relationship in these slots.
+    pub(crate) step_filter: Plan,
+    pub(crate) step_nodes: Vec<Slot>,
+    pub(crate) step_relationships: Vec<Slot>,
 }
 
 #[derive(Clone, Debug)]
@@ -274,34 +321,36 @@ pub(crate) enum Rollup {
     Collect(Expr),
 }
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CreatePattern {
-    pub(crate) nodes: Vec<CreateNode>,
-    pub(crate) relationships: Vec<CreateRelationship>,
-    pub(crate) paths: Vec<PatternPath>,
+/// One step of creating a pattern.
+#[derive(Clone, Debug)]
+pub(crate) enum Creation {
+    Node { slot: Slot, labels: Vec<Arc<str>>, properties: Option<Expr> },
+    Relationship { slot: Slot, kind: Arc<str>, start: Slot, end: Slot, properties: Option<Expr> },
+    Path(PatternPath),
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct CreateNode {
-    pub(crate) slot: Slot,
-    pub(crate) labels: Vec<Arc<str>>,
-    pub(crate) properties: Option<Expr>,
-}
+impl Creation {
+    pub(crate) fn slot(&self) -> Slot {
+        match self {
+            Self::Node { slot, .. }
+            | Self::Relationship { slot, .. }
+            | Self::Path(PatternPath { slot, .. }) => *slot,
+        }
+    }
 
-#[derive(Clone, Debug)]
-pub(crate) struct CreateRelationship {
-    pub(crate) slot: Slot,
-    pub(crate) kind: Arc<str>,
-    pub(crate) start: Slot,
-    pub(crate) end: Slot,
-    pub(crate) properties: Option<Expr>,
+    pub(crate) fn properties(&self) -> Option<&Expr> {
+        match self {
+            Self::Node { properties, .. } | Self::Relationship { properties, .. } => properties.as_ref(),
+            Self::Path(_) => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Merge {
     /// Finds the pattern.
     pub(crate) plan: Plan,
-    pub(crate) create: CreatePattern,
+    pub(crate) create: Vec<Creation>,
     pub(crate) on_create: Vec<SetItem>,
     pub(crate) on_match: Vec<SetItem>,
     /// What tells rows apart that cannot find what was created for another one. `None`: they may.
@@ -310,12 +359,8 @@ pub(crate) struct Merge {
 
 #[derive(Clone, Debug)]
 pub(crate) enum SetItem {
-    /// Null removes it.
-    Property {
-        entity: Expr,
-        name: Expr,
-        value: Expr,
-    },
+    /// Consecutive assignments. All are evaluated before any takes effect.
+    Assignments(Vec<Assignment>),
     /// All properties, or those that the map names.
     Properties {
         entity: Slot,
@@ -329,24 +374,64 @@ pub(crate) enum SetItem {
     },
 }
 
+/// `entity[name] = value`. Null removes the property.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    pub(crate) entity: Expr,
+    pub(crate) name: Expr,
+    pub(crate) value: Expr,
+}
+
+/// The plans inside an operator, shared or mutable.
+macro_rules! inner_plans {
+    ($operator:expr, $iter:ident $(, $mutable:tt)?) => {
+        match $operator {
+            Operator::Optional { plan, .. }
+            | Operator::Ordered { plan, .. }
+            | Operator::Conditional { plan, .. }
+            | Operator::Reduce { plan, .. }
+            | Operator::Rollup { plan, .. }
+            | Operator::Call { plan, .. }
+            | Operator::Batches(Batches { plan, .. })
+            | Operator::Perform { plan, .. } => vec![plan],
+            Operator::Merge(merge) => vec![&$($mutable)? merge.plan],
+            Operator::ShortestPath(search) => {
+                vec![&$($mutable)? search.path_filter, &$($mutable)? search.step_filter]
+            }
+            Operator::Union(parts) => parts.$iter().map(|(plan, _)| plan).collect(),
+            Operator::Match(pattern) => (pattern.subqueries.$iter())
+                .flat_map(|SubqueryCondition { plan, step, .. }| {
+                    step.$iter().map(|StepSubquery { plan, .. }| plan).chain([plan])
+                })
+                .collect(),
+            _ => Vec::new(),
+        }
+    };
+}
+
 impl Operator {
     /// The plans inside it.
-    pub(crate) fn plans(&self) -> &[Plan] {
-        match self {
-            Self::Optional { plan, .. }
-            | Self::Rollup { plan, .. }
-            | Self::Call { plan, .. }
-            | Self::Batches { plan, .. }
-            | Self::Perform { plan, .. } => std::slice::from_ref(plan),
-            Self::Merge(merge) => std::slice::from_ref(&merge.plan),
-            Self::Union(plans) => plans,
-            _ => &[],
-        }
+    pub(crate) fn plans(&self) -> Vec<&Plan> {
+        inner_plans!(self, iter)
+    }
+
+    fn plans_mut(&mut self) -> Vec<&mut Plan> {
+        inner_plans!(self, iter_mut, mut)
+    }
+
+    /// The operators of the plans inside it.
+    pub(crate) fn children(&self) -> impl Iterator<Item = &Self> {
+        self.plans().into_iter().flatten()
+    }
+
+    /// Levels of plans inside it.
+    pub(crate) fn depth(&self) -> usize {
+        self.children().map(|child| 1 + child.depth()).max().unwrap_or(0)
     }
 
     /// Operators in it, itself included.
     pub(crate) fn size(&self) -> usize {
-        1 + self.plans().iter().flatten().map(Self::size).sum::<usize>()
+        1 + self.children().map(Self::size).sum::<usize>()
     }
 
     /// Whether it only filters, projects, sorts or aggregates its input.
@@ -373,7 +458,7 @@ impl Operator {
             | Self::Batches { .. }
             | Self::Delete { .. }
             | Self::ChangeSchema { .. } => true,
-            _ => self.plans().iter().flatten().any(Self::writes),
+            _ => self.children().any(Self::writes),
         }
     }
 }

@@ -33,11 +33,11 @@ fn wanted(to: Slot, plan: &[Operator]) -> Option<Wanted> {
         match operators.next()? {
             Operator::Filter(conditions) => read.extend(conditions),
             Operator::Extend(values) => read.extend(values.iter().map(|(_, value)| value)),
-            Operator::Project { keep: 0, items } => {
+            Operator::Project { keep: 0, items, .. } => {
                 read.extend(items);
                 break matches!(operators.next(), Some(Operator::Distinct(_)));
             }
-            Operator::Aggregate { keep: 0, keys, aggregates } => {
+            Operator::Aggregate { keep: 0, keys, aggregates, .. } => {
                 read.extend(keys.iter().chain(aggregates.iter().flat_map(|aggregate| &aggregate.arguments)));
                 let ignores = |of: &Aggregate| {
                     of.is_distinct || matches!(of.kind, AggregateKind::Min | AggregateKind::Max)

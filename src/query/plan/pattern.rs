@@ -1,13 +1,13 @@
 //! Patterns without names: a small graph that is looked for in the large one.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{
         graph::Direction,
         syntax::ast::{Length, Shortest},
     },
-    Expr, Properties, Slot,
+    Expr, Plan, Properties, RowOrder, Slot,
 };
 
 /// What one MATCH looks for.
@@ -18,6 +18,28 @@ pub(crate) struct Pattern {
     pub(crate) paths: Vec<PatternPath>,
     /// What holds for all of it.
     pub(crate) conditions: Vec<Expr>,
+    pub(crate) subqueries: Vec<SubqueryCondition>,
+    pub(crate) order: RowOrder,
+}
+
+/// A condition that reads the graph.
+#[derive(Clone, Debug)]
+pub(crate) struct SubqueryCondition {
+    /// Drops the rows for which it does not hold.
+    pub(crate) plan: Plan,
+    pub(crate) reads: BTreeSet<Slot>,
+    /// Of `all()` or `none()` beside a shortest path.
+    pub(crate) step: Option<StepSubquery>,
+}
+
+/// What such a condition says of each item of its list.
+#[derive(Clone, Debug)]
+pub(crate) struct StepSubquery {
+    pub(crate) list: Expr,
+    /// Where the plan looks for the item.
+    pub(crate) slot: Slot,
+    pub(crate) plan: Plan,
+    pub(crate) reads: BTreeSet<Slot>,
 }
 
 #[derive(Clone, Debug)]

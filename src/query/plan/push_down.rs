@@ -12,9 +12,8 @@ use super::{
         syntax::ast::Arithmetic,
         value::{Map, Value},
     },
-    Access, Expr, Gather, Operator, Plan, Slot, SortKey,
-    solve::is_equal,
-    written::Writer,
+    Access, Expr, Gather, Names, Operator, Plan, Slot, SortKey,
+    written::{PARTS_MAX, Writer},
 };
 
 /// Changes the plan of a statement that only reads, where that helps.
@@ -42,11 +41,16 @@ fn pushed(plan: &[Operator]) -> Option<Plan> {
     };
     let mut writer = Writer::new(*slot);
     let equal: Vec<_> =
-        equal.iter().map(|(name, value)| is_equal(*slot, name.clone(), value.clone())).collect();
+        equal.iter().map(|(name, value)| Expr::property_equals(*slot, name.clone(), value.clone())).collect();
     let mut conditions = writer.all(&equal)?;
+    let mut names = None;
     while let Some((next, behind)) = rest.split_first()
+        && plan.len() - rest.len() + conditions.len() < PARTS_MAX
         && attempt(&mut writer, |writer| take(next, writer, &mut conditions)).is_some()
     {
+        if let Operator::Project { names: projected, .. } = next {
+            names.clone_from(projected);
+        }
         rest = behind;
     }
     let Ending { is_distinct, columns, tail, rest } = attempt(&mut writer, |writer| aggregated(rest, writer))
@@ -55,6 +59,9 @@ fn pushed(plan: &[Operator]) -> Option<Plan> {
     if conditions.is_empty() && tail.is_empty() && columns.values().any(|column| column == "n") {
         // Every node would come as it is.
         return None;
+    }
+    if let Some(Operator::Aggregate { .. }) = rest.first() {
+        names = Some(Names::of(0..columns.len()));
     }
     let conditions: String =
         conditions.iter().map(|condition| format!("WITH n WHERE {condition} ")).collect();
@@ -66,6 +73,7 @@ fn pushed(plan: &[Operator]) -> Option<Plan> {
         fragment: Fragment::parse(&text, Map::new()).ok()?,
         parameters: writer.parameters,
         slots: columns.into_keys().collect(),
+        names,
     };
     Some(std::iter::once(Operator::Gather(gather)).chain(rest).collect())
 }
@@ -84,14 +92,19 @@ fn take(operator: &Operator, writer: &mut Writer, conditions: &mut Vec<String>) 
             let texts = writer.all(values.iter().map(|(_, value)| value))?;
             writer.slots.extend(values.iter().map(|(slot, _)| *slot).zip(texts));
         }
-        Operator::Project { keep: 0, items } => writer.slots = (0..).zip(writer.all(items)?).collect(),
+        Operator::Project { keep: 0, items, .. } => writer.slots = (0..).zip(writer.all(items)?).collect(),
         _ => return None,
     }
     Some(())
 }
 
 fn aggregated(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
-    let [Operator::Aggregate { keep: 0, keys, aggregates }, behind @ ..] = plan else { return None };
+    let [Operator::Aggregate { keep: 0, keys, aggregates, names, .. }, behind @ ..] = plan else {
+        return None;
+    };
+    if aggregates.len() > PARTS_MAX {
+        return None;
+    }
     let mut columns = writer.all(keys)?;
     let keys: Vec<_> = (0..keys.len()).map(Expr::Slot).collect();
     let mut column = |text: String| {
@@ -125,15 +138,27 @@ fn aggregated(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
             });
         }
         rest.extend([
-            Operator::Aggregate { keep: 0, keys, aggregates: merged },
-            Operator::Project { keep: 0, items },
+            Operator::Aggregate {
+                keep: 0,
+                names: Names::of(0..keys.len() + merged.len()),
+                keys,
+                aggregates: merged,
+                is_input_ordered: false,
+            },
+            Operator::Project { keep: 0, items, names: Some(names.clone()) },
         ]);
     } else {
         let mut aggregates = aggregates.clone();
         for argument in aggregates.iter_mut().flat_map(|aggregate| &mut aggregate.arguments) {
             *argument = column(writer.write(argument)?);
         }
-        rest.push(Operator::Aggregate { keep: 0, keys, aggregates });
+        rest.push(Operator::Aggregate {
+            keep: 0,
+            keys,
+            aggregates,
+            is_input_ordered: false,
+            names: names.clone(),
+        });
     }
     rest.extend_from_slice(behind);
     Some(Ending { is_distinct: false, columns: (0..).zip(columns).collect(), tail: String::new(), rest })
@@ -168,7 +193,7 @@ fn sorted(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
         None => String::new(),
     };
     // Later operators count on the keys' slots to be free.
-    let clear = Operator::Project { keep: first, items: Vec::new() };
+    let clear = Operator::Project { keep: first, items: Vec::new(), names: None };
     let rest = [&[Operator::Sort { keys, limit: limit.clone() }, clear], behind].concat();
     Some(Ending { is_distinct: false, columns, tail, rest })
 }
@@ -191,7 +216,7 @@ fn plain(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
 /// The slots that a plan reads of the rows it gets. `None`: any.
 fn read_by(plan: &[Operator]) -> Option<BTreeSet<Slot>> {
     match plan.iter().find(|operator| !matches!(operator, Operator::Skip(_) | Operator::Limit { .. }))? {
-        Operator::Project { keep: 0, items } => Some(items.iter().flat_map(Expr::slots).collect()),
+        Operator::Project { keep: 0, items, .. } => Some(items.iter().flat_map(Expr::slots).collect()),
         _ => None,
     }
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{
-    super::syntax::ast::{Comparison, LabelExpression, TextTest},
+    super::syntax::ast::{Arithmetic, Comparison, LabelExpression, TextTest},
     Expr, Properties, Slot,
 };
 
 /// Bytes of one expression. Slots are written out wherever they are read, which can double it with each clause.
 const TEXT_BYTES_MAX: usize = 2048;
+/// Operands of one expression, parameters, and slots. A larger fragment would take long to plan.
+pub(super) const PARTS_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(super) struct Writer {
@@ -27,7 +29,18 @@ impl Writer {
     /// `None`: it has to be evaluated where the statement runs.
     pub(super) fn write(&mut self, expr: &Expr) -> Option<String> {
         let text = match expr {
-            _ if expr.is_volatile() => return None,
+            _ if expr.size() > PARTS_MAX
+                || self.parameters.len().max(self.slots.len()) > PARTS_MAX
+                || expr.is_volatile() =>
+            {
+                return None;
+            }
+            // Earlier versions read `||` as `+`.
+            Expr::Arithmetic(_, rest)
+                if rest.iter().any(|(operator, _)| *operator == Arithmetic::Concatenate) =>
+            {
+                return None;
+            }
             Expr::Slot(slot) => self.slots.get(slot)?.clone(),
             Expr::Constant(_) | Expr::Parameter(_) => self.parameter(expr),
             Expr::Temporal(..) | Expr::Case { .. } if expr.slots().is_empty() => self.parameter(expr),
@@ -68,7 +81,11 @@ impl Writer {
     }
 
     pub(super) fn all<'e>(&mut self, items: impl IntoIterator<Item = &'e Expr>) -> Option<Vec<String>> {
-        items.into_iter().map(|item| self.write(item)).collect()
+        items
+            .into_iter()
+            .enumerate()
+            .map(|(place, item)| self.write(item).filter(|_| place < PARTS_MAX))
+            .collect()
     }
 
     fn parameter(&mut self, value: &Expr) -> String {
@@ -82,7 +99,7 @@ fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-fn comparison(operator: Comparison) -> &'static str {
+pub(super) fn comparison(operator: Comparison) -> &'static str {
     match operator {
         Comparison::Equal => "=",
         Comparison::NotEqual => "<>",
@@ -93,7 +110,7 @@ fn comparison(operator: Comparison) -> &'static str {
     }
 }
 
-fn text_test(test: TextTest) -> &'static str {
+pub(super) fn text_test(test: TextTest) -> &'static str {
     match test {
         TextTest::StartsWith => "STARTS WITH",
         TextTest::EndsWith => "ENDS WITH",

@@ -1,114 +1,133 @@
-//! Groups rows.
+//! Hash aggregation.
 
 use super::{
     super::{
         error::Error,
-        eval::{Accumulator, Aggregate, Key, Same, Values, evaluate},
+        eval::{Accumulator, Aggregate, Same, Values, evaluate},
+        meter::{Holding, Meter},
         plan::Expr,
         value::Value,
     },
-    BATCH, Output, Row, Run, Stage, State, memory,
+    Output, Row, Run, Stage, State,
     rows::warm,
+    sort::{compare, sort_by},
 };
 use crate::hashed::HashMap;
 
+const NAME: &str = "Aggregation";
+
+/// What is aggregated.
+pub(super) struct Spec<'a> {
+    pub(super) keep: usize,
+    pub(super) keys: &'a [Expr],
+    pub(super) aggregates: &'a [Aggregate],
+    pub(super) is_input_ordered: bool,
+}
+
+/// A row's origin, and the values that it is grouped by.
+type GroupKey = (usize, Vec<Same>);
+
 #[derive(Debug, Default)]
 pub(super) struct Grouping {
-    groups: HashMap<(usize, Vec<Same>), Group>,
+    /// In the order of their first rows.
+    groups: Vec<Group>,
+    places: HashMap<GroupKey, usize>,
 }
 
 #[derive(Debug)]
 struct Group {
-    kept: Values,
+    /// What is kept of an outer row, and the keys.
+    row: Row,
     accumulators: Vec<Accumulator>,
 }
 
 impl Stage {
     pub(super) fn aggregate(
         &mut self,
-        keep: usize,
-        keys: &[Expr],
-        aggregates: &[Aggregate],
+        spec: &Spec<'_>,
         arguments: &[Values],
-        run: &mut Run,
+        run: &Run,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             self.state = State::Aggregate(Grouping::default());
         }
-        if let State::Ready(ready) = &mut self.state {
-            let count = ready.len().min(BATCH);
-            return Ok(if count == 0 {
-                Output::Finished
-            } else {
-                Output::Rows(ready.drain(..count).collect())
-            });
-        }
         let State::Aggregate(grouping) = &mut self.state else { return Ok(Output::Finished) };
-        let new = |values: &Values| Group {
-            kept: values.iter().take(keep).cloned().collect(),
-            accumulators: aggregates.iter().map(Accumulator::new).collect(),
-        };
-        let Some(rows) = self.inbox.take(BATCH) else {
-            if !self.inbox.is_complete {
-                return Ok(Output::Hungry);
-            }
-            if keys.is_empty() {
-                // What counts nothing counts to 0.
-                for (origin, values) in arguments.iter().enumerate() {
-                    grouping.groups.entry((origin, Vec::new())).or_insert_with(|| new(values));
-                }
-            }
-            let sortable = |key: Vec<Same>| Key(key.into_iter().map(|same| same.0).collect());
-            let mut groups: Vec<_> = grouping
-                .groups
-                .drain()
-                .map(|((origin, key), group)| ((origin, sortable(key)), group))
-                .collect();
-            groups.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-            let rows =
-                groups.into_iter().map(|((origin, key), group)| group.finish(origin, &key, keep, aggregates));
-            self.state = State::Ready(rows.collect::<Result<_, _>>()?);
-            return self.aggregate(keep, keys, aggregates, arguments, run);
-        };
-        warm(&rows);
         let env = run.env();
-        let mut held = 0;
-        let mut key = (0, Vec::with_capacity(keys.len()));
-        for mut row in rows {
-            key.0 = row.origin;
-            key.1.clear();
-            for part in keys {
-                key.1.push(Same(evaluate(part, &mut row.values, &env)?));
-            }
-            let group = match grouping.groups.get_mut(&key) {
-                Some(group) => group,
-                None => {
-                    let kept = key.1.iter().map(|same| &same.0).chain(row.values.iter().take(keep));
-                    held += kept.map(memory::weight).sum::<usize>()
-                        + size_of::<Group>()
-                        + aggregates.len() * size_of::<Accumulator>();
-                    grouping.groups.entry(key.clone()).or_insert(new(&row.values))
+        if let Some(rows) = self.inbox.take(run.batch) {
+            warm(&rows);
+            let mut key = (0, Vec::with_capacity(spec.keys.len()));
+            for mut row in rows {
+                key.0 = row.origin;
+                key.1.clear();
+                for part in spec.keys {
+                    let value = evaluate(part, &mut row.values, &env)?;
+                    env.meter.tick(env.meter.cost(&value))?;
+                    key.1.push(Same(value));
                 }
-            };
-            for (accumulator, aggregate) in group.accumulators.iter_mut().zip(aggregates) {
-                let remembered = accumulator.add(aggregate, &mut row.values, &env)?;
-                held += remembered.as_ref().map_or(0, memory::weight);
+                let group = grouping.group(&key, &row.values, spec, &mut self.held, env.meter)?;
+                for (accumulator, aggregate) in group.accumulators.iter_mut().zip(spec.aggregates) {
+                    accumulator.add(aggregate, &mut row.values, &env, &mut self.held)?;
+                }
             }
+            return Ok(Output::Rows(Vec::new()));
         }
-        self.hold(held, "Aggregation", run)?;
-        Ok(Output::Rows(Vec::new()))
+        if !self.inbox.is_complete {
+            return Ok(Output::Hungry);
+        }
+        // Without keys there is a group even for no rows.
+        for (origin, values) in arguments.iter().enumerate().filter(|_| spec.keys.is_empty()) {
+            grouping.group(&(origin, Vec::new()), values, spec, &mut self.held, env.meter)?;
+        }
+        let rows = std::mem::take(grouping).finish(spec, &mut self.held, env.meter)?;
+        Ok(self.done(rows, run))
     }
 }
 
-impl Group {
-    /// What is kept, the keys, the aggregates.
-    fn finish(self, origin: usize, key: &Key, keep: usize, aggregates: &[Aggregate]) -> Result<Row, Error> {
-        let mut values = self.kept;
-        values.resize(keep, Value::Null);
-        values.extend(key.0.iter().cloned());
-        for (accumulator, aggregate) in self.accumulators.into_iter().zip(aggregates) {
-            values.push(accumulator.finish(aggregate)?);
+impl Grouping {
+    fn group(
+        &mut self,
+        key: &GroupKey,
+        values: &Values,
+        spec: &Spec<'_>,
+        held: &mut Holding,
+        meter: &Meter,
+    ) -> Result<&mut Group, Error> {
+        if let Some(place) = self.places.get(key) {
+            return Ok(&mut self.groups[*place]);
         }
-        Ok(Row { origin, values })
+        let mut row = Row {
+            origin: key.0,
+            values: Vec::with_capacity(spec.keep + key.1.len() + spec.aggregates.len()),
+        };
+        row.values.extend(values.iter().take(spec.keep).cloned());
+        row.values.resize(spec.keep, Value::Null);
+        row.values.extend(key.1.iter().map(|same| same.0.clone()));
+        row.retain(held, NAME, meter)?;
+        let tables = 2 * size_of::<(GroupKey, usize, Group)>() + size_of_val(&key.1[..]);
+        held.add(tables + spec.aggregates.len() * size_of::<Accumulator>(), NAME, meter)?;
+        let place = self.groups.len();
+        self.places.insert(key.clone(), place);
+        self.groups.push(Group { row, accumulators: spec.aggregates.iter().map(Accumulator::new).collect() });
+        Ok(&mut self.groups[place])
+    }
+
+    fn finish(self, spec: &Spec<'_>, held: &mut Holding, meter: &Meter) -> Result<Vec<Row>, Error> {
+        drop(self.places);
+        // Collected lists are charged anew as they become values.
+        held.release(meter);
+        let mut rows = Vec::with_capacity(self.groups.len());
+        for Group { mut row, accumulators } in self.groups {
+            for (accumulator, aggregate) in accumulators.into_iter().zip(spec.aggregates) {
+                row.values.push(accumulator.finish(aggregate, meter)?);
+            }
+            row.retain(held, NAME, meter)?;
+            rows.push(row);
+        }
+        if !spec.is_input_ordered && !spec.keys.is_empty() {
+            // The store's order differs from node to node; that of the keys does not.
+            let keys = spec.keep..spec.keep + spec.keys.len();
+            sort_by(&mut rows, |a, b| compare(&a.values[keys.clone()], &b.values[keys.clone()], &[], meter))?;
+        }
+        Ok(rows)
     }
 }

@@ -1,24 +1,27 @@
-//! Plans inside of plans: OPTIONAL MATCH, CALL { }, UNION, and subqueries in expressions.
-
-use std::{collections::BTreeMap, sync::Arc};
+//! Correlated joins: OPTIONAL MATCH, a CALL { } that only reads, a MATCH that keeps its input's order, and UNION.
 
 use super::{
     super::{
         error::Error,
-        eval::{Values, evaluate, kind_name, nest, put},
+        eval::put,
         graph::Graph,
-        plan::{Expr, Operator, Plan, Rollup, Slot},
+        plan::{Names, Operator, Plan, RowOrder, Slot},
         value::Value,
     },
-    BATCH, Output, Pipeline, Row, Run, Session, Stage, State, memory,
-    rows::weight,
+    Output, Pipeline, Row, Session, Stage, State, arguments, memory,
 };
+
+/// Bytes of results that are buffered to restore their order, and the part of the statement's limit that they may take.
+const BUFFER_BYTES_MAX: usize = 32 << 20;
+const BUFFER_SHARE: usize = 8;
+/// The factor by which the number of input rows adapts to that.
+const GROWTH: usize = 4;
 
 /// A plan that runs for some rows.
 #[derive(Debug)]
 pub(super) struct Inner {
     rows: Vec<Row>,
-    pipeline: Pipeline,
+    pub(super) pipeline: Pipeline,
     /// Of a union: which of its plans.
     part: usize,
     /// Where the description of that plan begins.
@@ -27,242 +30,145 @@ pub(super) struct Inner {
     is_met: Vec<bool>,
 }
 
-impl Inner {
-    pub(super) fn close(&mut self, run: &mut Run) {
-        self.pipeline.close(run);
-    }
+/// How an inner plan's rows become output.
+#[derive(Clone, Copy)]
+pub(super) enum Join<'a> {
+    /// They extend their input rows already.
+    Inner,
+    /// The same, and an input row without a match stays, with null in these slots.
+    Outer(&'a [Slot]),
+    /// Their columns go into these slots of the input row.
+    Columns(&'a [Slot]),
 }
 
-fn arguments(rows: &[Row]) -> Vec<Values> {
-    rows.iter().map(|row| row.values.clone()).collect()
+impl Inner {
+    fn new(plan: &Plan, place: usize, rows: Vec<Row>) -> Self {
+        let pipeline = Pipeline::new(plan, place, arguments(&rows));
+        Self { is_met: vec![false; rows.len()], rows, pipeline, part: 0, place }
+    }
+
+    /// The next output rows, whose origins are places in `self.rows`.
+    async fn next<G: Graph>(
+        &mut self,
+        plan: &Plan,
+        join: Join<'_>,
+        session: &mut Session<G>,
+    ) -> Result<Option<Vec<Row>>, Error> {
+        if let Some(mut found) = self.pipeline.next(plan, session).await? {
+            for row in &mut found {
+                self.is_met[row.origin] = true;
+                if let Join::Columns(columns) = join {
+                    row.values =
+                        joined(&self.rows[row.origin], std::mem::take(&mut row.values), columns).values;
+                }
+            }
+            return Ok(Some(found));
+        }
+        let Join::Outer(slots) = join else { return Ok(None) };
+        let unmet = self.is_met.drain(..).enumerate().filter(|(_, is_met)| !is_met).map(|(origin, _)| {
+            let mut values = self.rows[origin].values.clone();
+            slots.iter().for_each(|slot| put(&mut values, *slot, Value::Null));
+            Row { origin, values }
+        });
+        Ok(Some(Vec::from_iter(unmet)).filter(|rows| !rows.is_empty()))
+    }
+
+    fn output(&self, mut rows: Vec<Row>) -> Output {
+        rows.iter_mut().for_each(|row| row.origin = self.rows[row.origin].origin);
+        Output::Rows(rows)
+    }
 }
 
 impl Stage {
     pub(super) async fn apply<G: Graph>(
         &mut self,
-        operator: &Operator,
-        session: &mut Session<G>,
-    ) -> Result<Output, Error> {
-        match operator {
-            Operator::Optional { plan, slots } => self.optional(plan, slots, session).await,
-            Operator::Rollup { plan, kind, slot } => self.rollup(plan, kind, *slot, session).await,
-            Operator::Call { plan, columns, writes } => self.join(plan, columns, *writes, session).await,
-            Operator::Perform { plan, list } => self.perform(plan, list.as_ref(), session).await,
-            Operator::Union(plans) => self.union(plans, session).await,
-            _ => Ok(Output::Finished),
-        }
-    }
-
-    /// Begins a plan for the next rows, unless one is running. `None`: there are no rows.
-    fn enter(&mut self, plan: &Plan, max: usize) -> Option<&mut Inner> {
-        if !matches!(self.state, State::Inner(_)) {
-            let rows = self.inbox.take_many(max)?;
-            let pipeline = Pipeline::new(plan, self.place + 1, arguments(&rows));
-            let is_met = vec![false; rows.len()];
-            self.state = State::Inner(Inner { rows, pipeline, part: 0, place: self.place + 1, is_met });
-        }
-        if let State::Inner(inner) = &mut self.state { Some(inner) } else { None }
-    }
-
-    async fn optional<G: Graph>(
-        &mut self,
         plan: &Plan,
-        slots: &[Slot],
+        join: Join<'_>,
+        order: RowOrder,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(inner) = self.enter(plan, BATCH) else { return Ok(self.inbox.wait()) };
-        if let Some(mut found) = inner.pipeline.next(plan, session).await? {
-            for row in &mut found {
-                inner.is_met[row.origin] = true;
-                row.origin = inner.rows[row.origin].origin;
+        if let State::New = self.state {
+            let first = if order == RowOrder::InputPrefix { 1 } else { session.run.batch };
+            let batch = self.batch.unwrap_or(first);
+            let Some(rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
+            let inner = Inner::new(plan, self.place + 1, rows);
+            if order != RowOrder::Any && inner.rows.len() > 1 {
+                return self.apply_in_order(inner, plan, join, session).await;
             }
-            return Ok(Output::Rows(found));
+            // The matches of a single row need no sorting, however many they are.
+            self.batch = Some(session.run.batch.min(batch * GROWTH));
+            self.state = State::Inner(inner);
         }
-        inner.close(&mut session.run);
-        let rows = std::mem::take(&mut inner.rows).into_iter().zip(&inner.is_met);
-        let unmet = rows.filter(|(_, is_met)| !**is_met).map(|(mut row, _)| {
-            slots.iter().for_each(|slot| put(&mut row.values, *slot, Value::Null));
-            row
-        });
-        let unmet = unmet.collect();
-        self.state = State::New;
-        Ok(Output::Rows(unmet))
-    }
-
-    async fn rollup<G: Graph>(
-        &mut self,
-        plan: &Plan,
-        kind: &Rollup,
-        slot: Slot,
-        session: &mut Session<G>,
-    ) -> Result<Output, Error> {
-        let Some(mut rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
-        let mut pipeline = Pipeline::new(plan, self.place + 1, arguments(&rows));
-        let mut counts = vec![0_i64; rows.len()];
-        let mut lists = vec![Vec::new(); rows.len()];
-        while let Some(found) = pipeline.next(plan, session).await? {
-            let mut held = 0;
-            for mut row in found {
-                counts[row.origin] += 1;
-                if let Rollup::Collect(value) = kind {
-                    let value = evaluate(value, &mut row.values, &session.run.env())?;
-                    held += memory::weight(&value);
-                    lists[row.origin].push(value);
-                }
-            }
-            self.hold(held, "A subquery", &mut session.run)?;
+        let State::Inner(inner) = &mut self.state else { return Ok(Output::Finished) };
+        if let Some(found) = inner.next(plan, join, session).await? {
+            return Ok(inner.output(found));
         }
-        pipeline.close(&mut session.run);
-        for ((row, count), list) in rows.iter_mut().zip(counts).zip(lists) {
-            let value = match kind {
-                Rollup::Exists => Value::Boolean(count > 0),
-                Rollup::Count => Value::Integer(count),
-                Rollup::Collect(_) => nest(list)?,
-            };
-            put(&mut row.values, slot, value);
-        }
-        self.release(&mut session.run);
-        Ok(Output::Rows(rows))
-    }
-
-    /// `CALL { .. RETURN .. }`
-    async fn join<G: Graph>(
-        &mut self,
-        plan: &Plan,
-        columns: &[Slot],
-        writes: bool,
-        session: &mut Session<G>,
-    ) -> Result<Output, Error> {
-        if writes {
-            return self.join_in_order(plan, columns, session).await;
-        }
-        let Some(inner) = self.enter(plan, BATCH) else { return Ok(self.inbox.wait()) };
-        let Some(found) = inner.pipeline.next(plan, session).await? else {
-            inner.close(&mut session.run);
-            self.state = State::New;
-            return Ok(Output::Rows(Vec::new()));
-        };
-        Ok(Output::Rows(
-            found.into_iter().map(|found| joined(&inner.rows[found.origin], found, columns)).collect(),
-        ))
-    }
-
-    /// Where the subquery writes, each row sees what was written for those before, and no row is read meanwhile.
-    async fn join_in_order<G: Graph>(
-        &mut self,
-        plan: &Plan,
-        columns: &[Slot],
-        session: &mut Session<G>,
-    ) -> Result<Output, Error> {
-        let Some(rows) = self.gather("CALL", &mut session.run)? else { return Ok(self.inbox.wait()) };
-        let mut results = Vec::new();
-        for mut row in rows {
-            session.run.changes.refresh(&mut row.values);
-            let mut pipeline = Pipeline::new(plan, self.place + 1, vec![row.values.clone()]);
-            while let Some(found) = pipeline.next(plan, session).await? {
-                self.hold(weight(&found), "CALL", &mut session.run)?;
-                results.extend(found.into_iter().map(|found| joined(&row, found, columns)));
-            }
-            pipeline.close(&mut session.run);
-        }
-        results.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
-        self.done(results)
-    }
-
-    /// `CALL { .. }` without RETURN, and FOREACH.
-    async fn perform<G: Graph>(
-        &mut self,
-        plan: &Plan,
-        list: Option<&(Expr, Slot)>,
-        session: &mut Session<G>,
-    ) -> Result<Output, Error> {
-        let Some(mut rows) = self.gather("CALL", &mut session.run)? else { return Ok(self.inbox.wait()) };
-        let is_at_once = list.is_none() && keeps_order(plan);
-        if is_at_once {
-            rows.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
-            for rows in rows.chunks(BATCH) {
-                self.run_out(plan, arguments(rows), session).await?;
-            }
-        }
-        for row in rows.iter_mut().filter(|_| !is_at_once) {
-            session.run.changes.refresh(&mut row.values);
-            let Some((list, slot)) = list else {
-                self.run_out(plan, vec![row.values.clone()], session).await?;
-                continue;
-            };
-            let items = match evaluate(list, &mut row.values, &session.run.env())? {
-                Value::List(items) => items,
-                Value::Null => Arc::default(),
-                other => {
-                    let message = format!("FOREACH goes through a list, not through {}", kind_name(&other));
-                    return Err(Error::type_mismatch(message));
-                }
-            };
-            for item in items.iter() {
-                let mut values = row.values.clone();
-                put(&mut values, *slot, item.clone());
-                session.run.changes.refresh(&mut values);
-                self.run_out(plan, vec![values], session).await?;
-            }
-        }
-        rows.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
-        self.done(rows)
-    }
-
-    /// Runs a plan for what it does.
-    async fn run_out<G: Graph>(
-        &self,
-        plan: &Plan,
-        rows: Vec<Values>,
-        session: &mut Session<G>,
-    ) -> Result<(), Error> {
-        let mut pipeline = Pipeline::new(plan, self.place + 1, rows);
-        while pipeline.next(plan, session).await?.is_some() {}
-        pipeline.close(&mut session.run);
-        Ok(())
-    }
-
-    async fn union<G: Graph>(&mut self, plans: &[Plan], session: &mut Session<G>) -> Result<Output, Error> {
-        let Some(first) = plans.first() else { return Ok(Output::Finished) };
-        let Some(inner) = self.enter(first, BATCH) else { return Ok(self.inbox.wait()) };
-        if let Some(mut found) = inner.pipeline.next(&plans[inner.part], session).await? {
-            found.iter_mut().for_each(|row| row.origin = inner.rows[row.origin].origin);
-            return Ok(Output::Rows(found));
-        }
-        inner.close(&mut session.run);
-        inner.place += plans[inner.part].iter().map(Operator::size).sum::<usize>();
-        inner.part += 1;
-        let Some(plan) = plans.get(inner.part) else {
-            self.state = State::New;
-            return Ok(Output::Rows(Vec::new()));
-        };
-        inner.pipeline = Pipeline::new(plan, inner.place, arguments(&inner.rows));
+        self.reset(&session.run.meter);
         Ok(Output::Rows(Vec::new()))
     }
 
-    /// Passes on the rows of an operator that took them all.
-    pub(super) fn done(&mut self, rows: Vec<Row>) -> Result<Output, Error> {
-        // What remains in the inbox is nothing, and it is complete: the next call says so.
-        self.state = State::Count(BTreeMap::new());
-        Ok(Output::Rows(rows))
+    /// Buffers all matches of some rows and sorts them. If they do not fit, it starts again with fewer rows: the plan only reads.
+    async fn apply_in_order<G: Graph>(
+        &mut self,
+        mut inner: Inner,
+        plan: &Plan,
+        join: Join<'_>,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let bytes_max = BUFFER_BYTES_MAX.min(session.run.meter.bytes_max() / BUFFER_SHARE);
+        let (mut buffer, before, count) = (Vec::new(), session.run.meter.held_bytes(), inner.rows.len());
+        while let Some(found) = inner.next(plan, join, session).await? {
+            let meter = &session.run.meter;
+            let bytes = memory::rows_bytes(&found, meter);
+            // Large values in the rows are charged apart from them.
+            let is_crowding = meter.is_under_pressure() && meter.held_bytes() > before + bytes_max;
+            if self.held.bytes() + bytes > bytes_max || is_crowding {
+                inner.pipeline.close(meter);
+                self.held.release(meter);
+                self.inbox.put_back(inner.rows);
+                self.batch = Some(count.div_ceil(GROWTH));
+                return Ok(Output::Rows(Vec::new()));
+            }
+            self.held.add(bytes, "Keeping the order of rows", meter)?;
+            buffer.extend(found);
+        }
+        if self.held.bytes() < bytes_max / (2 * GROWTH) {
+            self.batch = Some(session.run.batch.min(count * GROWTH));
+        }
+        self.held.release(&session.run.meter);
+        buffer.sort_by_key(|row| row.origin);
+        Ok(inner.output(buffer))
+    }
+
+    pub(super) async fn union<G: Graph>(
+        &mut self,
+        parts: &[(Plan, Names)],
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        if let (State::New, Some((first, _))) = (&self.state, parts.first()) {
+            let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
+            self.state = State::Inner(Inner::new(first, self.place + 1, rows));
+        }
+        let State::Inner(inner) = &mut self.state else { return Ok(Output::Finished) };
+        let (plan, _) = &parts[inner.part];
+        if let Some(found) = inner.next(plan, Join::Inner, session).await? {
+            return Ok(inner.output(found));
+        }
+        inner.place += plan.iter().map(Operator::size).sum::<usize>();
+        inner.part += 1;
+        match parts.get(inner.part) {
+            Some((plan, _)) => inner.pipeline = Pipeline::new(plan, inner.place, arguments(&inner.rows)),
+            None => self.reset(&session.run.meter),
+        }
+        Ok(Output::Rows(Vec::new()))
     }
 }
 
-/// Whether a plan does for many rows at once what it does for one after the other: then they share its questions to the graph.
-fn keeps_order(plan: &Plan) -> bool {
-    let only_imports = |operator: &Operator| matches!(operator, Operator::Project { items, .. } if items.iter().all(|item| matches!(item, Expr::Slot(_))));
-    matches!(&plan[..], [before @ .., Operator::Merge(_) | Operator::Delete { detaches: true, .. }] if before.iter().all(only_imports))
-}
-
 /// An outer row with the columns of an inner one.
-fn joined(outer: &Row, mut inner: Row, columns: &[Slot]) -> Row {
+pub(super) fn joined(outer: &Row, inner: Vec<Value>, columns: &[Slot]) -> Row {
     let mut row = outer.clone();
-    for (place, slot) in columns.iter().enumerate() {
-        put(
-            &mut row.values,
-            *slot,
-            inner.values.get_mut(place).map_or(Value::Null, |value| std::mem::replace(value, Value::Null)),
-        );
+    for (slot, value) in columns.iter().zip(inner.into_iter().chain(std::iter::repeat(Value::Null))) {
+        put(&mut row.values, *slot, value);
     }
     row
 }

@@ -1,17 +1,21 @@
 //! `CALL { } IN TRANSACTIONS`.
 
+use std::sync::Arc;
+
 use super::{
     super::{
         error::Error,
-        eval::Gone,
+        eval::{Overlay, put},
         graph::Graph,
-        plan::{Expr, Plan},
+        meter::{Meter, node_bytes, relationship_bytes},
+        plan::{Batches, Slot},
         value::Value,
     },
-    Output, Pipeline, Row, Session, Stage,
-    rows::{row_count, weight},
-    session::{Changed, Changes},
+    BATCH, Output, Pipeline, Row, STEP_WORK, Session, Stage, arguments,
+    rows::row_count,
+    session::EntityIds,
 };
+use crate::hashed::HashSet;
 
 const NAME: &str = "CALL { } IN TRANSACTIONS";
 /// How often a batch is tried that meets other transactions.
@@ -20,12 +24,12 @@ const ATTEMPTS: usize = 32;
 impl Stage {
     pub(super) async fn batches<G: Graph>(
         &mut self,
-        plan: &Plan,
-        size: &Expr,
+        batches: &Batches,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(rows) = self.gather(NAME, &mut session.run)? else { return Ok(self.inbox.wait()) };
-        let size = usize::try_from(row_count(size, "OF .. ROWS", &session.run)?).unwrap_or(usize::MAX);
+        let Some(rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let size =
+            usize::try_from(row_count(&batches.rows, "OF .. ROWS", &session.run)?).unwrap_or(usize::MAX);
         if size == 0 {
             return Err(Error::run(
                 Error::ARGUMENT,
@@ -36,39 +40,46 @@ impl Stage {
         // Nothing is changed yet. The first batch need not answer for all that was read to find the rows.
         session.graph.commit_batch().await?;
         let (mut rows, mut results, mut committed) = (rows.into_iter(), Vec::new(), 0);
+        let mut input = std::mem::take(&mut self.held);
         while rows.len() > 0 {
             let batch: Vec<_> = rows.by_ref().take(size).collect();
-            let taken = weight(&batch).min(self.held);
-            self.held -= taken;
-            session.run.release(taken);
-            results.extend(self.batch(plan, &batch, session).await.map_err(|error| after(committed, error))?);
+            results
+                .extend(self.batch(batches, &batch, session).await.map_err(|error| after(committed, error))?);
+            input.release_part(batch.len(), batch.len() + rows.len(), &session.run.meter);
             committed += batch.len();
         }
-        self.done(results)
+        session.read_again(&results, &batches.exports).await.map_err(|error| after(committed, error))?;
+        Ok(self.done(results, &session.run))
     }
 
     async fn batch<G: Graph>(
         &mut self,
-        plan: &Plan,
+        batches: &Batches,
         rows: &[Row],
         session: &mut Session<G>,
     ) -> Result<Vec<Row>, Error> {
-        let (counters, held) = (session.run.counters, self.held);
+        let Batches { plan, imports, exports, .. } = batches;
+        let (counters, held) = (session.run.counters, self.held.bytes());
         for _ in 0..ATTEMPTS {
-            session.read_again(rows).await?;
-            let mut arguments: Vec<_> = rows.iter().map(|row| row.values.clone()).collect();
-            arguments.iter_mut().for_each(|values| session.run.changes.refresh(values));
-            let (mut pipeline, mut results) = (Pipeline::new(plan, self.place + 1, arguments), Vec::new());
+            session.read_again(rows, imports).await?;
+            let (mut pipeline, mut results) =
+                (Pipeline::new(plan, self.place + 1, arguments(rows)), Vec::new());
             while let Some(found) = pipeline.next(plan, session).await? {
-                self.hold(weight(&found), NAME, &mut session.run)?;
-                results.extend(found.into_iter().map(|row| Row { origin: 0, ..row }));
+                for row in found {
+                    let mut result = Row::default();
+                    for slot in exports.iter().filter(|slot| **slot < row.values.len()) {
+                        put(&mut result.values, *slot, row.values[*slot].clone());
+                    }
+                    result.retain(&mut self.held, NAME, &session.run.meter)?;
+                    results.push(result);
+                }
             }
-            pipeline.close(&mut session.run);
+            session.settle_deletes().await?;
             if session.graph.commit_batch().await? {
                 return Ok(results);
             }
             session.run.counters = counters;
-            session.run.release(std::mem::replace(&mut self.held, held) - held);
+            self.held.release_bytes(self.held.bytes() - held, &session.run.meter);
         }
         Err(Error::run(
             Error::DATABASE,
@@ -91,39 +102,59 @@ fn after(committed: usize, mut error: Error) -> Error {
 
 impl<G: Graph> Session<G> {
     /// The entities in the rows are those of an earlier transaction: changing them as they are would undo what others did since.
-    async fn read_again(&mut self, rows: &[Row]) -> Result<(), Error> {
-        let mut named = Changed::default();
-        rows.iter().flat_map(|row| &row.values).for_each(|value| name_entities(value, &mut named));
-        let (mut changes, mut gone) = (Changes::default(), Gone::default());
-        let ids = Vec::from_iter(named.nodes);
-        for (id, now) in ids.iter().zip(self.graph.nodes(&ids).await?) {
-            match now {
-                Some(node) => _ = changes.nodes.insert(*id, node),
-                None => _ = gone.nodes.insert(*id),
+    async fn read_again(&mut self, rows: &[Row], slots: &[Slot]) -> Result<(), Error> {
+        let (mut ids, mut visited) = (EntityIds::default(), HashSet::default());
+        for value in rows.iter().flat_map(|row| slots.iter().filter_map(|slot| row.values.get(*slot))) {
+            find_entities(value, &mut ids, &mut visited, &self.run.meter)?;
+        }
+        self.run.overlay = Overlay::default();
+        self.run.overlay_memory.release(&self.run.meter);
+        self.run.overlay_memory.add(ids.len() * EntityIds::ID_BYTES, NAME, &self.run.meter)?;
+        for ids in Vec::from_iter(ids.nodes).chunks(BATCH) {
+            self.checkpoint(STEP_WORK + ids.len()).await?;
+            for (id, now) in ids.iter().zip(self.graph.nodes(ids).await?) {
+                self.run.overlay_memory.add(now.as_deref().map_or(0, node_bytes), NAME, &self.run.meter)?;
+                match now {
+                    Some(node) => _ = self.run.overlay.nodes.insert(*id, node),
+                    None => _ = self.run.overlay.deleted_nodes.insert(*id),
+                }
             }
         }
-        let ids = Vec::from_iter(named.relationships);
-        for (id, now) in ids.iter().zip(self.graph.relationships(&ids).await?) {
-            match now {
-                Some(relationship) => _ = changes.relationships.insert(*id, relationship),
-                None => _ = gone.relationships.insert(*id),
+        for ids in Vec::from_iter(ids.relationships).chunks(BATCH) {
+            self.checkpoint(STEP_WORK + ids.len()).await?;
+            for (id, now) in ids.iter().zip(self.graph.relationships(ids).await?) {
+                self.run.overlay_memory.add(
+                    now.as_deref().map_or(0, relationship_bytes),
+                    NAME,
+                    &self.run.meter,
+                )?;
+                match now {
+                    Some(relationship) => _ = self.run.overlay.relationships.insert(*id, relationship),
+                    None => _ = self.run.overlay.deleted_relationships.insert(*id),
+                }
             }
         }
-        (self.run.changes, self.run.gone) = (changes, gone);
         Ok(())
     }
 }
 
-fn name_entities(value: &Value, named: &mut Changed) {
+/// `visited` has the addresses of shared lists and maps, which are searched once.
+fn find_entities(
+    value: &Value,
+    ids: &mut EntityIds,
+    visited: &mut HashSet<usize>,
+    meter: &Meter,
+) -> Result<(), Error> {
+    fn is_new<T>(shared: &Arc<T>, visited: &mut HashSet<usize>) -> bool {
+        Arc::strong_count(shared) == 1 || visited.insert(Arc::as_ptr(shared).addr())
+    }
     match value {
-        Value::Node(node) => _ = named.nodes.insert(node.id),
-        Value::Relationship(relationship) => _ = named.relationships.insert(relationship.id),
-        Value::List(items) => items.iter().for_each(|item| name_entities(item, named)),
-        Value::Map(map) => map.values().for_each(|item| name_entities(item, named)),
-        Value::Path(path) => {
-            named.nodes.extend(path.nodes.iter().map(|node| node.id));
-            named.relationships.extend(path.relationships.iter().map(|relationship| relationship.id));
+        Value::List(items) if is_new(items, visited) => {
+            items.iter().try_for_each(|item| find_entities(item, ids, visited, meter))
         }
-        _ => {}
+        Value::Map(map) if is_new(map, visited) => {
+            map.values().try_for_each(|item| find_entities(item, ids, visited, meter))
+        }
+        _ => meter.tick(if ids.add(value) { 8 * meter.cost(value) } else { 1 }),
     }
 }

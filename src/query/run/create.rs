@@ -7,10 +7,11 @@ use super::{
         error::Error,
         eval::{Values, evaluate, kind_name, put},
         graph::Graph,
-        plan::{CreatePattern, Expr},
+        meter::VALUE_BYTES,
+        plan::{Creation, Expr},
         value::{Map, Node, Value},
     },
-    Output, Session, Stage,
+    Output, STEP_WORK, Session, Stage,
     rows::bind_path,
     set::check_storable,
 };
@@ -18,42 +19,44 @@ use super::{
 impl Stage {
     pub(super) async fn create<G: Graph>(
         &mut self,
-        patterns: &[CreatePattern],
+        creations: &[Creation],
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.gather("CREATE", &mut session.run)? else { return Ok(self.inbox.wait()) };
+        let Some(mut rows) = self.all_input("CREATE", &session.run.meter)? else { return Ok(Output::Hungry) };
         for row in &mut rows {
-            for pattern in patterns {
-                session.create(pattern, &mut row.values).await?;
-            }
+            let before = row.values.capacity();
+            session.create(creations, &mut row.values).await?;
+            // The new entities belong to the transaction, which charges them.
+            self.held.add((row.values.capacity() - before) * VALUE_BYTES, "CREATE", &session.run.meter)?;
         }
-        self.done(rows)
+        Ok(self.done(rows, &session.run))
     }
 }
 
 impl<G: Graph> Session<G> {
     /// Creates a pattern, and puts its parts into a row.
-    pub(super) async fn create(&mut self, pattern: &CreatePattern, row: &mut Values) -> Result<(), Error> {
-        for node in &pattern.nodes {
-            let properties = self.new_properties(node.properties.as_ref(), row)?;
-            let labels: BTreeSet<_> = node.labels.iter().cloned().collect();
-            self.run.counters.nodes_created += 1;
-            self.run.counters.labels_added += labels.len() as u64;
+    pub(super) async fn create(&mut self, creations: &[Creation], row: &mut Values) -> Result<(), Error> {
+        for creation in creations {
+            self.checkpoint(STEP_WORK).await?;
+            let properties = self.new_properties(creation.properties(), row)?;
             self.run.counters.properties_set += properties.len() as u64;
-            let created = self.graph.create_node(labels, properties).await?;
-            put(row, node.slot, Value::Node(created));
+            match creation {
+                Creation::Node { slot, labels, .. } => {
+                    let labels: BTreeSet<_> = labels.iter().cloned().collect();
+                    self.run.counters.nodes_created += 1;
+                    self.run.counters.labels_added += labels.len() as u64;
+                    put(row, *slot, Value::Node(self.graph.create_node(labels, properties).await?));
+                }
+                Creation::Relationship { slot, kind, start, end, .. } => {
+                    let (start, end) = (self.end(row.get(*start))?.id, self.end(row.get(*end))?.id);
+                    self.run.counters.relationships_created += 1;
+                    let created =
+                        self.graph.create_relationship(Arc::clone(kind), start, end, properties).await?;
+                    put(row, *slot, Value::Relationship(created));
+                }
+                Creation::Path(path) => bind_path(path, row),
+            }
         }
-        for relationship in &pattern.relationships {
-            let properties = self.new_properties(relationship.properties.as_ref(), row)?;
-            let start = self.end(row.get(relationship.start))?;
-            let end = self.end(row.get(relationship.end))?;
-            self.run.counters.relationships_created += 1;
-            self.run.counters.properties_set += properties.len() as u64;
-            let kind = Arc::clone(&relationship.kind);
-            let created = self.graph.create_relationship(kind, start.id, end.id, properties).await?;
-            put(row, relationship.slot, Value::Relationship(created));
-        }
-        pattern.paths.iter().for_each(|path| bind_path(path, row));
         Ok(())
     }
 
@@ -71,7 +74,7 @@ impl<G: Graph> Session<G> {
         };
         let mut map = Map::new();
         for (name, value) in given.iter().filter(|(_, value)| **value != Value::Null) {
-            check_storable(name, value)?;
+            check_storable(name, value, env.meter)?;
             map.insert(Arc::clone(name), value.clone());
         }
         Ok(map)

@@ -6,12 +6,13 @@ use super::{
     super::{
         error::Error,
         graph::{Expansion, Graph, NodeFilter},
+        plan::ShortestPath,
         value::{NodeId, Value},
     },
-    BATCH, Row, Session, Stage,
+    BATCH, ROW_WORK, Row, STEP_WORK, Session, Stage,
     expand::Matcher,
-    give_way,
-    shortest::{Sought, Step},
+    memory::hops_bytes,
+    shortest::{Step, step_row},
 };
 
 const NAME: &str = "shortestPath() with a condition that the shortest path does not meet";
@@ -22,7 +23,7 @@ type Ways = BTreeMap<NodeId, Vec<Vec<Step>>>;
 impl Stage {
     pub(super) async fn detours<G: Graph>(
         &mut self,
-        sought: &Sought<'_>,
+        sought: &ShortestPath,
         mut row: Row,
         session: &mut Session<G>,
     ) -> Result<Vec<Row>, Error> {
@@ -35,13 +36,12 @@ impl Stage {
         while found.is_empty() && !ways.is_empty() && sought.length.max.is_none_or(|max| length < max) {
             length += 1;
             ways = memory.lengthen(ways, sought, &mut row, session).await?;
-            for way in ways.get(&to.id).into_iter().flatten() {
-                if self.offer(sought, &row, Arc::clone(&from), way.clone(), &mut found, &mut session.run)? {
-                    break;
-                }
+            if let Some(arrived) = ways.get(&to.id).filter(|_| length >= sought.length.min) {
+                let mut paths = std::iter::repeat(Arc::clone(&from)).zip(arrived.iter().cloned());
+                self.offer(sought, &row, &mut paths, &mut found, session).await?;
             }
         }
-        memory.release(&mut session.run);
+        memory.held.release(&session.run.meter);
         Ok(found)
     }
 
@@ -49,11 +49,11 @@ impl Stage {
     async fn lengthen<G: Graph>(
         &mut self,
         ways: Ways,
-        sought: &Sought<'_>,
+        sought: &ShortestPath,
         row: &mut Row,
         session: &mut Session<G>,
     ) -> Result<Ways, Error> {
-        let (expand, mut longer) = (sought.expand, Ways::new());
+        let (expand, mut longer) = (&sought.expand, Ways::new());
         for part in Vec::from_iter(ways).chunks(BATCH) {
             let from = part.iter().map(|(node, _)| *node).collect();
             let (direction, kinds) = (expand.direction, expand.kinds.clone());
@@ -62,20 +62,31 @@ impl Stage {
             loop {
                 let page = session.graph.expand(&expansion, resume.as_deref()).await?;
                 session.run.count_hits(self.place, page.items.len() + part.len());
-                for hop in page.items {
+                self.held.add(hops_bytes(&page.items), NAME, &session.run.meter)?;
+                let mut verdicts = Vec::new();
+                for hops in page.items.chunks(session.run.batch) {
+                    let filtered = hops.iter().filter(|_| !sought.step_filter.is_empty());
+                    let steps =
+                        filtered.map(|hop| step_row(sought, row, &hop.relationship, &hop.node)).collect();
+                    verdicts.extend(self.filter_steps(sought, steps, session).await?);
+                }
+                for (place, hop) in page.items.into_iter().enumerate() {
                     let (edge, values) = (&hop.relationship, &mut row.values);
-                    if !Matcher::new(expand).accepts_step(edge, &hop.node, values, &session.run.env())? {
+                    if verdicts.get(place) == Some(&false)
+                        || !Matcher::new(expand).accepts_step(edge, &hop.node, values, &session.run.env())?
+                    {
                         continue;
                     }
                     let step = [(Arc::clone(edge), Arc::clone(&hop.node))];
                     for way in &part[hop.from].1 {
+                        session.run.meter.tick(ROW_WORK + way.len())?;
                         if way.iter().all(|(taken, _)| taken.id != edge.id) {
-                            self.hold((way.len() + 4) * size_of::<Step>(), NAME, &mut session.run)?;
+                            self.held.add((way.len() + 4) * size_of::<Step>(), NAME, &session.run.meter)?;
                             longer.entry(hop.node.id).or_default().push([&way[..], &step].concat());
                         }
                     }
                 }
-                give_way().await;
+                session.checkpoint(STEP_WORK).await?;
                 resume = page.resume;
                 if resume.is_none() {
                     break;

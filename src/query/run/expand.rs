@@ -10,7 +10,8 @@ use super::{
         plan::{Expand, Expr, Slot},
         value::{Node, NodeId, Relationship, Value},
     },
-    BATCH, Output, Row, Session, Stage, State,
+    Output, Row, Session, Stage, State,
+    memory::hops_bytes,
     scan::{no_relationship, node_filter, with},
 };
 use crate::hashed::HashMap;
@@ -46,6 +47,7 @@ impl<'a> Matcher<'a> {
         row: &mut Values,
         env: &Environment<'_>,
     ) -> Result<bool, Error> {
+        env.meter.tick(1 + self.expand.others.len())?;
         if self
             .expand
             .others
@@ -89,7 +91,9 @@ impl<'a> Matcher<'a> {
     ) -> Result<bool, Error> {
         for (name, wanted) in &self.expand.properties {
             let Some(value) = relationship.properties.get(name) else { return Ok(false) };
-            if equal(value, &evaluate(wanted, row, env)?) != Some(true) {
+            let wanted = evaluate(wanted, row, env)?;
+            env.meter.tick_comparison(value, &wanted)?;
+            if equal(value, &wanted) != Some(true) {
                 return Ok(false);
             }
         }
@@ -136,7 +140,7 @@ impl Stage {
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
-            let Some(rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
+            let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
             let (from, places) = starts(&rows, expand.from)?;
             let to = node_filter(&expand.labels, &expand.equal, &mut Values::new(), &session.run.env())?;
             let Some(to) = to.filter(|_| !from.is_empty()) else { return Ok(Output::Rows(Vec::new())) };
@@ -147,22 +151,22 @@ impl Stage {
         }
         let State::Expand(expanding) = &mut self.state else { return Ok(Output::Finished) };
         if expanding.hops.len() == 0 {
-            if expanding.is_last {
-                self.state = State::New;
-                return Ok(Output::Rows(Vec::new()));
-            }
+            self.held.release(&session.run.meter);
             let page = session.graph.expand(&expanding.expansion, expanding.resume.as_deref()).await?;
             session.run.count_hits(self.place, page.items.len() + expanding.expansion.from.len());
+            let reached = self.reached.capacity() * size_of::<NodeId>();
+            self.held.add(hops_bytes(&page.items) + reached, "A hop", &session.run.meter)?;
             expanding.is_last = page.resume.is_none();
             expanding.resume = page.resume;
             expanding.hops = page.items.into_iter();
         }
         let matcher = Matcher::new(expand);
-        let env = session.run.env();
+        let (env, start) = (session.run.env(), session.run.meter.work());
         let mut found = Vec::new();
         let is_once = expand.wanted.as_ref().is_some_and(|wanted| wanted.is_once);
-        while found.len() < BATCH {
+        while found.len() < session.run.batch && !env.meter.is_slice_over(start) {
             let Some(hop) = expanding.hops.next() else { break };
+            env.meter.tick(expanding.places[hop.from].len())?;
             if is_once && self.reached.contains(&hop.node.id) {
                 continue;
             }
@@ -178,6 +182,9 @@ impl Stage {
                 }
             }
         }
+        if expanding.is_last && expanding.hops.len() == 0 {
+            self.reset(&session.run.meter);
+        }
         Ok(Output::Rows(found))
     }
 
@@ -187,11 +194,14 @@ impl Stage {
         expand: &Expand,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
+        let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let mut known: Vec<(usize, Arc<Relationship>)> = Vec::new();
         for (place, row) in rows.iter().enumerate() {
             match row.values.get(expand.relationship) {
-                Some(Value::Relationship(relationship)) => known.push((place, Arc::clone(relationship))),
+                Some(value) if session.run.overlay.is_deleted(value) => {}
+                Some(Value::Relationship(read)) => {
+                    known.push((place, Arc::clone(session.run.overlay.relationship(read))))
+                }
                 Some(Value::Null) | None => {}
                 Some(other) => return Err(no_relationship(other)),
             }
@@ -240,7 +250,7 @@ impl Stage {
         is_start: bool,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
+        let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let (mut places, mut ids) = (Vec::new(), Vec::new());
         for (place, row) in rows.iter_mut().enumerate() {
             match evaluate(relationship, &mut row.values, &session.run.env())? {

@@ -1,6 +1,6 @@
 //! Follows relationships over many steps: all ways of one length at a time, with one question for each step.
 
-use std::{mem::size_of, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     super::{
@@ -11,25 +11,31 @@ use super::{
         syntax::ast::Length,
         value::{Node, NodeId, Path, Relationship, Value},
     },
-    BATCH, Output, Row, Session, Stage, State,
+    BATCH, Output, ROW_WORK, Row, Run, Session, Stage, State,
     expand::{Matcher, is_node, matches_node},
+    memory::hops_bytes,
     scan::node_filter,
 };
 
-/// What a hop takes, with the way that it becomes.
-const HOP_BYTES: usize = size_of::<Hop>() + size_of::<Way>();
+const NAME: &str = "A path of many steps";
 
 /// Ways from the nodes of some rows, all of the same length.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Walking {
     rows: Vec<Row>,
     length: u64,
     ways: Vec<Way>,
     /// What the node at the end must be like.
-    to: Option<NodeFilter>,
+    to: NodeFilter,
     /// The next of them to follow, and those that are one step longer.
     next: usize,
     longer: Vec<Way>,
+    /// The request for the hops of some ways, while it has more pages.
+    request: Option<(Expansion, Option<Vec<u8>>)>,
+    /// The ways that end at each node of that request.
+    places: Vec<Vec<usize>>,
+    hops: std::vec::IntoIter<Hop>,
+    page_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -50,7 +56,7 @@ impl Way {
     }
 
     fn weight(&self) -> usize {
-        size_of::<Self>() + self.steps.capacity() * size_of::<(Arc<Relationship>, Arc<Node>)>()
+        2 * size_of::<Self>() + self.steps.capacity() * size_of::<(Arc<Relationship>, Arc<Node>)>()
     }
 }
 
@@ -61,118 +67,123 @@ impl Stage {
         length: Length,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        if let State::New = self.state {
-            let Some(rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
-            let to = node_filter(&expand.labels, &expand.equal, &mut Values::new(), &session.run.env())?;
-            let mut ways = Vec::new();
-            for (row, found) in rows.iter().enumerate() {
-                if let Some(Value::Node(start)) = found.values.get(expand.from) {
-                    ways.push(Way { row, start: Arc::clone(start), steps: Vec::new() });
-                }
-            }
-            let walking = Walking { rows, length: 0, ways, to, next: 0, longer: Vec::new() };
-            let found = if length.min == 0 { walking.arrived(&walking.ways, expand) } else { Vec::new() };
-            self.state = State::ExpandMany(walking);
-            return Ok(Output::Rows(found));
+        let State::ExpandMany(walking) = &mut self.state else {
+            return self.begin_walking(expand, length, &session.run);
+        };
+        // Only the last step must lead to a node like the pattern's, and its ways are not kept.
+        let is_last = length.max == Some(walking.length + 1);
+        if walking.hops.len() > 0 {
+            return self.follow_hops(expand, length, &session.run);
         }
-        let State::ExpandMany(walking) = &mut self.state else { return Ok(Output::Finished) };
-        if walking.next == walking.ways.len() {
-            walking.ways = std::mem::take(&mut walking.longer);
-            walking.next = 0;
-            walking.length += 1;
-            let held = walking.ways.iter().map(Way::weight).sum();
-            self.release(&mut session.run);
-            self.hold(held, "A path of many steps", &mut session.run)?;
+        if let Some((expansion, resume)) = walking.request.take() {
+            self.held.release_bytes(std::mem::take(&mut walking.page_bytes), &session.run.meter);
+            let page = session.graph.expand(&expansion, resume.as_deref()).await?;
+            session.run.count_hits(self.place, page.items.len() + expansion.from.len());
+            let bytes = hops_bytes(&page.items);
+            self.held.add(bytes, NAME, &session.run.meter)?;
+            walking.page_bytes = if is_last { bytes } else { 0 };
+            walking.hops = page.items.into_iter();
+            walking.request = page.resume.map(|resume| (expansion, Some(resume)));
+        } else if walking.ways.is_empty() || length.max == Some(walking.length) {
+            self.reset(&session.run.meter);
+        } else if walking.next < walking.ways.len() {
+            walking.request_next(expand, if is_last { walking.to.clone() } else { NodeFilter::default() });
+        } else {
+            let shorter = std::mem::replace(&mut walking.ways, std::mem::take(&mut walking.longer));
+            session.run.meter.tick(shorter.len() * ROW_WORK)?;
+            self.held.release_bytes(shorter.iter().map(Way::weight).sum(), &session.run.meter);
+            (walking.next, walking.length) = (0, walking.length + 1);
         }
-        let State::ExpandMany(walking) = &mut self.state else { return Ok(Output::Finished) };
-        let is_long_enough = length.max.is_some_and(|max| walking.length >= max);
-        let Some(to) = walking.to.clone().filter(|_| !is_long_enough && !walking.ways.is_empty()) else {
-            self.state = State::New;
+        Ok(Output::Rows(Vec::new()))
+    }
+
+    fn begin_walking(&mut self, expand: &Expand, length: Length, run: &Run) -> Result<Output, Error> {
+        let Some(rows) = self.inbox.take_many(run.batch) else { return Ok(self.inbox.wait()) };
+        let Some(to) = node_filter(&expand.labels, &expand.equal, &mut Values::new(), &run.env())? else {
             return Ok(Output::Rows(Vec::new()));
         };
-        let end = walking.ways.len().min(walking.next + BATCH);
-        let ways = walking.next..end;
-        walking.next = end;
-        // Only the last step must lead to a node like this.
-        let is_last = length.max == Some(walking.length + 1);
-        let from: Vec<NodeId> = walking.ways[ways.clone()].iter().map(|way| way.end().id).collect();
-        let to = if is_last { to } else { NodeFilter::default() };
-        let hops = ask(expand, from, to, self.place, session).await?;
-        let matcher = Matcher::new(expand);
-        let env = session.run.env();
-        let mut longer = Vec::new();
-        for hop in hops {
-            let way = &walking.ways[ways.start + hop.from];
-            let row = &mut walking.rows[way.row].values;
-            if !way.has(&hop.relationship) && matcher.accepts_step(&hop.relationship, &hop.node, row, &env)? {
-                let mut steps = Vec::with_capacity(way.steps.len() + 1);
-                steps.extend_from_slice(&way.steps);
-                steps.push((hop.relationship, hop.node));
-                longer.push(Way { row: way.row, start: Arc::clone(&way.start), steps });
+        let mut ways = Vec::new();
+        for (row, found) in rows.iter().enumerate() {
+            if let Some(Value::Node(start)) = found.values.get(expand.from) {
+                ways.push(Way { row, start: Arc::clone(run.overlay.node(start)), steps: Vec::new() });
             }
         }
-        let is_wanted = walking.length + 1 >= length.min;
-        let found = if is_wanted { walking.arrived(&longer, expand) } else { Vec::new() };
-        if !is_last {
-            let held = longer.iter().map(Way::weight).sum();
-            walking.longer.extend(longer);
-            self.hold(held, "A path of many steps", &mut session.run)?;
+        self.held.add(ways.iter().map(Way::weight).sum(), NAME, &run.meter)?;
+        let walking = Walking { rows, ways, to, ..Walking::default() };
+        let found = walking
+            .ways
+            .iter()
+            .filter(|_| length.min == 0)
+            .filter_map(|way| walking.arrival(way, expand))
+            .collect();
+        self.state = State::ExpandMany(walking);
+        Ok(Output::Rows(found))
+    }
+
+    fn follow_hops(&mut self, expand: &Expand, length: Length, run: &Run) -> Result<Output, Error> {
+        let State::ExpandMany(walking) = &mut self.state else { return Ok(Output::Finished) };
+        let (env, start, mut found) = (run.env(), run.meter.work(), Vec::new());
+        while found.len() < run.batch
+            && !env.meter.is_slice_over(start)
+            && let Some(hop) = walking.hops.next()
+        {
+            for way in walking.places[hop.from].iter().map(|place| &walking.ways[*place]) {
+                env.meter.tick(ROW_WORK + 2 * way.steps.len())?;
+                let row = &mut walking.rows[way.row].values;
+                if way.has(&hop.relationship)
+                    || !Matcher::new(expand).accepts_step(&hop.relationship, &hop.node, row, &env)?
+                {
+                    continue;
+                }
+                let step = [(Arc::clone(&hop.relationship), Arc::clone(&hop.node))];
+                let way = Way {
+                    row: way.row,
+                    start: Arc::clone(&way.start),
+                    steps: [&way.steps[..], &step].concat(),
+                };
+                if walking.length + 1 >= length.min {
+                    found.extend(walking.arrival(&way, expand));
+                }
+                if length.max != Some(walking.length + 1) {
+                    self.held.add(way.weight(), NAME, env.meter)?;
+                    walking.longer.push(way);
+                }
+            }
         }
         Ok(Output::Rows(found))
     }
 }
 
-/// All hops from some nodes, which may be the same.
-async fn ask<G: Graph>(
-    expand: &Expand,
-    from: Vec<NodeId>,
-    to: NodeFilter,
-    place: usize,
-    session: &mut Session<G>,
-) -> Result<Vec<Hop>, Error> {
-    let mut distinct = from.clone();
-    distinct.sort_unstable();
-    distinct.dedup();
-    let mut rows: Vec<Vec<usize>> = vec![Vec::new(); distinct.len()];
-    for (row, id) in from.iter().enumerate() {
-        if let Ok(index) = distinct.binary_search(id) {
-            rows[index].push(row);
-        }
-    }
-    let expansion =
-        Expansion { from: distinct, direction: expand.direction, kinds: expand.kinds.clone(), to };
-    let mut hops = Vec::new();
-    let mut resume = None;
-    loop {
-        let page = session.graph.expand(&expansion, resume.as_deref()).await?;
-        session.run.count_hits(place, page.items.len() + expansion.from.len());
-        let count: usize = page.items.iter().map(|hop| rows[hop.from].len()).sum();
-        session.run.hold(count * HOP_BYTES, "A path of many steps")?;
-        for hop in page.items {
-            hops.extend(rows[hop.from].iter().map(|row| Hop { from: *row, ..hop.clone() }));
-        }
-        resume = page.resume;
-        if resume.is_none() {
-            session.run.release(hops.len() * HOP_BYTES);
-            return Ok(hops);
-        }
-    }
-}
-
 impl Walking {
-    /// The rows of those ways that end where they should.
-    fn arrived(&self, ways: &[Way], expand: &Expand) -> Vec<Row> {
-        let Some(to) = &self.to else { return Vec::new() };
-        let ways = ways.iter().filter(|way| {
-            let row = &self.rows[way.row].values;
-            if expand.into { is_node(row.get(expand.to), way.end().id) } else { matches_node(way.end(), to) }
-        });
-        ways.map(|way| {
-            let mut row = self.rows[way.row].clone();
-            put_way(expand, way.start.clone(), way.steps.clone(), &mut row.values);
+    /// Prepares the request for the hops of the next ways. Those that end at one node share its hops.
+    fn request_next(&mut self, expand: &Expand, to: NodeFilter) {
+        let end = self.ways.len().min(self.next + BATCH);
+        let mut ends: Vec<(NodeId, usize)> =
+            (self.next..end).map(|place| (self.ways[place].end().id, place)).collect();
+        ends.sort_unstable();
+        let groups = ends.chunk_by(|(a, _), (b, _)| a == b);
+        let from;
+        (from, self.places) = groups
+            .map(|group| (group[0].0, group.iter().map(|(_, place)| *place).collect::<Vec<_>>()))
+            .unzip();
+        self.request =
+            Some((Expansion { from, direction: expand.direction, kinds: expand.kinds.clone(), to }, None));
+        self.next = end;
+    }
+
+    /// The row of a way, if it ends where it should.
+    fn arrival(&self, way: &Way, expand: &Expand) -> Option<Row> {
+        let row = &self.rows[way.row];
+        let arrives = if expand.into {
+            is_node(row.values.get(expand.to), way.end().id)
+        } else {
+            matches_node(way.end(), &self.to)
+        };
+        arrives.then(|| {
+            let mut row = row.clone();
+            put_way(expand, Arc::clone(&way.start), way.steps.clone(), &mut row.values);
             row
         })
-        .collect()
     }
 }
 
@@ -192,8 +203,13 @@ pub(super) fn put_way(
         relationships.reverse();
         nodes.reverse();
     }
-    let list = relationships.iter().cloned().map(Value::Relationship).collect();
-    put(row, expand.relationship, Value::List(Arc::new(list)));
+    let mut items = relationships.iter().cloned().map(Value::Relationship);
+    let value = if expand.is_list {
+        Value::List(Arc::new(items.collect()))
+    } else {
+        items.next().unwrap_or(Value::Null)
+    };
+    put(row, expand.relationship, value);
     if let Some(route) = expand.route {
         put(row, route, Value::Path(Arc::new(Path { nodes, relationships })));
     }

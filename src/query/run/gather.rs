@@ -11,7 +11,7 @@ use super::{
         plan::{Gather, Plan},
         value::{Node, Value},
     },
-    Inbox, Output, Row, Run, Session, Stage, State,
+    Output, Row, Run, Session, Stage, State,
 };
 
 #[derive(Debug)]
@@ -41,7 +41,10 @@ impl Stage {
         let Scanned { mut rows, nodes, resume } =
             session.graph.scan_through(&gather.labels, &fragment, resume.as_deref()).await?;
         session.run.count_hits(self.place, rows.len() + nodes.len() + 1);
-        rows.extend(fragment.apply(nodes, session.run.context.clone(), session.graph.pool())?);
+        let own = std::mem::replace(&mut session.run.parameters, fragment.parameters.clone());
+        let applied = fragment.apply_in(nodes, &session.run);
+        session.run.parameters = own;
+        rows.extend(applied?);
         if resume.is_some() {
             self.state = State::Gather(Gathering { fragment, resume });
         }
@@ -55,16 +58,27 @@ impl Stage {
 }
 
 /// What operators that need no graph make of rows with one node each.
-pub(crate) fn run_over(plan: &Plan, nodes: Vec<Arc<Node>>, run: &mut Run) -> Result<Vec<Values>, Error> {
-    let mut rows: Vec<_> =
-        nodes.into_iter().map(|node| Row { origin: 0, values: vec![Value::Node(node)] }).collect();
-    for operator in plan {
-        let inbox = Inbox { rows: std::mem::take(&mut rows).into(), is_complete: true, worth: 0 };
-        let mut stage = Stage { inbox, origins: 1, ..Stage::default() };
-        while let Output::Rows(more) = stage.work(operator, &[], run)? {
-            rows.extend(more);
+pub(crate) fn run_over(plan: &Plan, nodes: Vec<Arc<Node>>, run: &Run) -> Result<Vec<Values>, Error> {
+    let mut stages: Vec<Stage> = (0..=plan.len()).map(|_| Stage { origins: 1, ..Stage::default() }).collect();
+    let rows = nodes.into_iter().map(|node| Row { origin: 0, values: vec![Value::Node(node)] });
+    stages[0].inbox.deliver(rows.collect(), &run.meter)?;
+    stages[0].inbox.is_complete = true;
+    // The stage behind the last operator only collects its rows.
+    let mut at = 0;
+    while let Some(operator) = plan.get(at) {
+        match stages[at].work(operator, &[], run)? {
+            Output::Rows(rows) => {
+                stages[at + 1].inbox.deliver(rows, &run.meter)?;
+                at = (at + 1).min(plan.len() - 1);
+            }
+            Output::Hungry => at -= 1,
+            Output::Finished => {
+                at += 1;
+                stages[at].inbox.is_complete = true;
+            }
         }
-        stage.release(run);
     }
-    Ok(rows.into_iter().map(|row| row.values).collect())
+    let rows = stages[at].inbox.rows.drain(..).map(|row| row.values).collect();
+    stages.iter_mut().for_each(|stage| stage.close(&run.meter));
+    Ok(rows)
 }

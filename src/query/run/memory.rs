@@ -1,59 +1,49 @@
-//! What rows weigh.
-
-use std::{mem::size_of, sync::Arc};
+//! The memory of rows and pages that operators pass on.
 
 use super::{
-    super::value::{Map, Node, Value},
+    super::{
+        error::Error,
+        graph::Hop,
+        meter::{Holding, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
+    },
     Row,
 };
 
-/// Bytes of an entry of a map, beside its key and value.
-const ENTRY: usize = 32;
+/// Above this an estimate is replaced by a count, so that one large sample does not refuse a statement.
+const ESTIMATE_BYTES_MAX: usize = 4 << 20;
 
-/// Bytes that a row takes, about.
-pub(super) fn row_weight(row: &Row) -> usize {
-    size_of::<Row>() + row.values.iter().map(weight).sum::<usize>()
-}
-
-/// Bytes that a value takes, about. What several values share is divided among them.
-pub(crate) fn weight(value: &Value) -> usize {
-    size_of::<Value>()
-        + match value {
-            Value::String(text) => text.len() / Arc::strong_count(text),
-            Value::Bytes(bytes) => bytes.len() / Arc::strong_count(bytes),
-            Value::List(items) => items.iter().map(weight).sum::<usize>() / Arc::strong_count(items),
-            Value::Map(map) => map_weight(map) / Arc::strong_count(map),
-            Value::Node(node) => node_weight(node),
-            Value::Relationship(found) => (160 + map_weight(&found.properties)) / Arc::strong_count(found),
-            Value::Path(path) => {
-                (path.nodes.len() * 96 + path.relationships.len() * 160) / Arc::strong_count(path)
-            }
-            _ => 0,
-        }
-}
-
-pub(super) fn node_weight(node: &Arc<Node>) -> usize {
-    (96 + map_weight(&node.properties)) / Arc::strong_count(node)
-}
-
-fn map_weight(map: &Map) -> usize {
-    map.values().map(|value| ENTRY + weight(value)).sum()
-}
-
-/// Bytes that a map keeps alive, about, whoever shares its values now.
-#[cfg(feature = "node")]
-pub(crate) fn map_bytes(map: &Map) -> usize {
-    /// A node of the tree has room for eleven entries, and holds about eight.
-    const TREE_NODE: usize = 11 * size_of::<(Arc<str>, Value)>() + 16;
-    fn bytes(value: &Value) -> usize {
-        match value {
-            Value::String(text) => ENTRY + text.len(),
-            Value::Bytes(bytes) => ENTRY + bytes.len(),
-            Value::List(items) => items.iter().map(|item| size_of::<Value>() + bytes(item)).sum(),
-            Value::Map(map) => map_bytes(map),
-            _ => 0,
+/// Bytes of a batch that is held only briefly, estimated from a few of its items.
+pub(super) fn estimate<T>(items: &[T], bytes: impl Fn(&T) -> usize) -> usize {
+    if let [first, _, _, .., last] = items {
+        let estimate = (bytes(first) + bytes(&items[items.len() / 2]) + bytes(last)) / 3 * items.len();
+        if estimate <= ESTIMATE_BYTES_MAX {
+            return estimate;
         }
     }
-    map.len().div_ceil(8) * TREE_NODE
-        + map.iter().map(|(name, value)| ENTRY + name.len() + bytes(value)).sum::<usize>()
+    items.iter().map(bytes).sum()
+}
+
+pub(crate) fn rows_bytes(rows: &[Row], meter: &Meter) -> usize {
+    estimate(rows, |row| {
+        row.overhead() + row.values.iter().map(|value| VALUE_BYTES + meter.size(value).bytes).sum::<usize>()
+    })
+}
+
+pub(super) fn hops_bytes(hops: &[Hop]) -> usize {
+    estimate(hops, |hop| {
+        let node = node_bytes(&hop.node) / std::sync::Arc::strong_count(&hop.node);
+        size_of::<Hop>() + relationship_bytes(&hop.relationship) + node
+    })
+}
+
+impl Row {
+    /// Charges a row that an operator retains.
+    pub(super) fn retain(&self, holding: &mut Holding, operator: &str, meter: &Meter) -> Result<(), Error> {
+        holding.retain(&self.values, self.overhead(), operator, meter)
+    }
+
+    /// Bytes beside its values, in a vector that may be half empty.
+    fn overhead(&self) -> usize {
+        2 * size_of::<Self>() + (self.values.capacity() - self.values.len()) * VALUE_BYTES
+    }
 }

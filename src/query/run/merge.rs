@@ -5,72 +5,111 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     super::{
         error::Error,
-        eval::{Key, all, equal, evaluate, order, put, show},
+        eval::{Environment, Key, Values, all, equal, evaluate, order, put, show},
         graph::Graph,
-        plan::{CreatePattern, Merge},
+        meter::Holding,
+        plan::{Creation, Merge},
         value::Value,
     },
-    BATCH, Output, Pipeline, Row, Session, Stage,
-    session::Changed,
+    Output, Pipeline, Row, STEP_WORK, Session, Stage, arguments,
+    rows::bind_path,
+    session::EntityIds,
 };
 
+const NAME: &str = "MERGE";
+
 impl Stage {
-    /// Looks for the patterns of many rows at once, and then creates those that are missing, each once. Where what is created
-    /// for one row may be what another one looks for, it goes row by row.
+    /// Has the effect of merging one row after the other. Rows with an identity share their search.
     pub(super) async fn merge<G: Graph>(
         &mut self,
         merge: &Merge,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.gather("MERGE", &mut session.run)? else { return Ok(self.inbox.wait()) };
-        let mut results = Vec::new();
-        let mut changed = Changed::default();
-        let mut created: BTreeMap<Key, Row> = BTreeMap::new();
-        let batch = if merge.identity.is_some() { BATCH } else { 1 };
-        for rows in rows.chunks_mut(batch) {
-            for row in &mut *rows {
-                session.run.changes.refresh(&mut row.values);
-                session.check_merge(&merge.create, row)?;
-            }
-            let mut found: Vec<Vec<Row>> = vec![Vec::new(); rows.len()];
-            let arguments = rows.iter().map(|row| row.values.clone()).collect();
-            let mut pipeline = Pipeline::new(&merge.plan, self.place + 1, arguments);
-            while let Some(matches) = pipeline.next(&merge.plan, session).await? {
-                for row in matches {
-                    found[row.origin].push(row);
-                }
-            }
-            pipeline.close(&mut session.run);
-            for (row, mut matches) in rows.iter_mut().zip(found) {
-                // The rows before it may have changed what it has in common with them.
-                session.run.changes.refresh(&mut row.values);
-                let identity = merge.identity.as_ref();
-                let key =
-                    identity.map(|parts| all(parts, &mut row.values, &session.run.env())).transpose()?;
-                let key = key.map(|parts| Key(parts.into_iter().map(sorted).collect()));
-                if matches.is_empty()
-                    && let Some(made) = key.as_ref().and_then(|key| created.get(key))
-                {
-                    matches.push(merge.create.with_made(row, made));
-                }
-                if matches.is_empty() {
-                    session.create(&merge.create, &mut row.values).await?;
-                    created.extend(key.map(|key| (key, row.clone())));
-                    session.run.set(&merge.on_create, &mut row.values, &mut changed)?;
-                    results.push(row.clone());
-                }
-                for mut found in matches {
-                    found.origin = row.origin;
-                    session.run.changes.refresh(&mut found.values);
-                    session.run.set(&merge.on_match, &mut found.values, &mut changed)?;
-                    results.push(found);
-                }
-            }
-            session.flush(&std::mem::take(&mut changed)).await?;
+        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let (mut results, mut input) = (Vec::new(), std::mem::take(&mut self.held));
+        let batch_max = if merge.identity.is_some() { session.run.batch } else { 1 };
+        let (mut next, mut batch) = (0, batch_max);
+        while next < rows.len() {
+            let end = rows.len().min(next + batch);
+            let merged = self.merge_batch(merge, &mut rows[next..end], &mut results, session).await?;
+            input.release_part(merged, rows.len() - next, &session.run.meter);
+            (next, batch) = (next + merged, batch_max.min(2 * merged));
         }
-        results.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
-        self.done(results)
+        Ok(self.done(results, &session.run))
     }
+
+    /// Merges rows until one wants another pattern than was searched for it, because an earlier one has changed what it reads.
+    /// Returns their number, at least 1.
+    async fn merge_batch<G: Graph>(
+        &mut self,
+        merge: &Merge,
+        rows: &mut [Row],
+        results: &mut Vec<Row>,
+        session: &mut Session<G>,
+    ) -> Result<usize, Error> {
+        let mut keys = Vec::new();
+        for row in &mut *rows {
+            match identify(merge, &mut row.values, &session.run.env()) {
+                Ok(key) => keys.push(key),
+                // An earlier row may yet set what this one lacks.
+                Err(error) if !keys.is_empty() && error.code.starts_with("Neo.ClientError.Statement") => {
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let (mut found, mut memory) = (vec![Vec::new(); keys.len()], Holding::default());
+        let mut pipeline = Pipeline::new(&merge.plan, self.place + 1, arguments(&rows[..keys.len()]));
+        while let Some(matches) = pipeline.next(&merge.plan, session).await? {
+            for row in matches {
+                row.retain(&mut memory, NAME, &session.run.meter)?;
+                found[row.origin].push(row.values);
+            }
+        }
+        memory.release(&session.run.meter);
+        let (mut created, mut changed, mut merged) = (BTreeMap::<Key, usize>::new(), EntityIds::default(), 0);
+        for ((row, key), mut matches) in rows.iter_mut().zip(keys).zip(found) {
+            if changed.len() > 0 && identify(merge, &mut row.values, &session.run.env())? != key {
+                break;
+            }
+            let (mut values, mut actions) = (std::mem::take(&mut row.values), &merge.on_match);
+            if matches.is_empty() {
+                if let Some(earlier) = created.get(&key) {
+                    copy_created(&merge.create, &results[*earlier].values, &mut values);
+                } else {
+                    session.create(&merge.create, &mut values).await?;
+                    created.insert(key, results.len());
+                    actions = &merge.on_create;
+                }
+                matches.push(values);
+            }
+            for mut values in matches {
+                session.checkpoint(STEP_WORK).await?;
+                session.run.set(actions, &mut values, &mut changed)?;
+                let result = Row { origin: row.origin, values };
+                result.retain(&mut self.held, NAME, &session.run.meter)?;
+                results.push(result);
+            }
+            merged += 1;
+        }
+        session.flush(changed).await?;
+        Ok(merged)
+    }
+}
+
+/// The identity of a row's pattern. One with null or NaN in it is refused: it would never be found, and be created each time.
+fn identify(merge: &Merge, row: &mut Values, env: &Environment<'_>) -> Result<Key, Error> {
+    for properties in merge.create.iter().filter_map(Creation::properties) {
+        let properties = evaluate(properties, row, env)?;
+        env.meter.tick(env.meter.cost(&properties))?;
+        let Value::Map(map) = properties else { continue };
+        if let Some((name, value)) = map.iter().find(|(_, value)| equal(value, value) != Some(true)) {
+            let message =
+                format!("MERGE cannot look for {}, which {name} is: use SET behind it", show(value));
+            return Err(Error::run(Error::SEMANTIC, "MergeReadOwnWrites", message));
+        }
+    }
+    Ok(Key(all(merge.identity.as_deref().unwrap_or_default(), row, env)?.into_iter().map(sorted).collect()))
 }
 
 /// The two ends of a relationship without direction, in one order.
@@ -84,34 +123,12 @@ fn sorted(value: Value) -> Value {
     }
 }
 
-impl CreatePattern {
-    /// A row with what was made for another one.
-    fn with_made(&self, row: &Row, made: &Row) -> Row {
-        let mut row = row.clone();
-        let nodes = self.nodes.iter().map(|node| node.slot);
-        let relationships = self.relationships.iter().map(|relationship| relationship.slot);
-        for slot in nodes.chain(relationships) {
-            put(&mut row.values, slot, made.values.get(slot).cloned().unwrap_or(Value::Null));
+/// Gives a row what was created for an earlier one.
+fn copy_created(create: &[Creation], earlier: &Values, row: &mut Values) {
+    for creation in create {
+        match creation {
+            Creation::Path(path) => bind_path(path, row),
+            _ => put(row, creation.slot(), earlier[creation.slot()].clone()),
         }
-        self.paths.iter().for_each(|path| super::rows::bind_path(path, &mut row.values));
-        row
-    }
-}
-
-impl<G: Graph> Session<G> {
-    /// A pattern with null or NaN in it would never be found, and created each time.
-    fn check_merge(&self, create: &CreatePattern, row: &mut Row) -> Result<(), Error> {
-        let nodes = create.nodes.iter().filter_map(|node| node.properties.as_ref());
-        let relationships =
-            create.relationships.iter().filter_map(|relationship| relationship.properties.as_ref());
-        for properties in nodes.chain(relationships) {
-            let Value::Map(map) = evaluate(properties, &mut row.values, &self.run.env())? else { continue };
-            if let Some((name, value)) = map.iter().find(|(_, value)| equal(value, value) != Some(true)) {
-                let value = show(value);
-                let message = format!("MERGE cannot look for {value}, which {name} is: use SET behind it");
-                return Err(Error::run(Error::SEMANTIC, "MergeReadOwnWrites", message));
-            }
-        }
-        Ok(())
     }
 }

@@ -15,7 +15,7 @@ mod detours;
 mod expand;
 mod expand_many;
 mod gather;
-pub(super) mod memory;
+mod memory;
 mod merge;
 mod procedure;
 mod rows;
@@ -25,26 +25,22 @@ mod session;
 mod set;
 mod shortest;
 mod sort;
+mod subquery;
+mod update;
 
-use std::{
-    collections::VecDeque,
-    future::{Future, poll_fn},
-    mem::replace,
-    pin::Pin,
-    task::Poll,
-};
+use std::{collections::VecDeque, future::Future, mem::take, pin::Pin};
 
-#[cfg(feature = "node")]
-pub(crate) use self::memory::map_bytes;
+use self::{apply::Join, seek::Seek};
 pub(crate) use self::{
     gather::run_over,
+    memory::rows_bytes,
     session::{Run, Session},
 };
-use self::{seek::Seek, shortest::Sought};
 use super::{
     error::Error,
     eval::Values,
     graph::Graph,
+    meter::{Holding, Meter},
     plan::{Operator, Plan},
     value::NodeId,
 };
@@ -52,6 +48,9 @@ use crate::hashed::HashSet;
 
 /// Rows that stages pass on at a time, and nodes that the graph is asked about at a time.
 const BATCH: usize = 1024;
+/// Units of work for passing a row on, and for a step of a stage or a call of the graph.
+const ROW_WORK: usize = 8;
+const STEP_WORK: usize = 256;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Row {
@@ -76,9 +75,49 @@ struct Inbox {
     is_complete: bool,
     /// How many rows are worth the next question to the graph.
     worth: usize,
+    /// The rows that were delivered and that the stage may still have, and their memory.
+    delivered: usize,
+    memory: Holding,
 }
 
 impl Inbox {
+    /// Adds rows, when the stage is done with all that it has taken.
+    fn deliver(&mut self, rows: Vec<Row>, meter: &Meter) -> Result<(), Error> {
+        self.release_taken(meter);
+        self.memory.add(memory::rows_bytes(&rows, meter), "A batch of rows", meter)?;
+        self.delivered += rows.len();
+        if self.rows.is_empty() {
+            self.rows = rows.into();
+        } else {
+            self.rows.extend(rows);
+        }
+        if meter.is_under_pressure() {
+            self.worth = 0;
+        }
+        Ok(())
+    }
+
+    fn release_taken(&mut self, meter: &Meter) {
+        self.memory.release_part(self.delivered - self.rows.len(), self.delivered, meter);
+        self.delivered = self.rows.len();
+        if self.rows.is_empty() {
+            self.rows = VecDeque::new();
+        }
+    }
+
+    /// The next row, unless a time slice has passed since the work was `start`. Rows with large values so go in small batches.
+    fn next_in_slice(&mut self, start: u64, meter: &Meter) -> Option<Row> {
+        if meter.is_slice_over(start) { None } else { self.rows.pop_front() }
+    }
+
+    /// Returns rows that were just taken.
+    fn put_back(&mut self, rows: Vec<Row>) {
+        for row in rows.into_iter().rev() {
+            self.rows.push_front(row);
+            self.worth = 0;
+        }
+    }
+
     /// The next rows for a question to the graph. The first one comes soon, for who wants few rows; the next ones wait until
     /// they are worth their way.
     fn take_many(&mut self, max: usize) -> Option<Vec<Row>> {
@@ -116,8 +155,9 @@ enum State {
     Sort(sort::Sorting),
     Aggregate(aggregate::Grouping),
     Distinct(rows::Seen),
-    /// Rows that passed, by origin.
-    Count(std::collections::BTreeMap<usize, u64>),
+    Count(rows::Counting),
+    /// The input of an operator that takes all rows first.
+    Buffering(Vec<Row>),
     Inner(apply::Inner),
     /// Rows that are ready, and where they are all that comes.
     Ready(VecDeque<Row>),
@@ -131,35 +171,20 @@ struct Stage {
     state: State,
     /// Rows that the plan began with.
     origins: usize,
-    /// Bytes that it counts as its own.
-    held: usize,
+    held: Holding,
+    /// Rows for which an inner plan runs at a time, where that adapts to the size of their results.
+    batch: Option<usize>,
     /// Nodes that a hop need not lead to again.
     reached: HashSet<NodeId>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Pipeline {
     stages: Vec<Stage>,
+    /// The rows for the first stage, until it has them.
+    input: Vec<Row>,
     /// What the rows begin with. An aggregation has a row for each, even if nothing reaches it.
     arguments: Vec<Values>,
-}
-
-/// Rows after which others may use the thread: a statement can work for minutes without waiting for anybody.
-const TURN: usize = 4 * BATCH;
-/// What a stage's step counts beside the rows that wait for it.
-const STEP: usize = 64;
-
-/// Waits until whoever runs this comes back to it.
-async fn give_way() {
-    let mut has_waited = false;
-    poll_fn(|context| {
-        if replace(&mut has_waited, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 type Next<'a> = Pin<Box<dyn Future<Output = Result<Option<Vec<Row>>, Error>> + Send + 'a>>;
@@ -172,45 +197,51 @@ impl Pipeline {
             stages.push(Stage { place, origins: arguments.len(), ..Stage::default() });
             place += operator.size();
         }
-        let rows =
-            arguments.iter().enumerate().map(|(origin, values)| Row { origin, values: values.clone() });
         if let Some(first) = stages.first_mut() {
-            first.inbox = Inbox { rows: rows.collect(), is_complete: true, worth: 0 };
+            first.inbox.is_complete = true;
         }
         let needs_arguments = plan.iter().any(|operator| matches!(operator, Operator::Aggregate { .. }));
-        Self { stages, arguments: if needs_arguments { arguments } else { Vec::new() } }
+        let kept = if needs_arguments { arguments.clone() } else { Vec::new() };
+        let input =
+            arguments.into_iter().enumerate().map(|(origin, values)| Row { origin, values }).collect();
+        Self { stages, input, arguments: kept }
     }
 
-    /// Some more rows. `None`: those were all.
+    /// Some more rows. `None`: those were all, and it is closed.
     pub(crate) fn next<'a, G: Graph>(&'a mut self, plan: &'a Plan, session: &'a mut Session<G>) -> Next<'a> {
         Box::pin(async move {
-            let Some(last) = self.stages.len().checked_sub(1) else { return Ok(None) };
+            let input = Some(take(&mut self.input)).filter(|rows| !rows.is_empty());
+            let Some(last) = self.stages.len().checked_sub(1) else { return Ok(input) };
+            if let Some(rows) = input {
+                self.stages[0].inbox.deliver(rows, &session.run.meter)?;
+            }
             let mut at = last;
             loop {
-                session.run.work += STEP + self.stages[at].inbox.rows.len().min(BATCH);
-                if session.run.work >= TURN {
-                    session.run.work = 0;
-                    give_way().await;
-                }
+                session.checkpoint(STEP_WORK).await?;
                 let stage = &mut self.stages[at];
                 let output = stage.advance(&plan[at], &self.arguments, session).await?;
+                let run = &mut session.run;
+                if !stage.has_input() {
+                    stage.inbox.release_taken(&run.meter);
+                }
                 match output {
                     Output::Rows(rows) => {
-                        session.run.count_rows(stage.place, rows.len());
-                        if at == last && !rows.is_empty() {
+                        let Some(first) = rows.first() else { continue };
+                        run.count_rows(stage.place, rows.len());
+                        run.meter.tick(rows.len() * (ROW_WORK + first.values.len()))?;
+                        if at == last {
                             return Ok(Some(rows));
                         }
-                        if at < last && !rows.is_empty() {
-                            at += 1;
-                            self.stages[at].inbox.rows.extend(rows);
-                        }
+                        at += 1;
+                        self.stages[at].inbox.deliver(rows, &run.meter)?;
                     }
                     Output::Hungry => at -= 1,
+                    Output::Finished if at == last => {
+                        self.close(&run.meter);
+                        return Ok(None);
+                    }
                     Output::Finished => {
-                        stage.release(&mut session.run);
-                        if at == last {
-                            return Ok(None);
-                        }
+                        stage.close(&run.meter);
                         at += 1;
                         self.stages[at].inbox.is_complete = true;
                     }
@@ -219,14 +250,9 @@ impl Pipeline {
         })
     }
 
-    /// Gives back what it holds, where its rows are not wanted any more.
-    pub(crate) fn close(&mut self, run: &mut Run) {
-        for stage in &mut self.stages {
-            if let State::Inner(inner) = &mut stage.state {
-                inner.close(run);
-            }
-            stage.release(run);
-        }
+    /// Frees what it holds, where its rows are not wanted any more.
+    pub(crate) fn close(&mut self, meter: &Meter) {
+        take(self).stages.iter_mut().for_each(|stage| stage.close(meter));
     }
 }
 
@@ -238,6 +264,7 @@ impl Stage {
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
         match operator {
+            _ if matches!(self.state, State::Ready(_)) => Ok(self.drain(&session.run)),
             Operator::Match(_) => {
                 Err(Error::run(Error::DATABASE, "", "A pattern was not planned: report this"))
             }
@@ -249,23 +276,31 @@ impl Stage {
                 self.seek_nodes(&seek, access.is_direct(), session).await
             }
             Operator::Gather(gather) => self.gather_rows(gather, session).await,
-            Operator::Batches { plan, rows } => self.batches(plan, rows, session).await,
+            Operator::Batches(batches) => Box::pin(self.batches(batches, session)).await,
             Operator::FindNodes { slot, ids } => self.find_nodes(*slot, ids, session).await,
             Operator::ScanRelationships(expand) => self.scan_relationships(expand, session).await,
             Operator::Expand(expand) => self.expand(expand, session).await,
             Operator::ExpandMany { expand, length } => self.expand_many(expand, *length, session).await,
-            Operator::ShortestPath { expand, length, kind, demands } => {
-                self.shortest_path(&Sought { expand, length: *length, kind: *kind, demands }, session).await
-            }
+            Operator::ShortestPath(sought) => Box::pin(self.shortest_path(sought, session)).await,
             Operator::Endpoints(expand) => self.endpoints(expand, session).await,
             Operator::FindEndpoint { relationship, slot, is_start } => {
                 self.find_endpoint(relationship, *slot, *is_start, session).await
             }
-            Operator::Optional { .. }
-            | Operator::Rollup { .. }
-            | Operator::Call { .. }
-            | Operator::Perform { .. }
-            | Operator::Union(_) => self.apply(operator, session).await,
+            Operator::Optional { plan, slots, order } => {
+                self.apply(plan, Join::Outer(slots), *order, session).await
+            }
+            Operator::Ordered { plan, order } => self.apply(plan, Join::Inner, *order, session).await,
+            Operator::Call { plan, columns, writes: false, order, .. } => {
+                self.apply(plan, Join::Columns(columns), *order, session).await
+            }
+            Operator::Call { plan, columns, writes: true, .. } => {
+                self.call_for_each(plan, columns, session).await
+            }
+            Operator::Perform { plan, list, .. } => self.perform(plan, list.as_ref(), session).await,
+            Operator::Union(parts) => self.union(parts, session).await,
+            Operator::Rollup { plan, kind, slot, .. } => self.rollup(plan, kind, *slot, session).await,
+            Operator::Conditional { condition, plan } => self.conditional(condition, plan, session).await,
+            Operator::Reduce { list, slot, plan } => self.reduce(list, *slot, plan, session).await,
             Operator::Procedure { procedure, arguments, columns, is_void } => {
                 self.call(procedure, arguments, columns, *is_void, session).await
             }
@@ -276,41 +311,88 @@ impl Stage {
             Operator::ChangeSchema { change, is_constraint } => {
                 self.change_schema(change, *is_constraint, session).await
             }
-            _ => self.work(operator, arguments, &mut session.run),
+            _ => self.work(operator, arguments, &session.run),
         }
     }
 
     /// Advances an operator that needs no graph.
-    fn work(&mut self, operator: &Operator, arguments: &[Values], run: &mut Run) -> Result<Output, Error> {
+    fn work(&mut self, operator: &Operator, arguments: &[Values], run: &Run) -> Result<Output, Error> {
         match operator {
+            _ if matches!(self.state, State::Ready(_)) => Ok(self.drain(run)),
             Operator::Sort { keys, limit } => self.sort(keys, limit.as_ref(), run),
-            Operator::Aggregate { keep, keys, aggregates } => {
-                self.aggregate(*keep, keys, aggregates, arguments, run)
+            Operator::Aggregate { keep, keys, aggregates, is_input_ordered, .. } => {
+                let spec =
+                    aggregate::Spec { keep: *keep, keys, aggregates, is_input_ordered: *is_input_ordered };
+                self.aggregate(&spec, arguments, run)
             }
             _ => self.pass(operator, run),
         }
     }
 
-    /// Counts bytes that it keeps. Beyond the statement's limit that is an error, which names the operator.
-    fn hold(&mut self, bytes: usize, operator: &str, run: &mut Run) -> Result<(), Error> {
-        self.held += bytes;
-        run.hold(bytes, operator)
+    /// Whether it still works on rows that it took from its inbox, which charges them.
+    fn has_input(&self) -> bool {
+        matches!(
+            self.state,
+            State::Scan(_)
+                | State::Seek(_)
+                | State::Expand(_)
+                | State::ExpandMany(_)
+                | State::Unwind(_)
+                | State::Inner(_)
+        )
     }
 
-    fn release(&mut self, run: &mut Run) {
-        run.release(std::mem::take(&mut self.held));
-    }
-
-    /// All rows, for an operator that must not see its own work. `None`: not all are there.
-    fn gather(&mut self, operator: &str, run: &mut Run) -> Result<Option<Vec<Row>>, Error> {
-        if let State::New = self.state {
-            self.state = State::Ready(VecDeque::new());
+    /// Ends the work on some input rows.
+    fn reset(&mut self, meter: &Meter) {
+        if let State::Inner(mut inner) = take(&mut self.state) {
+            inner.pipeline.close(meter);
         }
-        let State::Ready(ready) = &mut self.state else { return Ok(None) };
-        let new: usize = self.inbox.rows.iter().map(memory::row_weight).sum();
-        ready.extend(self.inbox.rows.drain(..));
-        let rows = self.inbox.is_complete.then(|| std::mem::take(ready));
-        self.hold(new, operator, run)?;
-        Ok(rows.map(Vec::from))
+        self.held.release(meter);
     }
+
+    fn close(&mut self, meter: &Meter) {
+        self.reset(meter);
+        self.inbox.rows.clear();
+        self.inbox.release_taken(meter);
+    }
+
+    /// All input rows, for an operator that must not see its own writes. `None`: more may come.
+    fn all_input(&mut self, operator: &str, meter: &Meter) -> Result<Option<Vec<Row>>, Error> {
+        let mut rows = if let State::Buffering(rows) = take(&mut self.state) { rows } else { Vec::new() };
+        for row in self.inbox.rows.drain(..) {
+            row.retain(&mut self.held, operator, meter)?;
+            rows.push(row);
+        }
+        if self.inbox.is_complete {
+            return Ok(Some(rows));
+        }
+        self.state = State::Buffering(rows);
+        Ok(None)
+    }
+
+    /// Begins to pass on the whole output of an operator.
+    fn done(&mut self, rows: Vec<Row>, run: &Run) -> Output {
+        self.state = State::Ready(rows.into());
+        self.drain(run)
+    }
+
+    fn drain(&mut self, run: &Run) -> Output {
+        match &mut self.state {
+            State::Ready(ready) if !ready.is_empty() => {
+                let count = ready.len().min(run.batch);
+                self.held.release_part(count, ready.len(), &run.meter);
+                let rows = ready.drain(..count).collect();
+                if ready.len() < ready.capacity() / 4 {
+                    ready.shrink_to_fit();
+                }
+                Output::Rows(rows)
+            }
+            _ => Output::Finished,
+        }
+    }
+}
+
+/// The values of some rows, for an inner plan to begin with.
+fn arguments(rows: &[Row]) -> Vec<Values> {
+    rows.iter().map(|row| row.values.clone()).collect()
 }

@@ -1,15 +1,16 @@
 //! Operators that work on rows alone.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     super::{
         error::Error,
-        eval::{Same, Values, all, evaluate, kind_name, put, truncate, truth},
+        eval::{Environment, Items, Same, Values, all, evaluate, kind_name, put, truncate, truth},
         plan::{Expr, Operator, PatternPath, Segment, Slot},
         value::{Path, Value},
     },
-    BATCH, Output, Row, Run, Stage, State, memory,
+    Output, Row, Run, Stage, State,
+    scan::with,
 };
 use crate::hashed::HashSet;
 
@@ -17,8 +18,16 @@ use crate::hashed::HashSet;
 #[derive(Debug)]
 pub(super) struct Unwinding {
     row: Row,
-    items: Arc<Vec<Value>>,
-    next: usize,
+    items: Items,
+}
+
+/// The state of SKIP or LIMIT.
+#[derive(Debug)]
+pub(super) struct Counting {
+    /// Evaluated once: it may be random.
+    count: u64,
+    /// Rows so far, by origin.
+    seen: Vec<u64>,
 }
 
 /// Rows that were there already.
@@ -26,131 +35,130 @@ pub(super) struct Unwinding {
 pub(super) struct Seen(HashSet<(usize, Vec<Same>)>);
 
 impl Stage {
-    pub(super) fn pass(&mut self, operator: &Operator, run: &mut Run) -> Result<Output, Error> {
-        if let Operator::Unwind { list, slot } = operator {
-            return self.unwind(list, *slot, run);
-        }
-        if let Operator::Limit { count, exhausts } = operator {
-            return self.limit(count, *exhausts, run);
-        }
-        let Some(mut rows) = self.inbox.take(BATCH) else { return Ok(self.inbox.wait()) };
-        if let Operator::Distinct(slots) = operator {
-            return self.distinct(slots, rows, run).map(Output::Rows);
-        }
-        warm(&rows);
-        let env = run.env();
+    pub(super) fn pass(&mut self, operator: &Operator, run: &Run) -> Result<Output, Error> {
         match operator {
-            Operator::Filter(conditions) => {
-                let mut kept = Vec::with_capacity(rows.len());
-                'rows: for mut row in rows {
-                    for condition in conditions {
-                        if truth(condition, &mut row.values, &env)? != Some(true) {
-                            continue 'rows;
-                        }
+            Operator::Unwind { list, slot } => self.unwind(list, *slot, run),
+            Operator::Limit { count, exhausts } => {
+                let Counting { count, seen } = self.counting(count, "LIMIT", run)?;
+                if !exhausts && seen.iter().all(|seen| seen >= count) {
+                    return Ok(Output::Finished);
+                }
+                Ok(self.count_rows(run, |seen, count| seen <= count))
+            }
+            _ if self.inbox.rows.is_empty() => Ok(self.inbox.wait()),
+            Operator::Skip(count) => {
+                self.counting(count, "SKIP", run)?;
+                Ok(self.count_rows(run, |seen, count| seen > count))
+            }
+            Operator::Distinct(slots) => self.distinct(slots, run),
+            _ => {
+                let (env, start) = (run.env(), run.meter.work());
+                let (waiting, _) = self.inbox.rows.as_slices();
+                let count = waiting.len().min(run.batch);
+                warm(&waiting[..count]);
+                let mut rows = Vec::with_capacity(count);
+                for mut row in (0..count).map_while(|_| self.inbox.next_in_slice(start, env.meter)) {
+                    if transform(operator, &mut row.values, &env)? {
+                        rows.push(row);
                     }
-                    kept.push(row);
                 }
-                rows = kept;
+                Ok(Output::Rows(rows))
             }
-            Operator::Extend(values) => {
-                for row in &mut rows {
-                    // All are worth what they are before any is put.
-                    let new = values.iter().map(|(_, value)| evaluate(value, &mut row.values, &env));
-                    let new = new.collect::<Result<Vec<_>, _>>()?;
-                    for ((slot, _), value) in values.iter().zip(new) {
-                        put(&mut row.values, *slot, value);
-                    }
-                }
-            }
-            Operator::Project { keep, items } => {
-                for row in &mut rows {
-                    let new = all(items, &mut row.values, &env)?;
-                    row.values.resize(*keep, Value::Null);
-                    row.values.extend(new);
-                }
-            }
-            Operator::BindPath(path) => rows.iter_mut().for_each(|row| bind_path(path, &mut row.values)),
-            Operator::Skip(count) => rows = self.skip(count, rows, run)?,
-            _ => {}
         }
-        Ok(Output::Rows(rows))
     }
 
-    fn distinct(&mut self, slots: &[Slot], mut rows: Vec<Row>, run: &mut Run) -> Result<Vec<Row>, Error> {
+    fn distinct(&mut self, slots: &[Slot], run: &Run) -> Result<Output, Error> {
         if let State::New = self.state {
             self.state = State::Distinct(Seen::default());
         }
-        let State::Distinct(seen) = &mut self.state else { return Ok(rows) };
-        rows.retain(|row| {
-            let key = slots.iter().map(|slot| row.values.get(*slot).cloned().unwrap_or(Value::Null));
-            seen.0.insert((row.origin, key.map(Same).collect()))
-        });
-        self.hold(weight(&rows), "DISTINCT", run)?;
-        Ok(rows)
-    }
-
-    fn skip(&mut self, count: &Expr, mut rows: Vec<Row>, run: &Run) -> Result<Vec<Row>, Error> {
-        let count = row_count(count, "SKIP", run)?;
-        if let State::New = self.state {
-            self.state = State::Count(BTreeMap::new());
+        let State::Distinct(Seen(seen)) = &mut self.state else { return Ok(Output::Finished) };
+        let mut rows = Vec::new();
+        for row in self.inbox.take(run.batch).unwrap_or_default() {
+            let key = || slots.iter().map(|slot| row.values.get(*slot).unwrap_or(&Value::Null));
+            run.meter.tick(key().map(|value| run.meter.cost(value)).sum())?;
+            if seen.insert((row.origin, key().cloned().map(Same).collect())) {
+                self.held.retain(key(), 3 * size_of::<(usize, Vec<Same>)>(), "DISTINCT", &run.meter)?;
+                rows.push(row);
+            }
         }
-        let State::Count(skipped) = &mut self.state else { return Ok(rows) };
-        rows.retain(|row| {
-            let skipped = skipped.entry(row.origin).or_default();
-            *skipped += 1;
-            *skipped > count
-        });
-        Ok(rows)
-    }
-
-    fn limit(&mut self, count: &Expr, exhausts: bool, run: &Run) -> Result<Output, Error> {
-        let max = row_count(count, "LIMIT", run)?;
-        if let State::New = self.state {
-            self.state = State::Count(BTreeMap::new());
-        }
-        let State::Count(passed) = &mut self.state else { return Ok(Output::Finished) };
-        let is_full = max == 0 || passed.values().filter(|passed| **passed >= max).count() == self.origins;
-        if is_full && !exhausts {
-            return Ok(Output::Finished);
-        }
-        let Some(mut rows) = self.inbox.take(BATCH) else { return Ok(self.inbox.wait()) };
-        rows.retain(|row| {
-            let passed = passed.entry(row.origin).or_default();
-            *passed += 1;
-            *passed <= max
-        });
         Ok(Output::Rows(rows))
     }
 
+    fn counting(&mut self, count: &Expr, clause: &str, run: &Run) -> Result<&Counting, Error> {
+        if let State::New = self.state {
+            self.state =
+                State::Count(Counting { count: row_count(count, clause, run)?, seen: vec![0; self.origins] });
+        }
+        let State::Count(counting) = &self.state else { unreachable!("SKIP and LIMIT have no other state") };
+        Ok(counting)
+    }
+
+    /// Passes the rows whose number, counted from 1 for each origin, stands in some relation to the count.
+    fn count_rows(&mut self, run: &Run, passes: fn(u64, u64) -> bool) -> Output {
+        let (State::Count(counting), Some(mut rows)) = (&mut self.state, self.inbox.take(run.batch)) else {
+            return self.inbox.wait();
+        };
+        rows.retain(|row| {
+            counting.seen[row.origin] += 1;
+            passes(counting.seen[row.origin], counting.count)
+        });
+        Output::Rows(rows)
+    }
+
     fn unwind(&mut self, list: &Expr, slot: Slot, run: &Run) -> Result<Output, Error> {
-        let mut rows = Vec::new();
-        while rows.len() < BATCH {
-            if let State::Unwind(unwinding) = &mut self.state {
-                let end = unwinding.items.len().min(unwinding.next + BATCH - rows.len());
-                for item in &unwinding.items[unwinding.next..end] {
-                    let mut row = unwinding.row.clone();
-                    put(&mut row.values, slot, item.clone());
-                    rows.push(row);
+        let (mut rows, start) = (Vec::new(), run.meter.work());
+        while rows.len() < run.batch {
+            if let State::Unwind(Unwinding { row, items }) = &mut self.state {
+                rows.extend(
+                    items.by_ref().take(run.batch - rows.len()).map(|item| with(row, [(slot, item)])),
+                );
+                if items.left() == 0 {
+                    self.state = State::New;
                 }
-                unwinding.next = end;
-                if end < unwinding.items.len() {
-                    continue;
+                continue;
+            }
+            let Some(mut row) = self.inbox.next_in_slice(start, &run.meter) else { break };
+            match Items::try_of(list, &mut row.values, &run.env())? {
+                Ok(items) => self.state = State::Unwind(Unwinding { row, items }),
+                Err(Value::Null) => {}
+                // One value is a list of one.
+                Err(value) => rows.push(with(&row, [(slot, value)])),
+            }
+        }
+        Ok(if rows.is_empty() && self.inbox.rows.is_empty() { self.inbox.wait() } else { Output::Rows(rows) })
+    }
+}
+
+/// Applies an operator that looks at one row at a time. Returns whether the row stays.
+#[inline]
+fn transform(operator: &Operator, row: &mut Values, env: &Environment<'_>) -> Result<bool, Error> {
+    match operator {
+        Operator::Filter(conditions) => {
+            for condition in conditions {
+                if truth(condition, row, env)? != Some(true) {
+                    return Ok(false);
                 }
             }
-            let Some(mut row) = self.inbox.take(1).and_then(|mut rows| rows.pop()) else {
-                self.state = State::New;
-                break;
-            };
-            let items = match evaluate(list, &mut row.values, &run.env())? {
-                Value::List(items) => items,
-                Value::Null => Arc::default(),
-                // One value is a list of one.
-                value => Arc::new(vec![value]),
-            };
-            self.state = State::Unwind(Unwinding { row, items, next: 0 });
         }
-        if rows.is_empty() { Ok(self.inbox.wait()) } else { Ok(Output::Rows(rows)) }
+        // No value reads a slot that an earlier one fills.
+        Operator::Extend(values) => {
+            for (slot, value) in values {
+                let value = evaluate(value, row, env)?;
+                put(row, *slot, value);
+            }
+        }
+        Operator::Project { keep, items, .. } => {
+            let new = all(items, row, env)?;
+            row.resize(*keep, Value::Null);
+            row.extend(new);
+        }
+        Operator::BindPath(path) => {
+            bind_path(path, row);
+            env.meter.tick(env.meter.cost(&row[path.slot]))?;
+        }
+        _ => {}
     }
+    Ok(true)
 }
 
 /// How many rows SKIP or LIMIT means.
@@ -198,11 +206,6 @@ fn build_path(path: &PatternPath, row: &Values) -> Option<Path> {
         }
     }
     Some(built)
-}
-
-/// Bytes of many rows.
-pub(super) fn weight(rows: &[Row]) -> usize {
-    rows.iter().map(memory::row_weight).sum()
 }
 
 /// Brings the properties of each row's last node into the processor's cache. In a loop that does nothing else it fetches many at

@@ -7,12 +7,16 @@ use super::{
         error::Error,
         eval::{Environment, Values, evaluate, kind_name, put},
         graph::{Direction, Graph, NodeFilter, Page},
+        meter::{node_bytes, relationship_bytes},
         plan::{Expand, Expr, Slot},
         value::{Node, Relationship, Value},
     },
-    BATCH, Inbox, Output, Row, Session, Stage, State,
+    Inbox, Output, ROW_WORK, Row, Session, Stage, State,
     expand::Matcher,
+    memory::estimate,
 };
+
+const NAME: &str = "A scan";
 
 /// Rows that are joined with the nodes of a page, one after the other.
 #[derive(Debug, Default)]
@@ -34,9 +38,9 @@ impl Scan {
     }
 
     /// The next batch of pairs, of a row and an item.
-    fn pairs(&mut self, items: usize) -> Vec<(usize, usize)> {
+    fn pairs(&mut self, items: usize, batch: usize) -> Vec<(usize, usize)> {
         let mut pairs = Vec::new();
-        while self.item < items && pairs.len() < BATCH {
+        while self.item < items && pairs.len() < batch {
             pairs.push((self.row, self.item));
             self.row += 1;
             if self.row == self.rows.len() {
@@ -61,12 +65,12 @@ impl Stage {
         equal: &[(Arc<str>, Expr)],
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(scan) = begin(&mut self.state, &mut self.inbox) else { return Ok(self.inbox.wait()) };
+        let Some(scan) = begin(&mut self.state, &mut self.inbox, session.run.batch) else {
+            return Ok(self.inbox.wait());
+        };
         if scan.item >= scan.nodes.len() {
-            if scan.is_last {
-                self.state = State::New;
-                return Ok(Output::Rows(Vec::new()));
-            }
+            (scan.relationships, scan.nodes) = (Vec::new(), Vec::new());
+            self.held.release(&session.run.meter);
             let filter = node_filter(labels, equal, &mut scan.rows[0].values, &session.run.env())?;
             let page = match &filter {
                 Some(filter) => session.graph.scan_nodes(filter, scan.resume.as_deref()).await?,
@@ -75,12 +79,18 @@ impl Stage {
             scan.turn(&page);
             scan.nodes = page.items;
             session.run.count_hits(self.place, scan.nodes.len() + 1);
+            scan.nodes.retain(|node| !session.run.overlay.deleted_nodes.contains(&node.id));
+            self.held.add(estimate(&scan.nodes, |node| node_bytes(node)), NAME, &session.run.meter)?;
         }
-        let pairs = scan.pairs(scan.nodes.len());
+        let pairs = scan.pairs(scan.nodes.len(), session.run.batch);
         let rows = pairs
             .into_iter()
             .map(|(row, item)| with(&scan.rows[row], [(slot, Value::Node(Arc::clone(&scan.nodes[item])))]));
-        Ok(Output::Rows(rows.collect()))
+        let rows = rows.collect();
+        if scan.is_last && scan.item >= scan.nodes.len() {
+            self.reset(&session.run.meter);
+        }
+        Ok(Output::Rows(rows))
     }
 
     pub(super) async fn scan_relationships<G: Graph>(
@@ -88,18 +98,26 @@ impl Stage {
         expand: &Expand,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(scan) = begin(&mut self.state, &mut self.inbox) else { return Ok(self.inbox.wait()) };
+        let Some(scan) = begin(&mut self.state, &mut self.inbox, session.run.batch) else {
+            return Ok(self.inbox.wait());
+        };
         if scan.item >= scan.relationships.len() {
-            if scan.is_last {
-                self.state = State::New;
-                return Ok(Output::Rows(Vec::new()));
-            }
+            (scan.relationships, scan.nodes) = (Vec::new(), Vec::new());
+            self.held.release(&session.run.meter);
             let page = session.graph.scan_relationships(&expand.kinds, scan.resume.as_deref()).await?;
             scan.turn(&page);
             let ids: Vec<_> = page.items.iter().flat_map(|found| [found.start, found.end]).collect();
             let nodes = session.graph.nodes(&ids).await?;
             session.run.count_hits(self.place, page.items.len() + ids.len() + 1);
-            (scan.relationships, scan.nodes) = (Vec::new(), Vec::new());
+            let ends = estimate(&nodes, |node| {
+                node.as_ref().map_or(0, |node| node_bytes(node) / Arc::strong_count(node))
+            });
+            self.held.add(
+                ends + estimate(&page.items, |found| relationship_bytes(found)),
+                NAME,
+                &session.run.meter,
+            )?;
+            session.run.meter.tick(ids.len() * ROW_WORK)?;
             for (relationship, ends) in page.items.into_iter().zip(nodes.chunks(2)) {
                 // One whose end was deleted is about to go, too.
                 if let [Some(start), Some(end)] = ends {
@@ -110,7 +128,7 @@ impl Stage {
         }
         let mut found = Vec::new();
         let matcher = Matcher::new(expand);
-        for (place, item) in scan.pairs(scan.relationships.len()) {
+        for (place, item) in scan.pairs(scan.relationships.len(), session.run.batch) {
             let relationship = &scan.relationships[item];
             let row = &mut scan.rows[place];
             if !matcher.accepts(relationship, &mut row.values, &session.run.env())? {
@@ -132,14 +150,17 @@ impl Stage {
                 )
             }));
         }
+        if scan.is_last && scan.item >= scan.relationships.len() {
+            self.reset(&session.run.meter);
+        }
         Ok(Output::Rows(found))
     }
 }
 
 /// Goes on with a scan, or begins one for the next rows.
-fn begin<'s>(state: &'s mut State, inbox: &mut Inbox) -> Option<&'s mut Scan> {
+fn begin<'s>(state: &'s mut State, inbox: &mut Inbox, batch: usize) -> Option<&'s mut Scan> {
     if let State::New = state {
-        *state = State::Scan(Scan::new(inbox.take_many(BATCH)?));
+        *state = State::Scan(Scan::new(inbox.take_many(batch)?));
     }
     if let State::Scan(scan) = state { Some(scan) } else { None }
 }
@@ -165,10 +186,12 @@ pub(super) fn node_filter(
 ) -> Result<Option<NodeFilter>, Error> {
     let mut filter = NodeFilter { labels: labels.to_vec(), equal: Vec::with_capacity(equal.len()) };
     for (name, value) in equal {
-        match evaluate(value, row, env)? {
-            Value::Null => return Ok(None),
-            value => filter.equal.push((Arc::clone(name), value)),
+        let value = evaluate(value, row, env)?;
+        env.meter.tick(env.meter.cost(&value))?;
+        if value == Value::Null {
+            return Ok(None);
         }
+        filter.equal.push((Arc::clone(name), value));
     }
     Ok(Some(filter))
 }

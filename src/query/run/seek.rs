@@ -1,28 +1,32 @@
 //! Finds nodes by values that differ from row to row.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
 use super::{
     super::{
         error::Error,
-        eval::{Environment, Key, evaluate},
+        eval::{Environment, Items, Key},
         graph::{Graph, NodeFilter},
+        meter::{Holding, Meter, VALUE_BYTES, node_bytes},
         plan::{Expr, Slot},
         value::{Node, NodeId, Value},
     },
-    BATCH, Output, Row, Session, Stage, State,
+    BATCH, Output, ROW_WORK, Row, Run, STEP_WORK, Session, Stage, State,
     expand::matches_node,
-    memory,
+    memory::estimate,
     scan::{node_filter, with},
 };
 
 const NAME: &str = "A look-up by values";
 
-/// Rows that one look through all nodes is for.
-const SCAN_BATCH: usize = 16 * BATCH;
+/// Batches of rows that one scan of all nodes is for.
+const SCAN_BATCHES: usize = 16;
+
+/// Pairs of a row and a key after which further rows wait: each row may bring a long list of keys.
+const REQUESTS_MAX: usize = 64 * BATCH;
 
 /// Values that the graph is asked for one by one where no index is known to help: it may still find them faster than somebody
 /// who looks through all nodes.
@@ -36,122 +40,147 @@ pub(super) struct Seek<'a> {
     pub(super) one_of: Option<&'a (Arc<str>, Expr)>,
 }
 
-/// The rows that want nodes with the same values.
-type Wanted = BTreeMap<Key, (NodeFilter, Vec<usize>)>;
+/// The distinct keys that some rows want.
+struct Requests<K> {
+    /// The number of each key, and the last row that wanted it.
+    keys: BTreeMap<K, (usize, Option<usize>)>,
+    /// A row and a key's number, in the order of the output.
+    pairs: VecDeque<(usize, usize)>,
+}
+
+impl<K: Ord> Requests<K> {
+    fn new() -> Self {
+        Self { keys: BTreeMap::new(), pairs: VecDeque::new() }
+    }
+
+    /// Returns whether no row has wanted this key before.
+    fn add(&mut self, row: usize, key: K, held: &mut Holding, meter: &Meter) -> Result<bool, Error> {
+        meter.tick(4 * ROW_WORK)?;
+        let count = self.keys.len();
+        let (number, last) = self.keys.entry(key).or_insert((count, None));
+        if last.replace(row) != Some(row) {
+            let entry = if *number == count { 4 * size_of::<(K, usize, Option<usize>)>() } else { 0 };
+            held.add(entry + 2 * size_of::<(usize, usize)>(), NAME, meter)?;
+            self.pairs.push_back((row, *number));
+        }
+        Ok(*number == count)
+    }
+}
 
 /// Nodes that were found, and the rows that want them: their pairs may be many more than both.
 #[derive(Debug)]
 pub(super) struct Joining {
     rows: Vec<Row>,
-    /// The rows that want the same, and the nodes that they have not got yet.
-    matches: VecDeque<(Vec<usize>, VecDeque<Arc<Node>>)>,
-}
-
-impl Joining {
-    fn next(&mut self, slot: Slot) -> Vec<Row> {
-        let mut found = Vec::new();
-        while let Some((places, nodes)) = self.matches.front_mut().filter(|_| found.len() < BATCH) {
-            match nodes.pop_front() {
-                Some(node) => {
-                    let joined =
-                        |place: &usize| with(&self.rows[*place], [(slot, Value::Node(Arc::clone(&node)))]);
-                    found.extend(places.iter().map(joined));
-                }
-                None => drop(self.matches.pop_front()),
-            }
-        }
-        found
-    }
+    pairs: VecDeque<(usize, usize)>,
+    /// By the number of their key.
+    nodes: Vec<Vec<Arc<Node>>>,
+    /// The next node for the first pair.
+    next: usize,
 }
 
 impl Seek<'_> {
-    /// What one row seeks.
-    fn filters(&self, row: &mut Row, env: &Environment<'_>) -> Result<Vec<NodeFilter>, Error> {
-        let Some(filter) = node_filter(self.labels, self.equal, &mut row.values, env)? else {
-            return Ok(Vec::new());
-        };
-        let Some((name, list)) = self.one_of else { return Ok(vec![filter]) };
-        let Value::List(items) = evaluate(list, &mut row.values, env)? else { return Ok(Vec::new()) };
-        let items = items.iter().filter(|item| **item != Value::Null);
-        let with_item = |item: &Value| {
-            let mut filter = filter.clone();
-            filter.equal.push((Arc::clone(name), item.clone()));
-            filter
-        };
-        Ok(items.map(with_item).collect())
+    /// Visits what one row seeks.
+    fn each_filter(
+        &self,
+        row: &mut Row,
+        env: &Environment<'_>,
+        mut visit: impl FnMut(NodeFilter) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let Some(filter) = node_filter(self.labels, self.equal, &mut row.values, env)? else { return Ok(()) };
+        let Some((name, list)) = self.one_of else { return visit(filter) };
+        for item in Items::of(list, &mut row.values, env)?.into_iter().flatten() {
+            env.meter.tick(env.meter.cost(&item))?;
+            if item != Value::Null {
+                let mut filter = filter.clone();
+                filter.equal.push((Arc::clone(name), item));
+                visit(filter)?;
+            }
+        }
+        Ok(())
     }
 
     /// The values of a node that rows seek it by.
     fn key(&self, node: &Node) -> Option<Key> {
         let names = self.equal.iter().chain(self.one_of).map(|(name, _)| name);
-        names
-            .map(|name| node.properties.get(name).cloned())
-            .collect::<Option<Vec<_>>>()
-            .map(|key| Key(key.into()))
+        names.map(|name| node.properties.get(name).cloned()).collect::<Option<_>>().map(Key)
     }
 }
 
 impl Stage {
-    /// Asks an index for all values at once, or else looks through all nodes once.
+    /// Asks an index for all values at once, or else scans all nodes once. Keeps the order of its rows.
     pub(super) async fn seek_nodes<G: Graph>(
         &mut self,
         seek: &Seek<'_>,
         by_index: bool,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        if let State::Seek(joining) = &mut self.state {
-            let found = joining.next(seek.slot);
-            if joining.matches.is_empty() {
-                self.state = State::New;
-                self.release(&mut session.run);
+        if let State::New = self.state {
+            let max = session.run.batch * if by_index { 1 } else { SCAN_BATCHES };
+            let Some(mut rows) = self.inbox.take_many(max) else { return Ok(self.inbox.wait()) };
+            let (mut requests, mut filters, mut place) = (Requests::new(), Vec::new(), 0);
+            while place < rows.len() && requests.pairs.len() < REQUESTS_MAX {
+                let env = session.run.env();
+                seek.each_filter(&mut rows[place], &env, |filter| {
+                    let values = || filter.equal.iter().map(|(_, value)| value);
+                    if requests.add(place, Key(values().cloned().collect()), &mut self.held, env.meter)? {
+                        let overhead = (2 + filter.labels.len() + 2 * filter.equal.capacity()) * VALUE_BYTES;
+                        self.held.retain(values(), overhead, NAME, env.meter)?;
+                        filters.push(filter);
+                    }
+                    Ok(())
+                })?;
+                place += 1;
             }
-            return Ok(Output::Rows(found));
+            self.inbox.put_back(rows.split_off(place));
+            let nodes = if by_index || filters.len() <= QUESTIONS_MAX {
+                self.look_up(&filters, session).await?
+            } else {
+                self.look_through(seek, &requests, &filters, session).await?
+            };
+            self.state = State::Seek(Joining { rows, pairs: requests.pairs, nodes, next: 0 });
         }
-        let max = if by_index { BATCH } else { SCAN_BATCH };
-        let Some(mut rows) = self.inbox.take_many(max) else { return Ok(self.inbox.wait()) };
-        let mut wanted = Wanted::new();
-        for (place, row) in rows.iter_mut().enumerate() {
-            for filter in seek.filters(row, &session.run.env())? {
-                let key = Key(filter.equal.iter().map(|(_, value)| value.clone()).collect());
-                let (_, places) = wanted.entry(key).or_insert_with(|| (filter, Vec::new()));
-                if places.last() != Some(&place) {
-                    places.push(place);
-                }
-            }
-        }
-        let (keys, (filters, places)): (Vec<_>, (Vec<_>, Vec<_>)) = wanted.into_iter().unzip();
-        let nodes = if by_index || filters.len() <= QUESTIONS_MAX {
-            let nodes = session.graph.find_nodes(&filters).await?;
-            session.run.count_hits(self.place, nodes.len() + nodes.iter().map(Vec::len).sum::<usize>());
-            self.hold(nodes.iter().flatten().map(memory::node_weight).sum(), NAME, &mut session.run)?;
-            nodes
-        } else {
-            self.look_through(seek, &keys, &filters, session).await?
-        };
-        let matches = places.into_iter().zip(nodes.into_iter().map(VecDeque::from)).collect();
-        self.state = State::Seek(Joining { rows, matches });
-        Ok(Output::Rows(Vec::new()))
+        Ok(self.join_found(seek.slot, &session.run))
     }
 
-    /// The nodes for each filter, by one scan. Their keys are sorted.
+    /// The nodes for each filter, from an index.
+    async fn look_up<G: Graph>(
+        &mut self,
+        filters: &[NodeFilter],
+        session: &mut Session<G>,
+    ) -> Result<Vec<Vec<Arc<Node>>>, Error> {
+        let mut found = Vec::with_capacity(filters.len());
+        for filters in filters.chunks(BATCH) {
+            session.checkpoint(filters.len() * STEP_WORK).await?;
+            for nodes in session.graph.find_nodes(filters).await? {
+                session.run.count_hits(self.place, 1 + nodes.len());
+                self.held.add(estimate(&nodes, |node| node_bytes(node)), NAME, &session.run.meter)?;
+                found.push(nodes);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The nodes for each filter, by one scan.
     async fn look_through<G: Graph>(
         &mut self,
         seek: &Seek<'_>,
-        keys: &[Key],
+        requests: &Requests<Key>,
         filters: &[NodeFilter],
         session: &mut Session<G>,
     ) -> Result<Vec<Vec<Arc<Node>>>, Error> {
         let filter = NodeFilter { labels: seek.labels.to_vec(), equal: Vec::new() };
-        let (mut found, mut resume) = (vec![Vec::new(); keys.len()], None);
+        let (mut found, mut resume) = (vec![Vec::new(); filters.len()], None);
         loop {
             let page = session.graph.scan_nodes(&filter, resume.as_deref()).await?;
             session.run.count_hits(self.place, page.items.len() + 1);
+            session.checkpoint(STEP_WORK + page.items.len() * ROW_WORK).await?;
             for node in page.items {
-                let place = seek.key(&node).and_then(|key| keys.binary_search(&key).ok());
+                let number =
+                    seek.key(&node).and_then(|key| requests.keys.get(&key)).map(|(number, _)| *number);
                 // Sorting takes NaN for itself, but it equals nothing.
-                if let Some(place) = place.filter(|place| matches_node(&node, &filters[*place])) {
-                    self.hold(memory::node_weight(&node), NAME, &mut session.run)?;
-                    found[place].push(node);
+                if let Some(number) = number.filter(|number| matches_node(&node, &filters[*number])) {
+                    self.held.add(node_bytes(&node), NAME, &session.run.meter)?;
+                    found[number].push(node);
                 }
             }
             resume = page.resume;
@@ -161,31 +190,67 @@ impl Stage {
         }
     }
 
+    /// Finds nodes by element id.
     pub(super) async fn find_nodes<G: Graph>(
         &mut self,
         slot: Slot,
-        ids: &Expr,
+        texts: &Expr,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.inbox.take_many(BATCH) else { return Ok(self.inbox.wait()) };
-        let mut wanted: BTreeSet<(usize, NodeId)> = BTreeSet::new();
-        for (place, row) in rows.iter_mut().enumerate() {
-            let texts = match evaluate(ids, &mut row.values, &session.run.env())? {
-                Value::List(items) => Vec::clone(&items),
-                value => vec![value],
+        if let State::New = self.state {
+            let Some(mut rows) = self.inbox.take_many(session.run.batch) else {
+                return Ok(self.inbox.wait());
             };
-            for text in texts {
-                let Value::String(text) = text else { continue };
-                let id = (session.run.context.parse_element_id)(&text);
-                wanted.extend(id.map(|id| (place, NodeId(id))));
+            let (mut requests, mut ids, mut place) = (Requests::new(), Vec::new(), 0);
+            while place < rows.len() && requests.pairs.len() < REQUESTS_MAX {
+                let env = session.run.env();
+                for text in Items::of(texts, &mut rows[place].values, &env)?.into_iter().flatten() {
+                    env.meter.tick(ROW_WORK + env.meter.cost(&text))?;
+                    let Value::String(text) = text else { continue };
+                    // Another spelling of an id is another text.
+                    let id = (env.context.parse_element_id)(&text)
+                        .filter(|id| (env.context.element_id)(id) == *text);
+                    if let Some(id) = id.map(NodeId).filter(|id| !env.overlay.deleted_nodes.contains(id))
+                        && requests.add(place, id, &mut self.held, env.meter)?
+                    {
+                        ids.push(id);
+                    }
+                }
+                place += 1;
+            }
+            self.inbox.put_back(rows.split_off(place));
+            let mut nodes = Vec::with_capacity(ids.len());
+            for ids in ids.chunks(BATCH) {
+                session.checkpoint(ids.len() * STEP_WORK).await?;
+                session.run.count_hits(self.place, ids.len());
+                for node in session.graph.nodes(ids).await? {
+                    self.held.add(node.as_deref().map_or(0, node_bytes), NAME, &session.run.meter)?;
+                    nodes.push(Vec::from_iter(node));
+                }
+            }
+            self.state = State::Seek(Joining { rows, pairs: requests.pairs, nodes, next: 0 });
+        }
+        Ok(self.join_found(slot, &session.run))
+    }
+
+    fn join_found(&mut self, slot: Slot, run: &Run) -> Output {
+        let State::Seek(Joining { rows, pairs, nodes, next }) = &mut self.state else {
+            return Output::Finished;
+        };
+        let mut found = Vec::new();
+        while let Some(&(row, key)) = pairs.front().filter(|_| found.len() < run.batch) {
+            found.extend(
+                nodes[key].get(*next).map(|node| with(&rows[row], [(slot, Value::Node(Arc::clone(node)))])),
+            );
+            *next += 1;
+            if *next >= nodes[key].len() {
+                pairs.pop_front();
+                *next = 0;
             }
         }
-        let ids: Vec<_> = wanted.iter().map(|(_, id)| *id).collect();
-        let nodes = session.graph.nodes(&ids).await?;
-        session.run.count_hits(self.place, ids.len());
-        let found = wanted.iter().zip(nodes).filter_map(|((place, _), node)| Some((place, node?)));
-        Ok(Output::Rows(
-            found.map(|(place, node)| with(&rows[*place], [(slot, Value::Node(node))])).collect(),
-        ))
+        if pairs.is_empty() {
+            self.reset(&run.meter);
+        }
+        Output::Rows(found)
     }
 }

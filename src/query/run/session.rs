@@ -1,16 +1,23 @@
 //! What all stages of a statement share.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeSet, future::poll_fn, mem::replace, task::Poll};
 
-use super::super::{
-    context::Context,
-    error::Error,
-    eval::{Environment, Gone, Memo},
-    graph::{Graph, Schema},
-    pool::{Pool, Share},
-    summary::Counters,
-    value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
+use super::{
+    super::{
+        context::Context,
+        error::Error,
+        eval::{Environment, Memo, Overlay},
+        graph::{Graph, Schema},
+        meter::{Holding, Meter},
+        summary::Counters,
+        value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
+    },
+    BATCH, STEP_WORK,
+    delete::PendingDeletes,
 };
+
+/// Values in one batch of rows: wide rows go in smaller batches.
+const BATCH_VALUES: usize = 64 * BATCH;
 
 /// A graph, and a statement's run over it.
 #[derive(Debug)]
@@ -24,67 +31,48 @@ pub(crate) struct Run {
     pub(crate) context: Context,
     pub(crate) parameters: Map,
     pub(crate) schema: Schema,
-    /// Rows since others were let go first.
-    pub(crate) work: usize,
     pub(crate) counters: Counters,
-    pub(crate) gone: Gone,
-    pub(crate) changes: Changes,
+    pub(crate) overlay: Overlay,
+    pub(super) overlay_memory: Holding,
+    pub(super) pending: PendingDeletes,
+    pub(crate) meter: Meter,
+    /// Rows that stages pass on at a time.
+    pub(super) batch: usize,
+    /// The meter's work when the statement last yielded.
+    yielded: u64,
     memo: Memo,
-    memory: Share,
     /// Rows and questions to the graph, for each operator of the plan's description.
     pub(crate) profile: Vec<(u64, u64)>,
 }
 
-/// Entities as the statement has left them. Rows that were read before have older ones.
-#[derive(Debug, Default)]
-pub(crate) struct Changes {
-    pub(crate) nodes: BTreeMap<NodeId, Arc<Node>>,
-    pub(crate) relationships: BTreeMap<RelationshipId, Arc<Relationship>>,
-}
-
 impl Run {
-    pub(crate) fn new(
-        context: Context,
-        parameters: Map,
-        schema: Schema,
-        operators: usize,
-        pool: Pool,
-    ) -> Self {
-        Self {
-            memory: Share::new(pool, "a statement", context.memory_bytes_max),
+    /// A run over rows of at most `width` values.
+    pub(crate) fn new(context: Context, parameters: Map, width: usize, meter: Meter) -> Result<Self, Error> {
+        parameters.values().try_for_each(|value| meter.adopt_parameter(value))?;
+        Ok(Self {
             context,
             parameters,
-            schema,
-            work: 0,
+            schema: Schema::default(),
             counters: Counters::default(),
-            gone: Gone::default(),
-            changes: Changes::default(),
+            overlay: Overlay::default(),
+            overlay_memory: Holding::default(),
+            pending: PendingDeletes::default(),
+            meter,
+            batch: (BATCH_VALUES / width.max(1)).clamp(1, BATCH),
+            yielded: 0,
             memo: Memo::default(),
-            profile: vec![(0, 0); operators],
-        }
+            profile: Vec::new(),
+        })
     }
 
     pub(crate) fn env(&self) -> Environment<'_> {
         Environment {
             context: &self.context,
             parameters: &self.parameters,
-            gone: &self.gone,
+            overlay: &self.overlay,
+            meter: &self.meter,
             memo: &self.memo,
         }
-    }
-
-    pub(super) fn hold(&mut self, bytes: usize, operator: &str) -> Result<(), Error> {
-        self.memory.hold(bytes).map_err(|more| {
-            Error::run(
-                Error::MEMORY,
-                "",
-                format!("{operator} needs {more}: read less at a time, or filter earlier"),
-            )
-        })
-    }
-
-    pub(super) fn release(&mut self, bytes: usize) {
-        self.memory.release(bytes);
     }
 
     pub(super) fn count_rows(&mut self, operator: usize, rows: usize) {
@@ -102,81 +90,65 @@ impl Run {
 }
 
 impl<G: Graph> Session<G> {
-    /// Tells the graph which nodes and relationships have changed, once for each.
-    pub(super) async fn flush(&mut self, changed: &Changed) -> Result<(), Error> {
-        for id in &changed.nodes {
-            if let Some(node) = self.run.changes.nodes.get(id) {
-                self.graph.set_node(Node::clone(node)).await?;
-            }
+    /// Counts work, and yields to the runtime after each time slice: a statement can run for minutes without waiting.
+    pub(super) async fn checkpoint(&mut self, units: usize) -> Result<(), Error> {
+        self.run.meter.tick(units)?;
+        let mut is_due = self.run.meter.is_slice_over(self.run.yielded);
+        if is_due {
+            self.run.yielded = self.run.meter.work();
         }
-        for id in &changed.relationships {
-            if let Some(relationship) = self.run.changes.relationships.get(id) {
-                self.graph.set_relationship(Relationship::clone(relationship)).await?;
+        poll_fn(|context| {
+            if !replace(&mut is_due, false) {
+                return Poll::Ready(Ok(()));
             }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Writes changed entities to the graph.
+    pub(super) async fn flush(&mut self, changed: EntityIds) -> Result<(), Error> {
+        for id in changed.nodes {
+            self.checkpoint(STEP_WORK).await?;
+            let node = Node::clone(&self.run.overlay.nodes[&id]);
+            self.graph.set_node(node).await?;
+        }
+        for id in changed.relationships {
+            self.checkpoint(STEP_WORK).await?;
+            let relationship = Relationship::clone(&self.run.overlay.relationships[&id]);
+            self.graph.set_relationship(relationship).await?;
         }
         Ok(())
     }
 }
 
-/// What the graph has not been told yet.
+/// A set of nodes and relationships.
 #[derive(Debug, Default)]
-pub(super) struct Changed {
-    pub(super) nodes: std::collections::BTreeSet<NodeId>,
-    pub(super) relationships: std::collections::BTreeSet<RelationshipId>,
+pub(super) struct EntityIds {
+    pub(super) nodes: BTreeSet<NodeId>,
+    pub(super) relationships: BTreeSet<RelationshipId>,
 }
 
-impl Changes {
-    /// Brings all entities in a row up to date.
-    pub(super) fn refresh(&self, values: &mut [Value]) {
-        if !self.nodes.is_empty() || !self.relationships.is_empty() {
-            values.iter_mut().for_each(|value| self.refresh_value(value));
-        }
+impl EntityIds {
+    /// Bytes of an id in such a set and in the overlay.
+    pub(super) const ID_BYTES: usize = 4 * size_of::<NodeId>();
+
+    pub(super) fn len(&self) -> usize {
+        self.nodes.len() + self.relationships.len()
     }
 
-    fn refresh_value(&self, value: &mut Value) {
+    /// Adds a node, a relationship, or the parts of a path. Returns false for other values.
+    pub(super) fn add(&mut self, value: &Value) -> bool {
         match value {
-            Value::Node(node) => self.refresh_node(node),
-            Value::Relationship(relationship) => self.refresh_relationship(relationship),
-            Value::List(items) if items.iter().any(|item| self.concerns(item)) => {
-                Arc::make_mut(items).iter_mut().for_each(|item| self.refresh_value(item));
-            }
-            Value::Map(map) if map.values().any(|item| self.concerns(item)) => {
-                Arc::make_mut(map).values_mut().for_each(|item| self.refresh_value(item));
-            }
-            Value::Path(path) if self.concerns(&Value::Path(Arc::clone(path))) => {
-                let path = Arc::make_mut(path);
-                path.nodes.iter_mut().for_each(|node| self.refresh_node(node));
-                path.relationships
-                    .iter_mut()
-                    .for_each(|relationship| self.refresh_relationship(relationship));
-            }
-            _ => {}
-        }
-    }
-
-    fn refresh_node(&self, node: &mut Arc<Node>) {
-        if let Some(newer) = self.nodes.get(&node.id) {
-            *node = Arc::clone(newer);
-        }
-    }
-
-    fn refresh_relationship(&self, relationship: &mut Arc<Relationship>) {
-        if let Some(newer) = self.relationships.get(&relationship.id) {
-            *relationship = Arc::clone(newer);
-        }
-    }
-
-    fn concerns(&self, value: &Value) -> bool {
-        match value {
-            Value::Node(node) => self.nodes.contains_key(&node.id),
-            Value::Relationship(relationship) => self.relationships.contains_key(&relationship.id),
-            Value::List(items) => items.iter().any(|item| self.concerns(item)),
-            Value::Map(map) => map.values().any(|item| self.concerns(item)),
+            Value::Node(node) => _ = self.nodes.insert(node.id),
+            Value::Relationship(relationship) => _ = self.relationships.insert(relationship.id),
             Value::Path(path) => {
-                path.nodes.iter().any(|node| self.nodes.contains_key(&node.id))
-                    || path.relationships.iter().any(|found| self.relationships.contains_key(&found.id))
+                self.nodes.extend(path.nodes.iter().map(|node| node.id));
+                self.relationships.extend(path.relationships.iter().map(|relationship| relationship.id));
             }
-            _ => false,
+            _ => return false,
         }
+        true
     }
 }

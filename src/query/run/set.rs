@@ -6,13 +6,17 @@ use super::{
     super::{
         error::Error,
         eval::{Values, evaluate, kind_name},
+        excerpt::excerpt,
         graph::Graph,
-        plan::SetItem,
-        value::{Map, Node, Relationship, Value},
+        meter::{BYTES_PER_UNIT, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
+        plan::{Assignment, SetItem},
+        value::{Map, Node, Value},
     },
-    Output, Run, Session, Stage,
-    session::Changed,
+    Output, ROW_WORK, Run, Session, Stage,
+    session::EntityIds,
 };
+
+const NAME: &str = "SET";
 
 impl Stage {
     pub(super) async fn set<G: Graph>(
@@ -20,154 +24,167 @@ impl Stage {
         items: &[SetItem],
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.gather("SET", &mut session.run)? else { return Ok(self.inbox.wait()) };
-        let mut changed = Changed::default();
+        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let mut changed = EntityIds::default();
         for row in &mut rows {
-            // Another row may have changed the same node.
-            session.run.changes.refresh(&mut row.values);
+            session.checkpoint(ROW_WORK).await?;
             session.run.set(items, &mut row.values, &mut changed)?;
         }
-        session.flush(&changed).await?;
-        rows.iter_mut().for_each(|row| session.run.changes.refresh(&mut row.values));
-        self.done(rows)
+        session.flush(changed).await?;
+        Ok(self.done(rows, &session.run))
     }
 }
 
 impl Run {
-    /// Sets something for a row. The graph is told later.
+    /// Changes the overlay for one row. The `changed` entities are yet to be flushed to the graph.
     pub(super) fn set(
         &mut self,
         items: &[SetItem],
         row: &mut Values,
-        changed: &mut Changed,
+        changed: &mut EntityIds,
     ) -> Result<(), Error> {
         for item in items {
             match item {
-                SetItem::Property { entity, name, value } => {
-                    let entity = evaluate(entity, row, &self.env())?;
-                    let value = evaluate(value, row, &self.env())?;
-                    let name = match evaluate(name, row, &self.env())? {
-                        Value::String(name) => name,
-                        other => {
-                            let message =
-                                format!("The name of a property is a string, not {}", kind_name(&other));
-                            return Err(Error::type_mismatch(message));
+                SetItem::Assignments(assignments) => {
+                    let evaluated = assignments.iter().map(|assignment| self.evaluate(assignment, row));
+                    for (entity, name, value) in evaluated.collect::<Result<Vec<_>, _>>()? {
+                        if self.begin_change(&entity, changed)? {
+                            self.put_property(&entity, name, value)?;
                         }
-                    };
-                    let Some(properties) = self.owned(&entity)? else { continue };
-                    let mut properties = properties.clone();
-                    self.put_property(&mut properties, &name, value)?;
-                    self.replace(&entity, properties, changed);
+                    }
                 }
                 SetItem::Properties { entity, value, replaces } => {
-                    let entity = row.get(*entity).cloned().unwrap_or(Value::Null);
                     let value = evaluate(value, row, &self.env())?;
-                    let Some(before) = self.owned(&entity)? else { continue };
-                    let mut properties = before.clone();
-                    let new = self.given(&value)?;
-                    if *replaces {
-                        properties.retain(|name, _| new.contains_key(name));
-                        self.counters.properties_set += (before.len() - properties.len()) as u64;
+                    let entity = row.get(*entity).unwrap_or(&Value::Null);
+                    if self.begin_change(entity, changed)? {
+                        let mut new = self.given(&value)?;
+                        for name in self.properties_mut(entity).keys().filter(|_| *replaces) {
+                            new.entry(Arc::clone(name)).or_insert(Value::Null);
+                        }
+                        new.into_iter()
+                            .try_for_each(|(name, value)| self.put_property(entity, name, value))?;
                     }
-                    for (name, value) in new {
-                        self.put_property(&mut properties, &name, value)?;
+                }
+                SetItem::Labels { entity, labels, removes } => match row.get(*entity) {
+                    Some(entity @ Value::Node(node)) => {
+                        self.begin_change(entity, changed)?;
+                        self.set_labels(node, labels, *removes)?;
                     }
-                    self.replace(&entity, properties, changed);
-                }
-                SetItem::Labels { entity, labels, removes } => {
-                    self.set_labels(row.get(*entity), labels, *removes, changed)?;
-                }
+                    Some(Value::Null) | None => {}
+                    Some(other) => {
+                        return Err(Error::type_mismatch(format!(
+                            "Nodes have labels, not {}",
+                            kind_name(other)
+                        )));
+                    }
+                },
             }
-            // The next item sees what this one has done.
-            self.changes.refresh(row);
         }
         Ok(())
     }
 
-    /// The properties of what is changed. `None`: there is nothing to change.
-    fn owned<'v>(&self, entity: &'v Value) -> Result<Option<&'v Map>, Error> {
+    fn evaluate(&self, assignment: &Assignment, row: &mut Values) -> Result<(Value, Arc<str>, Value), Error> {
+        let env = self.env();
+        let (entity, value) =
+            (evaluate(&assignment.entity, row, &env)?, evaluate(&assignment.value, row, &env)?);
+        match evaluate(&assignment.name, row, &env)? {
+            Value::String(name) => Ok((entity, name, value)),
+            other => Err(Error::type_mismatch(format!(
+                "The name of a property is a string, not {}",
+                kind_name(&other)
+            ))),
+        }
+    }
+
+    /// Enters an entity into the overlay. Returns false for null, which is left as it is.
+    fn begin_change(&mut self, entity: &Value, changed: &mut EntityIds) -> Result<bool, Error> {
+        self.env().check(entity)?;
+        let mut bytes = 0;
         match entity {
-            Value::Null => Ok(None),
-            Value::Node(_) | Value::Relationship(_) => self.env().properties(entity).map(Some),
+            Value::Null => return Ok(false),
+            Value::Node(node) => {
+                self.overlay.nodes.entry(node.id).or_insert_with(|| {
+                    bytes = EntityIds::ID_BYTES + node_bytes(node);
+                    Arc::clone(node)
+                });
+            }
+            Value::Relationship(relationship) => {
+                self.overlay.relationships.entry(relationship.id).or_insert_with(|| {
+                    bytes = EntityIds::ID_BYTES + relationship_bytes(relationship);
+                    Arc::clone(relationship)
+                });
+            }
             other => {
-                let message =
-                    format!("Only nodes and relationships keep properties, not {}", kind_name(other));
-                Err(Error::type_mismatch(message))
+                return Err(Error::type_mismatch(format!(
+                    "Only nodes and relationships keep properties, not {}",
+                    kind_name(other)
+                )));
             }
         }
+        self.meter.tick(ROW_WORK + bytes / BYTES_PER_UNIT)?;
+        self.overlay_memory.add(bytes, NAME, &self.meter)?;
+        Ok(changed.add(entity))
+    }
+
+    /// The properties of an entity whose change has begun.
+    fn properties_mut(&mut self, entity: &Value) -> &mut Map {
+        let properties = match entity {
+            Value::Node(node) => {
+                self.overlay.nodes.get_mut(&node.id).map(|node| &mut Arc::make_mut(node).properties)
+            }
+            Value::Relationship(read) => {
+                self.overlay.relationships.get_mut(&read.id).map(|found| &mut Arc::make_mut(found).properties)
+            }
+            _ => None,
+        };
+        properties.expect("the entity is in the overlay")
     }
 
     /// All properties that SET gives at once.
     fn given(&self, value: &Value) -> Result<Map, Error> {
         match value {
-            Value::Map(map) => Ok(Map::clone(map)),
-            Value::Node(_) | Value::Relationship(_) => self.env().properties(value).cloned(),
-            other => {
-                let message = format!("Expected a map, a node or a relationship, got {}", kind_name(other));
-                Err(Error::type_mismatch(message))
-            }
+            Value::Map(_) | Value::Node(_) | Value::Relationship(_) => self.env().properties(value).cloned(),
+            other => Err(Error::type_mismatch(format!(
+                "Expected a map, a node or a relationship, got {}",
+                kind_name(other)
+            ))),
         }
     }
 
-    fn put_property(&mut self, properties: &mut Map, name: &Arc<str>, value: Value) -> Result<(), Error> {
+    fn put_property(&mut self, entity: &Value, name: Arc<str>, value: Value) -> Result<(), Error> {
         if value == Value::Null {
-            self.counters.properties_set += u64::from(properties.remove(name).is_some());
-            return Ok(());
+            let is_removed = self.properties_mut(entity).remove(&name).is_some();
+            self.counters.properties_set += u64::from(is_removed);
+            return self.meter.tick(ROW_WORK);
         }
-        check_storable(name, &value)?;
+        check_storable(&name, &value, &self.meter)?;
         self.counters.properties_set += 1;
-        properties.insert(Arc::clone(name), value);
-        Ok(())
-    }
-
-    fn replace(&mut self, entity: &Value, properties: Map, changed: &mut Changed) {
-        match entity {
-            Value::Node(node) => self.change_node(Node { properties, ..Node::clone(node) }, changed),
-            Value::Relationship(relationship) => {
-                let id = relationship.id;
-                let relationship = Relationship { properties, ..Relationship::clone(relationship) };
-                self.changes.relationships.insert(id, Arc::new(relationship));
-                changed.relationships.insert(id);
-            }
-            _ => {}
-        }
-    }
-
-    fn change_node(&mut self, node: Node, changed: &mut Changed) {
-        changed.nodes.insert(node.id);
-        self.changes.nodes.insert(node.id, Arc::new(node));
-    }
-
-    fn set_labels(
-        &mut self,
-        entity: Option<&Value>,
-        labels: &[Arc<str>],
-        removes: bool,
-        changed: &mut Changed,
-    ) -> Result<(), Error> {
-        let node = match entity {
-            Some(Value::Node(node)) => node,
-            Some(Value::Null) | None => return Ok(()),
-            Some(other) => {
-                return Err(Error::type_mismatch(format!("Nodes have labels, not {}", kind_name(other))));
-            }
+        let (entry, bytes) = (2 * VALUE_BYTES + name.len(), self.meter.size(&value).bytes);
+        let growth = match self.properties_mut(entity).insert(name, value) {
+            Some(old) => bytes.saturating_sub(self.meter.size(&old).bytes),
+            None => entry + bytes,
         };
-        self.env().check(&Value::Node(Arc::clone(node)))?;
-        let mut node = Node::clone(node);
+        self.overlay_memory.add(growth, NAME, &self.meter)
+    }
+
+    fn set_labels(&mut self, node: &Node, labels: &[Arc<str>], removes: bool) -> Result<(), Error> {
+        let node = Arc::make_mut(self.overlay.nodes.get_mut(&node.id).expect("the node is in the overlay"));
         for label in labels {
             if removes {
                 self.counters.labels_removed += u64::from(node.labels.remove(label));
-            } else {
-                self.counters.labels_added += u64::from(node.labels.insert(Arc::clone(label)));
+            } else if node.labels.insert(Arc::clone(label)) {
+                self.counters.labels_added += 1;
+                self.overlay_memory.add(2 * size_of_val(label), NAME, &self.meter)?;
             }
         }
-        self.change_node(node, changed);
-        Ok(())
+        self.meter.tick(labels.len() * ROW_WORK)
     }
 }
 
 /// Refuses what cannot be a property.
-pub(super) fn check_storable(name: &str, value: &Value) -> Result<(), Error> {
+pub(super) fn check_storable(name: &str, value: &Value, meter: &Meter) -> Result<(), Error> {
+    // The graph will encode it, too.
+    meter.tick(ROW_WORK + 4 * meter.cost(value))?;
     let is_simple = |value: &Value| {
         !matches!(
             value,
@@ -186,7 +203,8 @@ pub(super) fn check_storable(name: &str, value: &Value) -> Result<(), Error> {
     let Some(culprit) = culprit else { return Ok(()) };
     let place = if matches!(value, Value::List(_)) { " in a list" } else { "" };
     let message = format!(
-        "Property {name} cannot keep {}{place}: keep simple values, or lists of them",
+        "Property {} cannot keep {}{place}: keep simple values, or lists of them",
+        excerpt(name),
         kind_name(culprit)
     );
     Err(Error::run(Error::TYPE, "InvalidPropertyType", message))

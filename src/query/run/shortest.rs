@@ -8,17 +8,16 @@ use std::sync::Arc;
 use super::{
     super::{
         error::Error,
-        eval::{Environment, truth},
+        eval::{Environment, Values, put},
         graph::{Direction, Expansion, Graph, Hop, NodeFilter},
-        plan::{Demands, Expand},
-        syntax::ast::{Length, Shortest},
+        plan::{Expand, Operator, ShortestPath},
+        syntax::ast::Shortest,
         value::{Node, NodeId, Relationship, Value},
     },
-    BATCH, Output, Row, Run, Session, Stage,
+    BATCH, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Session, Stage,
     expand::Matcher,
     expand_many::put_way,
-    give_way, memory,
-    rows::bind_path,
+    memory::hops_bytes,
 };
 use crate::hashed::HashMap;
 
@@ -28,18 +27,10 @@ const SEARCHES: usize = 128;
 /// Nodes of a step's first question.
 const FIRST_NODES: usize = 2;
 /// What a search keeps for a step.
-const STEP_BYTES: usize = 128;
+const STEP_BYTES: usize = 256;
 
 /// A relationship, and the node behind it.
 pub(super) type Step = (Arc<Relationship>, Arc<Node>);
-
-#[derive(Clone, Copy)]
-pub(super) struct Sought<'a> {
-    pub(super) expand: &'a Expand,
-    pub(super) length: Length,
-    pub(super) kind: Shortest,
-    pub(super) demands: &'a Demands,
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
@@ -74,13 +65,15 @@ struct Reached {
 impl Stage {
     pub(super) async fn shortest_path<G: Graph>(
         &mut self,
-        sought: &Sought<'_>,
+        sought: &ShortestPath,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Sought { expand, length, kind, demands } = *sought;
-        // Any of the shortest may be the one that meets the demands.
-        let kind = if demands.conditions.is_empty() { kind } else { Shortest::All };
-        let Some(rows) = self.inbox.take_many(SEARCHES) else { return Ok(self.inbox.wait()) };
+        let ShortestPath { expand, length, .. } = sought;
+        // Any of the shortest may be the one that passes the filter.
+        let kind = if sought.path_filter.is_empty() { sought.kind } else { Shortest::All };
+        let Some(rows) = self.inbox.take_many(SEARCHES.min(session.run.batch)) else {
+            return Ok(self.inbox.wait());
+        };
         let mut searches = Vec::new();
         for row in rows {
             if let (Some(Value::Node(from)), Some(Value::Node(to))) =
@@ -94,24 +87,19 @@ impl Stage {
         let mut steps = 0;
         while length.max.is_none_or(|max| steps < max) && searches.iter().any(Search::is_open) {
             steps += 1;
-            self.search_on(&mut searches, expand, session).await?;
+            self.search_on(&mut searches, sought, session).await?;
         }
         let mut found = Vec::new();
         for search in searches.iter().filter(|search| !search.met.is_empty()) {
             let before = found.len();
-            for (tried, (start, steps)) in search.paths().enumerate() {
-                if self.offer(sought, &search.row, start, steps, &mut found, &mut session.run)? {
-                    break;
-                }
-                if tried % BATCH == BATCH - 1 {
-                    give_way().await;
-                }
+            if search.sides.iter().map(|side| side.depth).sum::<u64>() >= length.min {
+                self.offer(sought, &search.row, &mut search.paths(), &mut found, session).await?;
             }
             if found.len() == before {
                 found.append(&mut self.detours(sought, search.row.clone(), session).await?);
             }
         }
-        self.release(&mut session.run);
+        self.held.release(&session.run.meter);
         Ok(Output::Rows(found))
     }
 
@@ -119,9 +107,10 @@ impl Stage {
     async fn search_on<G: Graph>(
         &mut self,
         searches: &mut [Search],
-        expand: &Expand,
+        sought: &ShortestPath,
         session: &mut Session<G>,
     ) -> Result<(), Error> {
+        let expand = &sought.expand;
         let mut open: Vec<_> = searches.iter_mut().filter(|search| search.is_open()).collect();
         let waiting =
             |end: End| open.iter().map(|search| search.sides[end as usize].frontier.len()).sum::<usize>();
@@ -156,17 +145,7 @@ impl Stage {
                 if let [search] = &mut open[..] {
                     search.sides[end as usize].reached.reserve(page.items.len());
                 }
-                let mut kept = 0;
-                for hop in &page.items {
-                    for (near, place) in part[hop.from] {
-                        kept +=
-                            usize::from(open[*place].step(end, *near, hop, expand, &session.run.env())?);
-                    }
-                }
-                self.hold(kept * STEP_BYTES, NAME, &mut session.run)?;
-                if page.items.len() >= BATCH {
-                    give_way().await;
-                }
+                self.follow_page(&mut open, end, part, &page.items, sought, session).await?;
                 resume = page.resume;
                 if resume.is_none() {
                     break;
@@ -176,44 +155,133 @@ impl Stage {
         Ok(())
     }
 
-    /// Adds a row for a path, if it meets the demands. Returns whether no other is wanted.
-    pub(super) fn offer(
+    /// Gives each hop to the searches that wait at its node. `waiting` has them for each node of the request.
+    async fn follow_page<G: Graph>(
         &mut self,
-        sought: &Sought<'_>,
-        row: &Row,
-        start: Arc<Node>,
-        steps: Vec<Step>,
-        found: &mut Vec<Row>,
-        run: &mut Run,
-    ) -> Result<bool, Error> {
-        let mut row = row.clone();
-        put_way(sought.expand, start, steps, &mut row.values);
-        for condition in &sought.demands.conditions {
-            sought.demands.paths.iter().for_each(|path| bind_path(path, &mut row.values));
-            if truth(condition, &mut row.values, &run.env())? != Some(true) {
-                return Ok(false);
+        open: &mut [&mut Search],
+        end: End,
+        waiting: &[&[(NodeId, usize)]],
+        hops: &[Hop],
+        sought: &ShortestPath,
+        session: &mut Session<G>,
+    ) -> Result<(), Error> {
+        let hop_bytes = hops_bytes(hops) / hops.len().max(1);
+        for hops in hops.chunks(session.run.batch.div_ceil(open.len())) {
+            session.checkpoint(STEP_WORK + hops.len() * ROW_WORK).await?;
+            let mut steps = Vec::new();
+            for hop in hops.iter().filter(|_| !sought.step_filter.is_empty()) {
+                for (near, place) in waiting[hop.from] {
+                    let search = &open[*place];
+                    let entered = if end == End::From {
+                        &hop.node
+                    } else {
+                        &search.sides[end as usize].reached[near].node
+                    };
+                    steps.push(step_row(sought, &search.row, &hop.relationship, entered));
+                }
+            }
+            let mut verdicts = self.filter_steps(sought, steps, session).await?.into_iter();
+            let env = session.run.env();
+            for hop in hops {
+                let mut kept = 0;
+                for (near, place) in waiting[hop.from] {
+                    let passes = verdicts.next().unwrap_or(true);
+                    kept += usize::from(passes && open[*place].step(end, *near, hop, &sought.expand, &env)?);
+                }
+                self.held.add(kept * STEP_BYTES + kept.min(1) * hop_bytes, NAME, env.meter)?;
             }
         }
-        self.hold(memory::row_weight(&row), NAME, run)?;
-        found.push(row);
-        Ok(sought.kind == Shortest::One)
+        Ok(())
     }
+
+    /// Which of some [`step_row`]s pass the conditions with subqueries.
+    pub(super) async fn filter_steps<G: Graph>(
+        &self,
+        sought: &ShortestPath,
+        steps: Vec<Values>,
+        session: &mut Session<G>,
+    ) -> Result<Vec<bool>, Error> {
+        let mut verdicts = vec![false; steps.len()];
+        if !steps.is_empty() {
+            let place = self.place + 1 + sought.path_filter.iter().map(Operator::size).sum::<usize>();
+            let mut pipeline = Pipeline::new(&sought.step_filter, place, steps);
+            while let Some(passed) = pipeline.next(&sought.step_filter, session).await? {
+                passed.iter().for_each(|row| verdicts[row.origin] = true);
+            }
+        }
+        Ok(verdicts)
+    }
+
+    /// Adds rows for the paths of one length that pass the filter: for all, or for the first.
+    pub(super) async fn offer<G: Graph>(
+        &mut self,
+        sought: &ShortestPath,
+        row: &Row,
+        paths: &mut (dyn Iterator<Item = (Arc<Node>, Vec<Step>)> + Send),
+        found: &mut Vec<Row>,
+        session: &mut Session<G>,
+    ) -> Result<(), Error> {
+        let mut batch = 1;
+        loop {
+            let (mut candidates, start) = (Vec::new(), session.run.meter.work());
+            while candidates.len() < batch
+                && !session.run.meter.is_slice_over(start)
+                && let Some((first, steps)) = paths.next()
+            {
+                session.run.meter.tick(ROW_WORK * (1 + steps.len()))?;
+                let mut values = row.values.clone();
+                put_way(&sought.expand, first, steps, &mut values);
+                candidates.push(values);
+            }
+            if candidates.is_empty() {
+                return Ok(());
+            }
+            session.checkpoint(STEP_WORK).await?;
+            let mut pipeline = Pipeline::new(&sought.path_filter, self.place + 1, candidates);
+            while let Some(passed) = pipeline.next(&sought.path_filter, session).await? {
+                for path in passed {
+                    path.retain(&mut self.held, NAME, &session.run.meter)?;
+                    found.push(Row { origin: row.origin, ..path });
+                    if sought.kind == Shortest::One {
+                        pipeline.close(&session.run.meter);
+                        return Ok(());
+                    }
+                }
+            }
+            batch = session.run.batch.min(4 * batch);
+        }
+    }
+}
+
+/// A row in which the conditions with subqueries find one step.
+pub(super) fn step_row(
+    sought: &ShortestPath,
+    row: &Row,
+    relationship: &Arc<Relationship>,
+    entered: &Arc<Node>,
+) -> Values {
+    let mut values = row.values.clone();
+    sought.step_nodes.iter().for_each(|slot| put(&mut values, *slot, Value::Node(Arc::clone(entered))));
+    for slot in &sought.step_relationships {
+        put(&mut values, *slot, Value::Relationship(Arc::clone(relationship)));
+    }
+    values
 }
 
 impl Search {
     /// The paths through the nodes where the two sides met.
-    fn paths(&self) -> impl Iterator<Item = (Arc<Node>, Vec<Step>)> {
+    fn paths(&self) -> Box<dyn Iterator<Item = (Arc<Node>, Vec<Step>)> + Send + '_> {
         let [from, to] = &self.sides;
         let halves =
             self.met.iter().flat_map(|middle| from.ways_back(*middle).map(move |back| (middle, back)));
-        halves.flat_map(move |(middle, back)| {
+        Box::new(halves.flat_map(move |(middle, back)| {
             let (mut start, mut there) = (Arc::clone(&from.reached[middle].node), Vec::new());
             for (relationship, node) in back {
                 there.push((relationship, std::mem::replace(&mut start, node)));
             }
             there.reverse();
             to.ways_back(*middle).map(move |on| (Arc::clone(&start), [&there[..], &on].concat()))
-        })
+        }))
     }
 
     fn is_open(&self) -> bool {
@@ -267,16 +335,26 @@ impl Side {
 
     /// The ways from a node to this side's end, one at a time: they may be more than there is room for.
     fn ways_back(&self, from: NodeId) -> impl Iterator<Item = Vec<Step>> {
-        let mut open: Vec<Vec<Step>> = vec![Vec::new()];
+        // Which step back is taken at each node of the next way, like the digits of a counter.
+        let mut next = Some(Vec::<usize>::new());
         std::iter::from_fn(move || {
-            loop {
-                let mut way = open.pop()?;
-                let at = way.last().map_or(from, |(_, node)| node.id);
-                let Reached { back: Some(first), others, .. } = &self.reached[&at] else { return Some(way) };
-                open.extend(others.iter().map(|step| [&way[..], std::slice::from_ref(step)].concat()));
-                way.push(first.clone());
-                open.push(way);
+            let (mut choices, mut way, mut last_open) = (next.take()?, Vec::<Step>::new(), None);
+            while let Reached { back: Some(first), others, .. } =
+                &self.reached[&way.last().map_or(from, |(_, node)| node.id)]
+            {
+                choices.resize(choices.len().max(way.len() + 1), 0);
+                let choice = choices[way.len()];
+                if choice < others.len() {
+                    last_open = Some(way.len());
+                }
+                way.push(choice.checked_sub(1).map_or(first, |other| &others[other]).clone());
             }
+            next = last_open.map(|place| {
+                choices.truncate(place + 1);
+                choices[place] += 1;
+                choices
+            });
+            Some(way)
         })
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::super::{graph::Direction, value::Value};
 
 /// A name, and where it stands.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Name {
     pub(crate) text: Arc<str>,
     pub(crate) at: usize,
@@ -15,6 +15,8 @@ pub(crate) struct Name {
 pub(crate) struct Statement {
     pub(crate) mode: Mode,
     pub(crate) body: Body,
+    /// How deep a walk over the tree recurses.
+    pub(crate) levels: usize,
     /// The names of all parameters in it.
     pub(crate) parameters: BTreeSet<Arc<str>>,
 }
@@ -71,14 +73,14 @@ pub(crate) struct Clause {
     pub(crate) kind: ClauseKind,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ClauseKind {
     Match { is_optional: bool, patterns: Vec<Pattern>, condition: Option<Expression> },
     Unwind { list: Expression, variable: Name },
     With(Projection),
     Return(Projection),
     Create(Vec<Pattern>),
-    Merge { pattern: Pattern, on_create: Vec<SetItem>, on_match: Vec<SetItem> },
+    Merge { pattern: Pattern, on_create: Vec<Vec<SetItem>>, on_match: Vec<Vec<SetItem>> },
     Set(Vec<SetItem>),
     Remove(Vec<RemoveItem>),
     Delete { detaches: bool, entities: Vec<Expression> },
@@ -88,19 +90,19 @@ pub(crate) enum ClauseKind {
 }
 
 /// `IN TRANSACTIONS OF 100 ROWS`
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Batches {
     pub(crate) rows: Option<Box<Expression>>,
 }
 
 /// `CALL (a, b) { .. }` or `CALL (*) { .. }`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Imports {
     All,
     These(Vec<Name>),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ProcedureCall {
     pub(crate) name: Arc<str>,
     /// `None`: without parentheses, so that parameters are the arguments.
@@ -109,14 +111,14 @@ pub(crate) struct ProcedureCall {
     pub(crate) condition: Option<Expression>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Yields {
     Nothing,
     All,
     These(Vec<(Name, Name)>),
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Projection {
     pub(crate) is_distinct: bool,
     /// `*`: all variables there are.
@@ -129,7 +131,7 @@ pub(crate) struct Projection {
     pub(crate) condition: Option<Expression>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ProjectionItem {
     pub(crate) expression: Expression,
     /// The alias, or what was written.
@@ -137,13 +139,13 @@ pub(crate) struct ProjectionItem {
     pub(crate) has_alias: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SortItem {
     pub(crate) expression: Expression,
     pub(crate) is_descending: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SetItem {
     /// `a.b = 1`
     Property { entity: Expression, name: Arc<str>, value: Expression },
@@ -157,7 +159,7 @@ pub(crate) enum SetItem {
     Labels { entity: Name, labels: Vec<Arc<str>> },
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RemoveItem {
     Property { entity: Expression, name: Arc<str> },
     Dynamic { entity: Expression, name: Expression },
@@ -227,7 +229,7 @@ pub(crate) struct Expression {
 }
 
 /// Operators of one rank are one node, however many there are: a tree is only as deep as its parentheses.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ExpressionKind {
     Literal(Value),
     Variable(Arc<str>),
@@ -296,7 +298,7 @@ pub(crate) enum ExpressionKind {
     Subquery(SubqueryKind, Box<Query>),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum MapItem {
     /// `.name`
     Property(Arc<str>),
@@ -336,6 +338,8 @@ pub(crate) enum Comparison {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arithmetic {
     Add,
+    /// `||`: joins two texts or two lists.
+    Concatenate,
     Subtract,
     Multiply,
     Divide,
@@ -344,14 +348,15 @@ pub(crate) enum Arithmetic {
 }
 
 impl Arithmetic {
-    pub(crate) const fn symbol(self) -> char {
+    pub(crate) const fn symbol(self) -> &'static str {
         match self {
-            Self::Add => '+',
-            Self::Subtract => '-',
-            Self::Multiply => '*',
-            Self::Divide => '/',
-            Self::Modulo => '%',
-            Self::Power => '^',
+            Self::Concatenate => "||",
+            Self::Add => "+",
+            Self::Subtract => "-",
+            Self::Multiply => "*",
+            Self::Divide => "/",
+            Self::Modulo => "%",
+            Self::Power => "^",
         }
     }
 }
@@ -362,6 +367,36 @@ pub(crate) enum TextTest {
     EndsWith,
     Contains,
     Matches,
+}
+
+/// Two parts of a statement are equal if they say the same, wherever they stand.
+macro_rules! equal_by {
+    ($type:ty: $($field:ident),+) => {
+        impl PartialEq for $type {
+            fn eq(&self, other: &Self) -> bool {
+                $(self.$field == other.$field)&&+
+            }
+        }
+    };
+}
+
+equal_by!(Name: text);
+equal_by!(Query: parts, keeps_duplicates);
+equal_by!(Clause: kind);
+equal_by!(Pattern: variable, start, steps, shortest);
+equal_by!(NodePattern: variable, labels, properties, condition);
+equal_by!(RelationshipPattern: variable, kinds, direction, length, properties, condition);
+equal_by!(Expression: kind);
+
+impl LabelExpression {
+    /// The number of its terms.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Label(_) | Self::Any => 1,
+            Self::Not(inner) => 1 + inner.size(),
+            Self::And(items) | Self::Or(items) => items.iter().map(Self::size).sum(),
+        }
+    }
 }
 
 impl Expression {

@@ -163,7 +163,7 @@ impl Cursor<'_> {
                 () => return Err(self.unexpected("CREATE or MATCH")),
             };
             self.expect_word("SET")?;
-            items.extend(self.list(Self::set_item)?);
+            items.push(self.list(Self::set_item)?);
         }
         Ok(ClauseKind::Merge { pattern, on_create, on_match })
     }

@@ -3,13 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    super::error::Error,
+    super::{error::Error, stack},
     ast::{Body, Expression, ExpressionKind, Mode, Name, Statement},
     lexer::{Token, tokens},
 };
+use crate::limits::EXPRESSION_NESTING_MAX;
 
-/// Expressions, clauses and subqueries inside one another. Everything that walks over a statement's tree recurses that deep.
-const HEIGHT_MAX: usize = 64;
+/// Rules inside one another: an operand in parentheses takes two.
+const DEPTH_MAX: usize = 2 * EXPRESSION_NESTING_MAX + 2;
 
 /// What clauses inside others count for: reading, planning and running them takes the stack of so many expressions.
 const CLAUSES_HEIGHT: usize = 5;
@@ -27,6 +28,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
         tokens,
         at: 0,
         depth: 0,
+        deepest: 0,
         is_too_deep: false,
         tallest: 0,
         attempts_left,
@@ -40,6 +42,7 @@ pub(super) struct Cursor<'a> {
     tokens: Vec<(Token, usize, usize)>,
     pub(super) at: usize,
     depth: usize,
+    deepest: usize,
     is_too_deep: bool,
     /// Of the expressions so far: what is built around them is taller.
     pub(super) tallest: usize,
@@ -65,7 +68,7 @@ impl Cursor<'_> {
         };
         while self.eat(";") {}
         if *self.peek() == Token::End {
-            Ok(Statement { mode, body, parameters: self.parameters() })
+            Ok(Statement { mode, body, levels: self.deepest + self.tallest, parameters: self.parameters() })
         } else {
             Err(self.unexpected("a clause"))
         }
@@ -187,7 +190,7 @@ impl Cursor<'_> {
     /// Reads something that may be in itself.
     pub(super) fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         // Where one reading is too deep, no other one needs to be tried.
-        self.is_too_deep |= self.depth >= HEIGHT_MAX;
+        self.is_too_deep |= self.depth >= DEPTH_MAX;
         if self.is_too_deep {
             return Err(self.too_deep());
         }
@@ -197,7 +200,8 @@ impl Cursor<'_> {
         }
         self.attempts_left -= 1;
         self.depth += 1;
-        let result = rule(self);
+        self.deepest = self.deepest.max(self.depth);
+        let result = stack::at_depth(self.depth, || rule(self));
         self.depth -= 1;
         result
     }
@@ -228,7 +232,7 @@ impl Cursor<'_> {
         at: usize,
         kind: ExpressionKind,
     ) -> Result<Expression, Error> {
-        if below >= HEIGHT_MAX {
+        if below >= EXPRESSION_NESTING_MAX {
             return Err(self.too_deep());
         }
         let height = below + 1;
@@ -249,8 +253,9 @@ impl Cursor<'_> {
     }
 
     fn too_deep(&self) -> Error {
-        let message =
-            format!("More than {HEIGHT_MAX} expressions are nested here: name some of them in a WITH");
+        let message = format!(
+            "More than {EXPRESSION_NESTING_MAX} expressions are nested here: name some of them in a WITH"
+        );
         Error::syntax("UnexpectedSyntax", self.offset(), message)
     }
 

@@ -159,11 +159,35 @@ impl Cursor<'_> {
     /// What follows the colon: `A:B`, `A&B`, `A|B`, `!A`, `(A|B)&!C`, `%`.
     pub(super) fn label_expression(&mut self) -> Result<LabelExpression, Error> {
         let mut options = vec![self.label_conjunction()?];
-        while !self.bar_ends_labels && self.eat("|") {
+        while self.is("|") && (!self.bar_ends_labels || self.bar_joins_labels()) {
+            self.at += 1;
             self.eat(":");
             options.push(self.label_conjunction()?);
         }
         Ok(if options.len() == 1 { options.remove(0) } else { LabelExpression::Or(options) })
+    }
+
+    /// Whether the next bar belongs to the labels, as the first in `[n IN list WHERE n:A|B | n.name]`: labels follow it, and the
+    /// comprehension's own bar comes later.
+    fn bar_joins_labels(&self) -> bool {
+        let (mut depth, mut is_in_labels) = (0_usize, true);
+        for ahead in 1.. {
+            match self.peek_at(ahead) {
+                Token::Symbol("|") if depth == 0 => return true,
+                Token::End => break,
+                Token::Symbol(")" | "]" | "}") if depth == 0 => break,
+                Token::Symbol(")" | "]" | "}") => depth -= 1,
+                Token::Symbol("(" | "[" | "{") => depth += 1,
+                Token::Word(_) if ["AND", "OR", "XOR"].iter().any(|word| self.is_word_at(ahead, word)) => {
+                    is_in_labels = false
+                }
+                Token::Word(_) | Token::Quoted(_) | Token::Symbol("&" | "!" | "%" | "|") => {}
+                Token::Symbol(":") if ahead == 1 => {}
+                _ if is_in_labels => break,
+                _ => {}
+            }
+        }
+        false
     }
 
     fn label_conjunction(&mut self) -> Result<LabelExpression, Error> {

@@ -25,7 +25,7 @@ impl Cursor<'_> {
             let kind = if self.eat(".") {
                 ExpressionKind::Property(inner.into(), self.name("the name of a property")?.text)
             } else if self.eat("[") {
-                self.index(inner)?
+                self.unbarred(|cursor| cursor.index(inner))?
             } else if self.eat(":") {
                 ExpressionKind::Labels(inner.into(), self.label_expression()?)
             } else {
@@ -94,7 +94,7 @@ impl Cursor<'_> {
         let next = self.peek_at(1);
         if self.is_word("CASE") && !matches!(next, Token::Symbol("." | "," | ")" | "]") | Token::End) {
             self.at += 1;
-            return self.case(at);
+            return self.unbarred(|cursor| cursor.case(at));
         }
         if *next == Token::Symbol("{") {
             return self.braces(at);

@@ -60,7 +60,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
 fn labels(value: &Value, env: &Environment<'_>) -> Result<Value, Error> {
     let Value::Node(node) = value else { return Err(mismatch("labels", "a node", value)) };
     env.check(value)?;
-    Ok(Value::List(Arc::new(node.labels.iter().map(|label| Value::String(Arc::clone(label))).collect())))
+    Ok(Value::List(Arc::new(
+        env.overlay.node(node).labels.iter().map(|label| Value::String(Arc::clone(label))).collect(),
+    )))
 }
 
 fn kind(value: &Value) -> Result<Value, Error> {
@@ -70,7 +72,7 @@ fn kind(value: &Value) -> Result<Value, Error> {
     }
 }
 
-fn properties<'v>(name: &str, value: &'v Value, env: &Environment<'_>) -> Result<&'v Map, Error> {
+fn properties<'v>(name: &str, value: &'v Value, env: &Environment<'v>) -> Result<&'v Map, Error> {
     match value {
         Value::Node(_) | Value::Relationship(_) | Value::Map(_) => env.properties(value),
         other => Err(mismatch(name, "a node, a relationship or a map", other)),

@@ -10,7 +10,7 @@ mod string;
 use std::fmt;
 
 use super::{
-    super::{error::Error, value::Value},
+    super::{error::Error, meter::shallow_bytes, value::Value},
     Environment, text,
 };
 
@@ -57,6 +57,8 @@ pub(crate) struct Function {
     pub(crate) is_volatile: bool,
     /// Whether it wants to see null. Others are null if an argument is.
     takes_null: bool,
+    /// Whether its body accounts for its own work and memory. Others are taken to read and copy their arguments.
+    is_metered: bool,
     body: Body,
 }
 
@@ -69,6 +71,7 @@ impl Function {
             result: Kind::ANY,
             is_volatile: false,
             takes_null: false,
+            is_metered: false,
             body,
         }
     }
@@ -89,11 +92,24 @@ impl Function {
         Self { takes_null: true, ..self }
     }
 
-    pub(crate) fn call(&self, arguments: &[Value], env: &Environment<'_>) -> Result<Value, Error> {
+    const fn metered(self) -> Self {
+        Self { is_metered: true, ..self }
+    }
+
+    pub(crate) fn call(&self, arguments: Vec<Value>, env: &Environment<'_>) -> Result<Value, Error> {
         if !self.takes_null && arguments.contains(&Value::Null) {
             return Ok(Value::Null);
         }
-        (self.body)(arguments, env)
+        if self.is_metered {
+            return (self.body)(&arguments, env);
+        }
+        env.meter.tick(arguments.iter().map(|argument| 4 + env.meter.cost(argument)).sum())?;
+        let copied =
+            arguments.first().filter(|_| self.result.meets(Kind::STRING.or(Kind::LIST).or(Kind::MAP)));
+        let reservation = env.meter.reserve(2 * copied.map_or(0, shallow_bytes), self.name)?;
+        let result = (self.body)(&arguments, env)?;
+        drop((reservation, arguments));
+        env.meter.adopt(result, self.name)
     }
 }
 

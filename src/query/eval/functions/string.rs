@@ -1,10 +1,10 @@
 //! About texts, and what makes them.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use super::{
     super::super::{error::Error, value::Value},
-    super::bounds,
+    super::{ListBuilder, bounds},
     Environment, Function, Kind, mismatch,
 };
 
@@ -29,14 +29,20 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("btrim", (1, 2), |a, _| trim("btrim", a, true, true)).of(Kind::STRING).gives(Kind::STRING),
     Function::new("ltrim", (1, 2), |a, _| trim("ltrim", a, true, false)).of(Kind::STRING).gives(Kind::STRING),
     Function::new("rtrim", (1, 2), |a, _| trim("rtrim", a, false, true)).of(Kind::STRING).gives(Kind::STRING),
-    Function::new("split", (2, 2), |a, _| split(&a[0], &a[1])).of(Kind::STRING).gives(Kind::LIST),
-    Function::new("replace", (3, 3), |a, _| {
+    Function::new("split", (2, 2), |a, env| split(&a[0], &a[1], env))
+        .of(Kind::STRING)
+        .gives(Kind::LIST)
+        .metered(),
+    Function::new("replace", (3, 3), |a, env| {
+        env.meter.tick(env.meter.cost(&a[0]) + env.meter.cost(&a[1]))?;
         let (from, to) = (text("replace", &a[1])?, text("replace", &a[2])?);
         let whole = text("replace", &a[0])?;
         let growth = whole.matches(from).count().saturating_mul(to.len().saturating_sub(from.len()));
-        bounds::check_bytes("replace()", growth.saturating_add(whole.len()))?;
-        Ok(Value::String(whole.replace(from, to).into()))
+        bounds::build_text("replace()", growth.saturating_add(whole.len()), env.meter, || {
+            whole.replace(from, to)
+        })
     })
+    .metered()
     .of(Kind::STRING)
     .gives(Kind::STRING),
     Function::new("substring", (2, 3), |a, _| {
@@ -101,7 +107,9 @@ fn characters(value: &Value) -> Result<Value, Error> {
 fn trim(function: &str, arguments: &[Value], at_start: bool, at_end: bool) -> Result<Value, Error> {
     let mut trimmed = text(function, &arguments[0])?;
     let unwanted = arguments.get(1).map(|unwanted| text(function, unwanted)).transpose()?;
-    let is_unwanted = |c: char| unwanted.map_or(c.is_whitespace(), |unwanted| unwanted.contains(c));
+    let mut characters = BTreeSet::new();
+    characters.extend(unwanted.unwrap_or_default().chars());
+    let is_unwanted = |c: char| if unwanted.is_some() { characters.contains(&c) } else { c.is_whitespace() };
     if at_start {
         trimmed = trimmed.trim_start_matches(is_unwanted);
     }
@@ -111,24 +119,25 @@ fn trim(function: &str, arguments: &[Value], at_start: bool, at_end: bool) -> Re
     Ok(Value::String(trimmed.into()))
 }
 
-fn split(value: &Value, delimiters: &Value) -> Result<Value, Error> {
-    let value = text("split", value)?;
-    let delimiters = match delimiters {
-        Value::List(items) => items.iter().map(|item| text("split", item)).collect::<Result<Vec<_>, _>>()?,
-        other => vec![text("split", other)?],
-    };
-    let mut parts = vec![value];
+fn split(value: &Value, delimiters: &Value, env: &Environment<'_>) -> Result<Value, Error> {
+    text("split", value)?;
+    let delimiters =
+        if let Value::List(items) = delimiters { items } else { std::slice::from_ref(delimiters) };
+    let mut parts = ListBuilder::collect(std::iter::once(value.clone()), "split()", env.meter)?;
     for delimiter in delimiters {
-        parts = parts
-            .into_iter()
-            .flat_map(|part| match delimiter {
-                // Nothing lies between any two characters.
-                "" => part.char_indices().map(|(at, c)| &part[at..at + c.len_utf8()]).collect::<Vec<_>>(),
-                _ => part.split(delimiter).collect(),
-            })
-            .collect();
+        let Value::List(coarse) = &parts else { break };
+        let mut fine = ListBuilder::new(0, "split()", env.meter)?;
+        for part in coarse.iter() {
+            env.meter.tick(env.meter.cost(part) + env.meter.cost(delimiter))?;
+            let (part, delimiter) = (text("split", part)?, text("split", delimiter)?);
+            // An empty delimiter lies between any two characters, not at the ends.
+            for piece in part.split(delimiter).filter(|piece| !(delimiter.is_empty() && piece.is_empty())) {
+                fine.push(env.meter.adopt(Value::String(piece.into()), "split()")?)?;
+            }
+        }
+        parts = fine.finish()?;
     }
-    Ok(Value::List(Arc::new(parts.into_iter().map(|part| Value::String(part.into())).collect())))
+    Ok(parts)
 }
 
 /// Version 4: random, but for six bits.

@@ -3,6 +3,12 @@
 //! The cheapest node comes first: by its element id, by an index, by the rarest label. From there on it goes from
 //! node to node, where possible to one that little fits. What must hold is checked as soon as it can be, and the graph is
 //! told of it where it can help.
+//!
+//! Three things keep the result independent of that order. A non-deterministic condition waits for the whole match. A node's
+//! labels are checked before other conditions on it, which could fail on other nodes. Shortest paths come last, when all that
+//! their conditions read is bound.
+
+mod shortest;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,8 +17,9 @@ use super::{
         graph::{Counted, Direction, Schema},
         syntax::ast::{Comparison, LabelExpression, Quantifier},
     },
-    Access, Demands, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan,
-    Properties, Segment, Slot, StepCondition,
+    Access, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan, Properties,
+    RowOrder, Segment, Slot, StepCondition,
+    row_order::reorders,
 };
 
 /// About how many there are of something.
@@ -20,22 +27,17 @@ type Estimate<'a> = &'a dyn Fn(Counted<'_>) -> Option<u64>;
 
 /// Replaces each pattern by operators that find it.
 pub(crate) fn solve(plan: &mut Plan, schema: &Schema, estimate: Estimate<'_>) {
-    for operator in std::mem::take(plan) {
-        match operator {
-            Operator::Match(pattern) => Solver::new(pattern, schema, estimate, plan).run(),
-            mut other => {
-                match &mut other {
-                    Operator::Optional { plan, .. }
-                    | Operator::Rollup { plan, .. }
-                    | Operator::Call { plan, .. }
-                    | Operator::Batches { plan, .. }
-                    | Operator::Perform { plan, .. } => solve(plan, schema, estimate),
-                    Operator::Union(plans) => plans.iter_mut().for_each(|plan| solve(plan, schema, estimate)),
-                    Operator::Merge(merge) => solve(&mut merge.plan, schema, estimate),
-                    _ => {}
-                }
-                plan.push(other);
-            }
+    for mut operator in std::mem::take(plan) {
+        operator.plans_mut().into_iter().for_each(|plan| solve(plan, schema, estimate));
+        let Operator::Match(pattern) = operator else {
+            plan.push(operator);
+            continue;
+        };
+        let (order, first) = (pattern.order, plan.len());
+        Solver::new(pattern, schema, estimate, plan).run();
+        if let Some(unordered) = plan[first..].iter().position(reorders).filter(|_| order != RowOrder::Any) {
+            let inner = plan.split_off(first + unordered);
+            plan.push(Operator::Ordered { plan: inner, order });
         }
     }
 }
@@ -55,7 +57,8 @@ struct Solver<'a> {
 impl<'a> Solver<'a> {
     fn new(pattern: Pattern, schema: &'a Schema, estimate: Estimate<'a>, plan: &'a mut Plan) -> Self {
         let nodes = pattern.nodes.iter().filter(|node| !node.is_bound).map(|node| node.slot);
-        let edges = pattern.relationships.iter().filter(|edge| !edge.is_bound).map(|edge| edge.slot);
+        // Conditions on a bound relationship wait until its type is checked.
+        let edges = pattern.relationships.iter().map(|edge| edge.slot);
         let routes = pattern.relationships.iter().filter_map(|edge| edge.route);
         let paths = pattern.paths.iter().map(|path| path.slot);
         let missing = nodes.chain(edges).chain(routes).chain(paths).collect();
@@ -66,7 +69,7 @@ impl<'a> Solver<'a> {
         self.sort_conditions();
         for node in 0..self.pattern.nodes.len() {
             if self.pattern.nodes[node].is_bound {
-                self.check_node(node);
+                self.check_bound_node(node);
             }
         }
         self.check();
@@ -80,9 +83,32 @@ impl<'a> Solver<'a> {
             }
             self.check();
         }
+        self.bind_paths();
+        for edge in 0..self.pattern.relationships.len() {
+            if !self.found.contains(&edge) {
+                self.follow(edge);
+                self.bind_paths();
+            }
+        }
+        if !self.pattern.conditions.is_empty() {
+            self.plan.push(Operator::Filter(self.pattern.conditions));
+        }
+        self.plan.extend(self.pattern.subqueries.into_iter().flat_map(|subquery| subquery.plan));
+    }
+
+    /// Binds the paths whose parts are found, and checks the conditions on them.
+    fn bind_paths(&mut self) {
         for path in std::mem::take(&mut self.pattern.paths) {
-            self.missing.remove(&path.slot);
-            self.plan.push(Operator::BindPath(path));
+            if path
+                .segments
+                .iter()
+                .any(|(Segment::Step(slot, _) | Segment::Route(slot))| self.missing.contains(slot))
+            {
+                self.pattern.paths.push(path);
+            } else {
+                self.missing.remove(&path.slot);
+                self.plan.push(Operator::BindPath(path));
+            }
         }
         self.check();
     }
@@ -105,7 +131,7 @@ impl<'a> Solver<'a> {
     }
 
     fn is_ready(&self, expr: &Expr) -> bool {
-        expr.slots().is_disjoint(&self.missing)
+        expr.slots().is_disjoint(&self.missing) && !expr.is_volatile()
     }
 
     /// Checks what can be checked by now.
@@ -124,11 +150,46 @@ impl<'a> Solver<'a> {
         let PatternNode { slot, labels, equal, .. } = &mut self.pattern.nodes[node];
         let slot = *slot;
         let labels = std::mem::take(labels).into_iter().map(LabelExpression::Label).collect::<Vec<_>>();
-        if !labels.is_empty() {
-            self.pattern.conditions.push(Expr::Labels(Expr::Slot(slot).into(), LabelExpression::And(labels)));
-        }
         let equal = std::mem::take(equal);
-        self.pattern.conditions.extend(equal.into_iter().map(|(name, value)| is_equal(slot, name, value)));
+        if !labels.is_empty() {
+            self.pattern
+                .conditions
+                .insert(0, Expr::Labels(Expr::Slot(slot).into(), LabelExpression::And(labels)));
+        }
+        self.check_properties(slot, equal);
+    }
+
+    /// A bound variable may be null, and then matches nothing.
+    fn check_bound_node(&mut self, node: usize) {
+        let conditions = self.pattern.conditions.len();
+        self.check_node(node);
+        let mut edges = self
+            .pattern
+            .relationships
+            .iter()
+            .filter(|edge| edge.left == node || edge.right == node)
+            .peekable();
+        // A plain hop drops such a row by itself.
+        let is_left_by_hops =
+            edges.peek().is_some() && edges.all(|edge| !edge.is_bound && edge.length.is_none());
+        if !is_left_by_hops || self.pattern.conditions.len() > conditions {
+            self.pattern.conditions.insert(0, Expr::IsNode(self.pattern.nodes[node].slot));
+        }
+    }
+
+    /// Equalities become conditions. Those with plain values come right after the labels, and so guard the other conditions.
+    fn check_properties(&mut self, slot: Slot, equal: Properties) {
+        let is_plain = |value: &Expr| match value {
+            Expr::Property(owner, _) => matches!(**owner, Expr::Slot(_) | Expr::Parameter(_)),
+            _ => matches!(value, Expr::Constant(_) | Expr::Parameter(_) | Expr::Slot(_)),
+        };
+        let (plain, others): (Vec<_>, Vec<_>) = equal.into_iter().partition(|(_, value)| is_plain(value));
+        let condition = |(name, value)| Expr::property_equals(slot, name, value);
+        let conditions = &mut self.pattern.conditions;
+        let guards =
+            conditions.iter().take_while(|guard| matches!(guard, Expr::IsNode(_) | Expr::Labels(..))).count();
+        conditions.splice(guards..guards, plain.into_iter().map(condition));
+        conditions.extend(others.into_iter().map(condition));
     }
 
     /// The relationship to follow next: one that starts at a node that is known.
@@ -140,8 +201,8 @@ impl<'a> Solver<'a> {
             let many = usize::from(edge.length.is_some()) * 16;
             match (edge.is_bound, left, right) {
                 (true, ..) => Some((0, place)),
-                (_, true, true) => Some((1 + many, place)),
                 _ if edge.shortest.is_some() => None,
+                (_, true, true) => Some((1 + many, place)),
                 (_, true, false) => Some((2 + many + self.rank(edge.right), place)),
                 (_, false, true) => Some((2 + many + self.rank(edge.left), place)),
                 (_, false, false) => None,
@@ -221,7 +282,7 @@ impl<'a> Solver<'a> {
         self.pattern.conditions.iter().enumerate().find_map(|(place, condition)| {
             let Expr::In(item, list) = condition else { return None };
             let Expr::Property(owner, name) = &**item else { return None };
-            if **owner != Expr::Slot(node.slot) || !self.is_ready(list) || list.is_volatile() {
+            if **owner != Expr::Slot(node.slot) || !self.is_ready(list) {
                 return None;
             }
             let mut indexes = self.schema.indexes.iter().filter(|index| {
@@ -252,7 +313,9 @@ impl<'a> Solver<'a> {
                 Expr::In(item, list) if is_id(item) => list,
                 _ => return None,
             };
-            self.is_ready(ids).then(|| (place, ids.clone()))
+            let list =
+                || if let Expr::In(..) = condition { ids.clone() } else { Expr::List(vec![ids.clone()]) };
+            self.is_ready(ids).then(|| (place, list()))
         })
     }
 
@@ -294,7 +357,8 @@ impl<'a> Solver<'a> {
     /// Where any node will do, relationships tell which have some.
     fn start_with_relationship(&mut self, node: usize) -> bool {
         let edges = self.pattern.relationships.iter().enumerate().filter(|&(place, edge)| {
-            let is_plain = edge.length.is_none() && !edge.is_bound && edge.left != edge.right;
+            let is_plain =
+                edge.length.is_none() && edge.shortest.is_none() && !edge.is_bound && edge.left != edge.right;
             let other = if edge.left == node { edge.right } else { edge.left };
             !self.found.contains(&place)
                 && is_plain
@@ -329,52 +393,29 @@ impl<'a> Solver<'a> {
         let (length, shortest) = (edge.length, edge.shortest);
         let expand = self.expand(place, from, false);
         let operator = match (length, shortest) {
-            (None, _) => Operator::Expand(expand),
+            (None, None) => Operator::Expand(expand),
             (Some(length), None) => Operator::ExpandMany { expand, length },
-            (Some(length), Some(kind)) => {
-                Operator::ShortestPath { demands: self.take_demands(&expand), expand, length, kind }
+            (length, Some(kind)) => {
+                Operator::ShortestPath(Box::new(self.shortest_path(expand, length, kind)))
             }
         };
         self.plan.push(operator);
         self.arrive(place);
     }
 
-    /// The conditions that decide which path is the shortest, and that no single step tells.
-    fn take_demands(&mut self, expand: &Expand) -> Demands {
-        let is_way = |path: &&PatternPath| matches!(path.segments[..], [Segment::Route(slot)] if Some(slot) == expand.route);
-        let paths: Vec<_> = self.pattern.paths.iter().filter(is_way).cloned().collect();
-        let ways: BTreeSet<Slot> = paths.iter().map(|path| path.slot).chain([expand.relationship]).collect();
-        let is_length = |expr: &Expr| {
-            matches!(expr, Expr::Call(function, arguments)
-                if matches!(function.name, "length" | "size") && matches!(arguments[..], [Expr::Slot(_)]))
-        };
-        let is_demand = |condition: &Expr| {
-            let is_enough_to_filter = match condition {
-                Expr::Comparison(left, rest) => match &rest[..] {
-                    [(Comparison::Less | Comparison::LessOrEqual, most)] => {
-                        is_length(left) && self.is_ready(most)
-                    }
-                    [(Comparison::Greater | Comparison::GreaterOrEqual, right)] => {
-                        is_length(right) && self.is_ready(left)
-                    }
-                    _ => false,
-                },
-                Expr::Quantifier { slot, .. } => expand.each.iter().any(|step| step.slot == *slot),
-                _ => false,
-            };
-            let missing = &condition.slots() & &self.missing;
-            !is_enough_to_filter && !missing.is_empty() && missing.is_subset(&ways)
-        };
-        let (conditions, others) = self.pattern.conditions.iter().cloned().partition(is_demand);
-        self.pattern.conditions = others;
-        Demands { paths, conditions }
-    }
-
     /// A relationship as seen from one of its ends.
     fn expand(&mut self, place: usize, from: usize, is_bound: bool) -> Expand {
         let edge = self.pattern.relationships[place].clone();
         let PatternRelationship {
-            slot: relationship, left, right, direction, kinds, properties, route, ..
+            slot: relationship,
+            left,
+            right,
+            direction,
+            kinds,
+            properties,
+            route,
+            length,
+            ..
         } = edge;
         let is_reversed = from != left;
         let to = if is_reversed { left } else { right };
@@ -388,7 +429,7 @@ impl<'a> Solver<'a> {
         };
         let [from, to] = [from, to].map(|node| self.pattern.nodes[node].slot);
         let others = self.others.clone();
-        let each = self.step_conditions(relationship, route);
+        let each = if length.is_some() { self.step_conditions(relationship, route) } else { Vec::new() };
         Expand {
             from,
             relationship,
@@ -402,6 +443,7 @@ impl<'a> Solver<'a> {
             others,
             each,
             route,
+            is_list: length.is_some(),
             is_reversed,
             wanted: None,
         }
@@ -409,14 +451,6 @@ impl<'a> Solver<'a> {
 
     /// What conditions on a path say of its steps. They are checked again for the whole path.
     fn step_conditions(&self, relationships: Slot, route: Option<Slot>) -> Vec<StepCondition> {
-        let paths = self.pattern.paths.iter();
-        let is_on_way = |path: &&PatternPath| {
-            path.segments
-                .iter()
-                .any(|segment| matches!(segment, Segment::Route(slot) if Some(*slot) == route))
-        };
-        let paths: Vec<Expr> = paths.filter(is_on_way).map(|path| Expr::Slot(path.slot)).collect();
-        let is_part = |list: &Expr, name: &str| matches!(list, Expr::Call(function, arguments) if function.name == name && paths.contains(&arguments[0]));
         let conditions = self.pattern.conditions.iter().filter_map(|condition| {
             let Expr::Quantifier { kind, slot, list, condition } = condition else { return None };
             let truth = match kind {
@@ -424,14 +458,27 @@ impl<'a> Solver<'a> {
                 Quantifier::None => false,
                 Quantifier::Any | Quantifier::Single => return None,
             };
-            let is_of_nodes = is_part(list, "nodes");
-            let is_of_way =
-                is_of_nodes || is_part(list, "relationships") || **list == Expr::Slot(relationships);
-            let is_ready = condition.slots().iter().all(|used| used == slot || !self.missing.contains(used));
-            let condition = Expr::clone(condition);
-            (is_of_way && is_ready).then_some(StepCondition { slot: *slot, condition, truth, is_of_nodes })
+            let is_of_nodes = self.lists_nodes(list, relationships, route)?;
+            self.is_ready(condition).then(|| StepCondition {
+                slot: *slot,
+                condition: Expr::clone(condition),
+                truth,
+                is_of_nodes,
+            })
         });
         conditions.collect()
+    }
+
+    /// Whether a list has all nodes of a variable-length relationship, or else all its steps. `None`: neither.
+    fn lists_nodes(&self, list: &Expr, relationships: Slot, route: Option<Slot>) -> Option<bool> {
+        let Expr::Call(function, arguments) = list else {
+            return (*list == Expr::Slot(relationships)).then_some(false);
+        };
+        let route = Segment::Route(route?);
+        let is_argument =
+            |path: &PatternPath| arguments[..] == [Expr::Slot(path.slot)] && path.segments.contains(&route);
+        (matches!(function.name, "nodes" | "relationships") && self.pattern.paths.iter().any(is_argument))
+            .then_some(function.name == "nodes")
     }
 
     /// What a node must be like, as far as it is known by now; the rest becomes conditions. `shared`: it must be the same for
@@ -444,7 +491,7 @@ impl<'a> Solver<'a> {
             !value.is_volatile() && if shared { value.slots().is_empty() } else { self.is_ready(value) }
         };
         let (now, later): (Vec<_>, Vec<_>) = equal.into_iter().partition(|(_, value)| can_help(value));
-        self.pattern.conditions.extend(later.into_iter().map(|(name, value)| is_equal(slot, name, value)));
+        self.check_properties(slot, later);
         (labels, now)
     }
 
@@ -501,8 +548,4 @@ fn node_condition(condition: &Expr) -> Option<(Slot, NodeCondition)> {
         }
         _ => None,
     }
-}
-
-pub(super) fn is_equal(slot: Slot, name: Arc<str>, value: Expr) -> Expr {
-    Expr::Comparison(Expr::Property(Expr::Slot(slot).into(), name).into(), vec![(Comparison::Equal, value)])
 }

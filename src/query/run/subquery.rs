@@ -1,0 +1,122 @@
+//! Subqueries in expressions. These operators fill slots, and keep their rows and the order.
+
+use std::{mem::take, sync::Arc};
+
+use super::{
+    super::{
+        error::Error,
+        eval::{Items, evaluate, put, truth},
+        graph::Graph,
+        plan::{Expr, Plan, Rollup, Slot},
+        value::Value,
+    },
+    Output, Pipeline, Row, Session, Stage, arguments,
+};
+
+impl Stage {
+    pub(super) async fn rollup<G: Graph>(
+        &mut self,
+        plan: &Plan,
+        kind: &Rollup,
+        slot: Slot,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        const NAME: &str = "A subquery";
+        let batch = self.batch.unwrap_or(session.run.batch);
+        let Some(mut rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
+        let mut pipeline = Pipeline::new(plan, self.place + 1, arguments(&rows));
+        let mut counts = vec![0_i64; rows.len()];
+        let mut lists = vec![Vec::new(); rows.len()];
+        while let Some(found) = pipeline.next(plan, session).await? {
+            let env = session.run.env();
+            for mut row in found {
+                counts[row.origin] += 1;
+                if let Rollup::Collect(value) = kind {
+                    self.held.push(
+                        &mut lists[row.origin],
+                        evaluate(value, &mut row.values, &env)?,
+                        NAME,
+                        env.meter,
+                    )?;
+                }
+            }
+            // The lists of fewer rows at a time may fit.
+            if rows.len() > 1 && self.held.bytes() > env.meter.bytes_max() / 4 {
+                pipeline.close(env.meter);
+                self.held.release(env.meter);
+                self.batch = Some(rows.len().div_ceil(8));
+                self.inbox.put_back(rows);
+                return Ok(Output::Rows(Vec::new()));
+            }
+        }
+        self.held.release(&session.run.meter);
+        for ((row, count), list) in rows.iter_mut().zip(counts).zip(lists) {
+            let value = match kind {
+                Rollup::Exists => Value::Boolean(count > 0),
+                Rollup::Count => Value::Integer(count),
+                Rollup::Collect(_) => session.run.meter.adopt(Value::List(Arc::new(list)), NAME)?,
+            };
+            put(&mut row.values, slot, value);
+        }
+        Ok(Output::Rows(rows))
+    }
+
+    pub(super) async fn conditional<G: Graph>(
+        &mut self,
+        condition: &Expr,
+        plan: &Plan,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
+        let mut chosen = Vec::new();
+        for (place, row) in rows.iter_mut().enumerate() {
+            if truth(condition, &mut row.values, &session.run.env())? == Some(true) {
+                chosen.push(place);
+            }
+        }
+        self.fill(plan, &mut rows, &chosen, session).await?;
+        Ok(Output::Rows(rows))
+    }
+
+    /// All rows of a batch take their next item together, and so share their requests to the graph.
+    pub(super) async fn reduce<G: Graph>(
+        &mut self,
+        list: &Expr,
+        slot: Slot,
+        plan: &Plan,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
+        let mut open = Vec::new();
+        for (place, row) in rows.iter_mut().enumerate() {
+            open.extend(Items::of(list, &mut row.values, &session.run.env())?.map(|items| (place, items)));
+        }
+        while !open.is_empty() {
+            open.retain_mut(|(place, items)| {
+                items.next().map(|item| put(&mut rows[*place].values, slot, item)).is_some()
+            });
+            let chosen: Vec<usize> = open.iter().map(|(place, _)| *place).collect();
+            self.fill(plan, &mut rows, &chosen, session).await?;
+        }
+        Ok(Output::Rows(rows))
+    }
+
+    /// Runs a plan that only fills slots, on the rows at some places.
+    async fn fill<G: Graph>(
+        &self,
+        plan: &Plan,
+        rows: &mut [Row],
+        chosen: &[usize],
+        session: &mut Session<G>,
+    ) -> Result<(), Error> {
+        if chosen.is_empty() {
+            return Ok(());
+        }
+        let arguments = chosen.iter().map(|place| take(&mut rows[*place].values)).collect();
+        let mut pipeline = Pipeline::new(plan, self.place + 1, arguments);
+        while let Some(filled) = pipeline.next(plan, session).await? {
+            filled.into_iter().for_each(|row| rows[chosen[row.origin]].values = row.values);
+        }
+        Ok(())
+    }
+}
