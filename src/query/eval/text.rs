@@ -133,7 +133,7 @@ fn write_literal(text: &mut String, value: &Value) {
         Value::Null => text.push_str("null"),
         Value::List(items) => write_entries(text, ['[', ']'], items.iter().map(|item| (None, item))),
         Value::Map(map) => {
-            write_entries(text, ['{', '}'], map.iter().map(|(key, item)| (Some(&**key), item)))
+            write_entries(text, ['{', '}'], map.iter().map(|(key, item)| (Some(&**key), item)));
         }
         other => text.push_str(to_text(other).as_deref().unwrap_or(kind_name(other))),
     }

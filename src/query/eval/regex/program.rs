@@ -73,7 +73,7 @@ impl Program {
             Node::Alternation(nodes) => self.alternation(nodes),
             Node::Repeat(quantifier, node) => match &**node {
                 Node::Class(class) if quantifier.is_greedy => {
-                    self.emit(Instruction::Run(class.clone(), *quantifier))
+                    self.emit(Instruction::Run(class.clone(), *quantifier));
                 }
                 node => self.repeat(*quantifier, |program| program.node(node)),
             },
