@@ -111,7 +111,7 @@ fn endless_statements_are_cancelled() {
         &format!("MATCH (p) WHERE elementId(p) IN {endless} RETURN p"),
         &format!("MATCH (p:P) SET p.n = reduce(n = 0, i IN {endless} | n)"),
         "WITH range(1, 10000) AS l RETURN any(i IN l WHERE any(j IN l WHERE 0.5 IN l))",
-        "WITH range(1, 10000) AS l UNWIND l AS i RETURN i ORDER BY l",
+        "WITH range(1, 10000) AS l UNWIND l AS i RETURN i ORDER BY [l, i]",
         "MATCH (a), (b), (c), (d), (e) WHERE rand() > 1 RETURN a",
         "MATCH (a:P {i: 1})-[*]-(b:None) RETURN b",
         "MATCH p = allShortestPaths((:P {i: 1})-[*]-(:P {i: 2})) WHERE length(p) = 1000 RETURN p",

@@ -1,7 +1,9 @@
 //! What a statement gets from outside, beside the graph and its parameters.
 
 use super::value::{DateTime, Zone};
-use crate::limits::STATEMENT_MEMORY_BYTES_MAX;
+
+/// Room for about half a million small nodes.
+const DEFAULT_MEMORY_BYTES: usize = 512 << 20;
 
 /// Where and when a statement runs. Equal contexts, statements and graphs have equal results.
 #[derive(Clone, Debug)]
@@ -23,12 +25,12 @@ pub struct Context {
 }
 
 impl Default for Context {
-    /// The year 1970, the same random numbers each time, 64 MiB.
+    /// The year 1970, the same random numbers each time, 512 MiB.
     fn default() -> Self {
         Self {
             now: DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) },
             seed: 0,
-            memory_bytes_max: STATEMENT_MEMORY_BYTES_MAX,
+            memory_bytes_max: DEFAULT_MEMORY_BYTES,
             element_id: to_hex,
             parse_element_id: from_hex,
             database: "neo4j".into(),

@@ -73,8 +73,9 @@ fn indexes_are_used() {
         let names: Vec<_> = names.into_iter().map(|name| Value::String(name.into())).collect();
         assert_eq!(found, names, "{text}");
         let plan = summary.plan.unwrap();
-        let is_used =
-            |step: &super::Description| step.operator.ends_with("IndexSeek") && step.arguments().ends_with(index);
+        let is_used = |step: &super::Description| {
+            step.operator.ends_with("IndexSeek") && step.arguments().ends_with(index)
+        };
         assert!(plan.iter().any(is_used), "{text}: {plan:?}");
     }
 }
@@ -207,7 +208,9 @@ fn nesting_is_bounded_everywhere() {
             }
         }
         // Query builders fold conditions in pairs, to the left or to the right.
-        for text in [nested("(", "true", " OR false)", 999), nested("(true AND (false OR ", "true", "))", 499)] {
+        for text in
+            [nested("(", "true", " OR false)", 999), nested("(true AND (false OR ", "true", "))", 499)]
+        {
             assert_eq!(run(&mut MemoryGraph::new(), &text).unwrap().0, [[Value::Boolean(true)]]);
         }
         for text in wide(3_000) {

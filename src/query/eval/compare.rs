@@ -257,7 +257,7 @@ fn hash(value: &Value, state: &mut impl Hasher) {
         Value::Duration(duration) => duration.hash(state),
         // Without the sign of zero, so that what `=` takes for the same has one hash, too.
         Value::Point(point) => {
-            [point.x + 0.0, point.y + 0.0, point.z.unwrap_or(0.0) + 0.0].map(f64::to_bits).hash(state)
+            [point.x + 0.0, point.y + 0.0, point.z.unwrap_or(0.0) + 0.0].map(f64::to_bits).hash(state);
         }
         Value::Node(node) => node.id.hash(state),
         Value::Relationship(relationship) => relationship.id.hash(state),

@@ -21,7 +21,7 @@ use self::ledger::Ledger;
 pub(crate) use self::size::{map_bytes, weight};
 pub(crate) use self::{
     holding::{Holding, Reservation},
-    size::{Size, VALUE_BYTES, node_bytes, relationship_bytes, shallow_bytes},
+    size::{Size, VALUE_BYTES, container_address, node_bytes, relationship_bytes, shallow_bytes},
 };
 use super::{
     error::Error,

@@ -266,6 +266,15 @@ impl Meter {
     }
 }
 
+/// The address of a list or map. Two values with the same are the same.
+pub(crate) fn container_address(value: &Value) -> Option<usize> {
+    match value {
+        Value::List(items) => Some(address(items)),
+        Value::Map(map) => Some(address(map)),
+        _ => None,
+    }
+}
+
 fn text_size(length: usize) -> Size {
     Size::leaf(HEADER_BYTES + length, 1 + length / BYTES_PER_UNIT)
 }

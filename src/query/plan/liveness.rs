@@ -108,7 +108,7 @@ impl Analysis {
     fn set(&mut self, item: &SetItem) {
         match item {
             SetItem::Assignments(all) => {
-                self.evaluate(all.iter().flat_map(|one| [&one.entity, &one.name, &one.value]))
+                self.evaluate(all.iter().flat_map(|one| [&one.entity, &one.name, &one.value]));
             }
             SetItem::Properties { entity, value, .. } => {
                 self.read([*entity]);

@@ -3,12 +3,13 @@
 use super::{
     super::{
         error::Error,
-        eval::{Accumulator, Aggregate, Same, Values, evaluate},
+        eval::{Accumulator, Aggregate, Values, evaluate},
         meter::{Holding, Meter},
         plan::Expr,
         value::Value,
     },
     Output, Row, Run, Stage, State,
+    keys::{Interner, RowKey},
     rows::warm,
     sort::{compare, sort_by},
 };
@@ -24,14 +25,12 @@ pub(super) struct Spec<'a> {
     pub(super) is_input_ordered: bool,
 }
 
-/// A row's origin, and the values that it is grouped by.
-type GroupKey = (usize, Vec<Same>);
-
 #[derive(Debug, Default)]
 pub(super) struct Grouping {
     /// In the order of their first rows.
     groups: Vec<Group>,
-    places: HashMap<GroupKey, usize>,
+    places: HashMap<RowKey, usize>,
+    interner: Interner,
 }
 
 #[derive(Debug)]
@@ -55,16 +54,18 @@ impl Stage {
         let env = run.env();
         if let Some(rows) = self.inbox.take(run.batch) {
             warm(&rows);
-            let mut key = (0, Vec::with_capacity(spec.keys.len()));
+            let (mut key, mut key_values) = (RowKey::default(), Values::new());
             for mut row in rows {
                 key.0 = row.origin;
                 key.1.clear();
+                key_values.clear();
                 for part in spec.keys {
                     let value = evaluate(part, &mut row.values, &env)?;
-                    env.meter.tick(env.meter.cost(&value))?;
-                    key.1.push(Same(value));
+                    key.1.push(grouping.interner.key_part(&value, env.meter)?);
+                    key_values.push(value);
                 }
-                let group = grouping.group(&key, &row.values, spec, &mut self.held, env.meter)?;
+                let group =
+                    grouping.group((&key, &key_values), &row.values, spec, &mut self.held, env.meter)?;
                 for (accumulator, aggregate) in group.accumulators.iter_mut().zip(spec.aggregates) {
                     accumulator.add(aggregate, &mut row.values, &env, &mut self.held)?;
                 }
@@ -76,7 +77,7 @@ impl Stage {
         }
         // Without keys there is a group even for no rows.
         for (origin, values) in arguments.iter().enumerate().filter(|_| spec.keys.is_empty()) {
-            grouping.group(&(origin, Vec::new()), values, spec, &mut self.held, env.meter)?;
+            grouping.group((&(origin, Vec::new()), &[]), values, spec, &mut self.held, env.meter)?;
         }
         let rows = std::mem::take(grouping).finish(spec, &mut self.held, env.meter)?;
         Ok(self.done(rows, run))
@@ -86,7 +87,7 @@ impl Stage {
 impl Grouping {
     fn group(
         &mut self,
-        key: &GroupKey,
+        (key, key_values): (&RowKey, &[Value]),
         values: &Values,
         spec: &Spec<'_>,
         held: &mut Holding,
@@ -101,9 +102,9 @@ impl Grouping {
         };
         row.values.extend(values.iter().take(spec.keep).cloned());
         row.values.resize(spec.keep, Value::Null);
-        row.values.extend(key.1.iter().map(|same| same.0.clone()));
+        row.values.extend_from_slice(key_values);
         row.retain(held, NAME, meter)?;
-        let tables = 2 * size_of::<(GroupKey, usize, Group)>() + size_of_val(&key.1[..]);
+        let tables = 2 * size_of::<(RowKey, usize, Group)>() + size_of_val(&key.1[..]);
         held.add(tables + spec.aggregates.len() * size_of::<Accumulator>(), NAME, meter)?;
         let place = self.groups.len();
         self.places.insert(key.clone(), place);
@@ -112,7 +113,7 @@ impl Grouping {
     }
 
     fn finish(self, spec: &Spec<'_>, held: &mut Holding, meter: &Meter) -> Result<Vec<Row>, Error> {
-        drop(self.places);
+        drop((self.places, self.interner));
         // Collected lists are charged anew as they become values.
         held.release(meter);
         let mut rows = Vec::with_capacity(self.groups.len());

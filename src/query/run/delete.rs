@@ -50,7 +50,7 @@ impl Stage {
                 session.run.meter.tick(ROW_WORK * session.run.meter.cost(&value))?;
                 match &value {
                     Value::Relationship(relationship) => {
-                        session.run.pending.touch([relationship.start, relationship.end])
+                        session.run.pending.touch([relationship.start, relationship.end]);
                     }
                     Value::Null | Value::Node(_) | Value::Path(_) => {}
                     other => {

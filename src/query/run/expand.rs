@@ -200,7 +200,7 @@ impl Stage {
             match row.values.get(expand.relationship) {
                 Some(value) if session.run.overlay.is_deleted(value) => {}
                 Some(Value::Relationship(read)) => {
-                    known.push((place, Arc::clone(session.run.overlay.relationship(read))))
+                    known.push((place, Arc::clone(session.run.overlay.relationship(read))));
                 }
                 Some(Value::Null) | None => {}
                 Some(other) => return Err(no_relationship(other)),

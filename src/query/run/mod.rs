@@ -15,6 +15,7 @@ mod detours;
 mod expand;
 mod expand_many;
 mod gather;
+mod keys;
 mod memory;
 mod merge;
 mod procedure;

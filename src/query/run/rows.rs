@@ -5,11 +5,12 @@ use std::sync::Arc;
 use super::{
     super::{
         error::Error,
-        eval::{Environment, Items, Same, Values, all, evaluate, kind_name, put, truncate, truth},
+        eval::{Environment, Items, Values, all, evaluate, kind_name, put, truncate, truth},
         plan::{Expr, Operator, PatternPath, Segment, Slot},
         value::{Path, Value},
     },
     Output, Row, Run, Stage, State,
+    keys::{Interner, RowKey},
     scan::with,
 };
 use crate::hashed::HashSet;
@@ -32,7 +33,7 @@ pub(super) struct Counting {
 
 /// Rows that were there already.
 #[derive(Debug, Default)]
-pub(super) struct Seen(HashSet<(usize, Vec<Same>)>);
+pub(super) struct Seen(HashSet<RowKey>, Interner);
 
 impl Stage {
     pub(super) fn pass(&mut self, operator: &Operator, run: &Run) -> Result<Output, Error> {
@@ -71,13 +72,16 @@ impl Stage {
         if let State::New = self.state {
             self.state = State::Distinct(Seen::default());
         }
-        let State::Distinct(Seen(seen)) = &mut self.state else { return Ok(Output::Finished) };
+        let State::Distinct(Seen(seen, interner)) = &mut self.state else { return Ok(Output::Finished) };
         let mut rows = Vec::new();
         for row in self.inbox.take(run.batch).unwrap_or_default() {
             let key = || slots.iter().map(|slot| row.values.get(*slot).unwrap_or(&Value::Null));
-            run.meter.tick(key().map(|value| run.meter.cost(value)).sum())?;
-            if seen.insert((row.origin, key().cloned().map(Same).collect())) {
-                self.held.retain(key(), 3 * size_of::<(usize, Vec<Same>)>(), "DISTINCT", &run.meter)?;
+            let mut parts = Vec::with_capacity(slots.len());
+            for value in key() {
+                parts.push(interner.key_part(value, &run.meter)?);
+            }
+            if seen.insert((row.origin, parts)) {
+                self.held.retain(key(), 3 * size_of::<RowKey>(), "DISTINCT", &run.meter)?;
                 rows.push(row);
             }
         }

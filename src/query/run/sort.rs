@@ -6,7 +6,7 @@ use super::{
     super::{
         error::Error,
         eval::{evaluate, order},
-        meter::{Holding, Meter},
+        meter::{Holding, Meter, container_address},
         plan::{Expr, SortKey},
         value::Value,
     },
@@ -117,6 +117,10 @@ impl Sorting {
 /// Compares two keys, ascending unless `keys` says otherwise.
 pub(super) fn compare(a: &[Value], b: &[Value], keys: &[SortKey], meter: &Meter) -> Result<Ordering, Error> {
     for (place, (a, b)) in a.iter().zip(b).enumerate() {
+        if container_address(a).is_some_and(|address| container_address(b) == Some(address)) {
+            meter.tick(1)?;
+            continue;
+        }
         meter.tick_comparison(a, b)?;
         match order(a, b) {
             Ordering::Equal => {}

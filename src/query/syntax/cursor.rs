@@ -68,7 +68,12 @@ impl Cursor<'_> {
         };
         while self.eat(";") {}
         if *self.peek() == Token::End {
-            Ok(Statement { mode, body, levels: self.deepest + self.tallest, parameters: self.parameters() })
+            Ok(Statement {
+                mode,
+                body,
+                levels: self.deepest / 2 + self.tallest,
+                parameters: self.parameters(),
+            })
         } else {
             Err(self.unexpected("a clause"))
         }

@@ -179,7 +179,7 @@ impl Cursor<'_> {
                 Token::Symbol(")" | "]" | "}") => depth -= 1,
                 Token::Symbol("(" | "[" | "{") => depth += 1,
                 Token::Word(_) if ["AND", "OR", "XOR"].iter().any(|word| self.is_word_at(ahead, word)) => {
-                    is_in_labels = false
+                    is_in_labels = false;
                 }
                 Token::Word(_) | Token::Quoted(_) | Token::Symbol("&" | "!" | "%" | "|") => {}
                 Token::Symbol(":") if ahead == 1 => {}
