@@ -54,6 +54,11 @@ fn oversized_statements_are_refused_near_the_limit() {
         &format!("{text} UNWIND range(1, 1000) AS i RETURN i, max(s + i)"),
         &format!("{text} UNWIND range(1, 100000) AS i RETURN count(DISTINCT left(s, 1000) + i)"),
         &format!("{text} MATCH (p:P) SET p.text = s + p.name"),
+        // Short texts whose other owners go away.
+        &format!(
+            "{text} WITH left(s, 1900) AS s RETURN size([i IN range(1, 100) |
+                  [l IN [[j IN range(1, 200) | s + j]] | [k IN range(1, 30) | l[0..]][29]]])"
+        ),
         &format!("{wide} RETURN count(*)"),
         "UNWIND range(1, 1000000000) AS i RETURN i, count(*)",
         "UNWIND range(1, 1000000000) AS i RETURN percentileDisc(i, 0.5)",
@@ -88,7 +93,12 @@ fn garbage_and_shared_values_are_not_charged() {
         "UNWIND range(1, 300) AS i MATCH (p:P) RETURN i, p.i",
         "UNWIND range(1, 300) AS i CALL (i) { MATCH (p:P) RETURN p.i AS j ORDER BY j LIMIT 2 } RETURN i, j",
         "UNWIND range(1, 500) AS i RETURN size(COLLECT { MATCH (p:P) RETURN p.i })",
-        "MATCH (p:P {i: 1}) FOREACH (i IN range(1, 20000) | SET p.a = toString(i) REMOVE p.a)",
+        "MATCH (p:P {i: 1}) FOREACH (i IN range(1, 10000) | SET p.a = range(1, 30) REMOVE p.a)",
+        "UNWIND range(1, 200) AS i CALL { UNWIND range(1, 500) AS j RETURN count(DISTINCT j) AS n } RETURN sum(n)",
+        "UNWIND range(1, 200) AS i CALL { UNWIND range(1, 500) AS j RETURN count(DISTINCT j) AS n } RETURN i, n",
+        "UNWIND range(1, 200) AS i RETURN size(COLLECT { UNWIND range(1, 10) AS j RETURN range(1, 200) })",
+        // One row without a match does not keep the others searching.
+        "UNWIND [1, -1, 2] AS i OPTIONAL MATCH (p:P {i: i}) RETURN EXISTS { (p)-[*]-() }",
     ] {
         let outcome = run(&graph, statement, LIMIT, usize::MAX);
         assert_eq!(outcome.code, None, "{statement}");
@@ -136,6 +146,8 @@ fn ten_times_the_data_costs_about_ten_times_as_much() {
         "UNWIND l AS p WITH {all: l, p: p} AS m ORDER BY p.name RETURN count(m)",
         "UNWIND l AS p WITH l, p.i % 2 AS odd, count(*) AS n RETURN size(l), n",
         "UNWIND l AS p WITH DISTINCT l, p RETURN count(*)",
+        "RETURN size(reduce(all = [], p IN l | CASE WHEN p.i > 0 THEN all + p ELSE all END))",
+        "UNWIND l AS p WITH l[0] AS hub, p CREATE (hub)-[:HAS]->(p) MERGE (hub)-[:HAS]->(p)",
         "MATCH (p:P) WHERE NOT p IN l RETURN count(*)",
         "RETURN size(reduce(all = [], p IN l | all + p.name))",
         "RETURN size(reduce(all = [], p IN l | all + p.scores))",
@@ -146,6 +158,17 @@ fn ten_times_the_data_costs_about_ten_times_as_much() {
         assert!(large.allocated_bytes < 15 * small.allocated_bytes, "{tail}: {small:?} {large:?}");
         assert!(large.checks < 20 * (1 + small.checks), "{tail}: {small:?} {large:?}");
     }
+}
+
+#[test]
+fn an_upsert_searches_for_many_rows_at_once() {
+    let _alone = alone();
+    let mut graph = MemoryGraph::new();
+    let text = "PROFILE UNWIND range(1, 500) AS i MERGE (n:N {i: i}) ON CREATE SET n += {i: i, a: 1}";
+    let cursor = block_on(Statement::parse(text).unwrap().run(&mut graph, Map::new(), Context::default()));
+    let (summary, _) = block_on(cursor.unwrap().finish()).unwrap();
+    assert_eq!(summary.counters.nodes_created, 500);
+    assert_eq!(summary.plan.unwrap().iter().filter_map(|operator| operator.hits).sum::<u64>(), 1);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::{
         syntax::ast::Quantifier,
         value::Value,
     },
-    Environment, Items, ListBuilder, Values, arithmetic, evaluate, property_of, put, text, truth,
+    Environment, Items, ListBuilder, Values, arithmetic, choose, evaluate, property_of, put, text, truth,
     truth_value,
 };
 
@@ -158,24 +158,37 @@ pub(super) fn reduce(
     let mut result = evaluate(start, row, env)?;
     let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
     let _loop = env.memo.loops.enter(items.left(), env.meter)?;
-    // In `list + item` the accumulator is not read again, so it can be extended in place instead of copied.
-    let appended = match (step, &result) {
-        (Expr::Arithmetic(first, rest), Value::List(_)) if **first == Expr::Slot(accumulator) => {
-            Some(rest).filter(|rest| rest.iter().all(|(_, operand)| !operand.slots().contains(&accumulator)))
-        }
-        _ => None,
-    };
     for item in items {
+        let is_list = matches!(result, Value::List(_));
+        put(row, accumulator, result);
         put(row, slot, item);
-        if let Some(rest) = appended {
-            for (operator, operand) in rest {
-                result = arithmetic::apply(*operator, result, evaluate(operand, row, env)?, env.meter)?;
-            }
-        } else {
-            put(row, accumulator, result);
-            result = evaluate(step, row, env)?;
-        }
+        result =
+            if is_list { step_in_place(step, accumulator, row, env)? } else { evaluate(step, row, env)? };
     }
     put(row, accumulator, Value::Null);
     Ok(result)
+}
+
+/// Evaluates a step of `reduce()`. Where it ends in `accumulator + ..`, the list leaves the row, and so is extended without a copy.
+fn step_in_place(
+    step: &Expr,
+    accumulator: Slot,
+    row: &mut Values,
+    env: &Environment<'_>,
+) -> Result<Value, Error> {
+    match step {
+        Expr::Case { subject, branches, other } => {
+            let chosen = choose(subject.as_deref(), branches, row, env)?.or(other.as_deref());
+            chosen.map_or(Ok(Value::Null), |chosen| step_in_place(chosen, accumulator, row, env))
+        }
+        Expr::Arithmetic(first, rest) if **first == Expr::Slot(accumulator) => {
+            let operands =
+                rest.iter().map(|(_, operand)| evaluate(operand, row, env)).collect::<Result<Vec<_>, _>>()?;
+            let list = std::mem::replace(&mut row[accumulator], Value::Null);
+            rest.iter().zip(operands).try_fold(list, |list, ((operator, _), operand)| {
+                arithmetic::apply(*operator, list, operand, env.meter)
+            })
+        }
+        _ => evaluate(step, row, env),
+    }
 }

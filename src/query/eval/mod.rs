@@ -96,7 +96,8 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
             membership::contains(&item, &evaluate(list, row, env)?, env)
         }
         Expr::Case { subject, branches, other } => {
-            case(subject.as_deref(), branches, other.as_deref(), row, env)
+            let chosen = choose(subject.as_deref(), branches, row, env)?.or(other.as_deref());
+            chosen.map_or(Ok(Value::Null), |chosen| evaluate(chosen, row, env))
         }
         Expr::Call(function, arguments) if function.name == "coalesce" => {
             let mut values = arguments.iter().map(|argument| evaluate(argument, row, env));
@@ -273,8 +274,10 @@ fn has_labels(value: &Value, labels: &LabelExpression, env: &Environment<'_>) ->
     env.meter.tick(labels.size())?;
     match value {
         Value::Null => Ok(Value::Null),
+        Value::Node(_) if env.overlay.is_deleted(value) => {
+            Ok(Value::Boolean(matches_labels(labels, &|_| false, false)))
+        }
         Value::Node(node) => {
-            env.check(value)?;
             let node = env.overlay.node(node);
             Ok(Value::Boolean(matches_labels(
                 labels,
@@ -299,13 +302,13 @@ fn matches_labels(expression: &LabelExpression, has: &dyn Fn(&str) -> bool, has_
     }
 }
 
-fn case(
+/// The value of the first branch of a CASE that applies.
+fn choose<'e>(
     subject: Option<&Expr>,
-    branches: &[(Expr, Expr)],
-    other: Option<&Expr>,
+    branches: &'e [(Expr, Expr)],
     row: &mut Values,
     env: &Environment<'_>,
-) -> Result<Value, Error> {
+) -> Result<Option<&'e Expr>, Error> {
     let subject = subject.map(|subject| evaluate(subject, row, env)).transpose()?;
     for (condition, value) in branches {
         let is_chosen = match &subject {
@@ -317,8 +320,8 @@ fn case(
             }
         };
         if is_chosen {
-            return evaluate(value, row, env);
+            return Ok(Some(value));
         }
     }
-    other.map_or(Ok(Value::Null), |other| evaluate(other, row, env))
+    Ok(None)
 }

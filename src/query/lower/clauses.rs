@@ -1,12 +1,12 @@
 //! One clause after the other.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{
         error::Error,
         eval::Kind,
-        plan::{Assignment, Expr, Operator, RowOrder, SetItem},
+        plan::{Assignment, Expr, Names, Operator, RowOrder, SetItem},
         syntax::ast::{self, Clause, ClauseKind, Expression, ExpressionKind, Name, Projection, RemoveItem},
         value::Value,
     },
@@ -137,7 +137,28 @@ impl Lowering<'_> {
         Err(Error::syntax("InvalidArgumentType", entity.at, message))
     }
 
+    /// The operators of subqueries run for all rows before any is written. Where they take along a part of an expression that
+    /// reads what the clause writes, as in `SET a.n = coalesce(a.n, COUNT { .. }) + 1`, the clause runs row by row instead.
     pub(super) fn set(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
+        let (mut plan, ()) = self.capture(|lowering| lowering.set_at_once(items))?;
+        let is_more_than_subquery = |operator: &Operator| match operator {
+            Operator::Rollup { plan, .. } => matches!(plan.first(), Some(Operator::Unwind { .. })),
+            _ => !matches!(operator, Operator::FindEndpoint { .. } | Operator::Set(_)),
+        };
+        if plan.iter().any(is_more_than_subquery) && reads_own_writes(items) {
+            let is_assignment = |item: &ast::SetItem| {
+                matches!(item, ast::SetItem::Property { .. } | ast::SetItem::Dynamic { .. })
+            };
+            let mut groups = items.chunk_by(|a, b| is_assignment(a) && is_assignment(b));
+            let (each, ()) =
+                self.capture(|lowering| groups.try_for_each(|group| lowering.set_at_once(group)))?;
+            plan = vec![Operator::Perform { plan: each, list: None, names: Names::default() }];
+        }
+        self.plan.extend(plan);
+        Ok(())
+    }
+
+    fn set_at_once(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
         let mut lowered = Vec::new();
         for item in items {
             match item {
@@ -242,6 +263,24 @@ impl Lowering<'_> {
         });
         Ok(())
     }
+}
+
+/// Whether the values of a SET may read, outside of subqueries, something that it writes.
+fn reads_own_writes(items: &[ast::SetItem]) -> bool {
+    let (mut written, mut values) = (BTreeSet::new(), Vec::new());
+    for item in items {
+        let ast::SetItem::Property { name, value, .. } = item else { return true };
+        written.insert(name);
+        values.push(value);
+    }
+    let is_read = |part: &Expression| match &part.kind {
+        ExpressionKind::Property(_, name) => written.contains(name),
+        ExpressionKind::Function { name, .. } => {
+            ["keys", "properties"].iter().any(|all| name.eq_ignore_ascii_case(all))
+        }
+        kind => matches!(kind, ExpressionKind::Index(..) | ExpressionKind::MapProjection { .. }),
+    };
+    values.iter().any(|value| value.any(&is_read))
 }
 
 fn assign(items: &mut Vec<SetItem>, assignment: Assignment) {

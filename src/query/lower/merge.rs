@@ -12,7 +12,7 @@ use super::{
         graph::Direction,
         plan::{
             Creation, Expr, Merge, Names, Operator, Pattern, PatternNode, PatternRelationship, Plan,
-            Properties, RowOrder, SetItem, Slot,
+            Properties, RowOrder, Slot,
         },
         syntax::ast,
         value::Value,
@@ -38,8 +38,14 @@ impl Lowering<'_> {
         let sought = sought(pattern, &create);
         self.spend_on_pattern(&sought, pattern.at)?;
         let (mut creating, mut matching) = (self.actions(on_create)?, self.actions(on_match)?);
-        let mut merge =
-            Merge { plan: Plan::new(), create, on_create: Vec::new(), on_match: Vec::new(), identity: None };
+        let mut merge = Merge {
+            plan: Plan::new(),
+            create,
+            on_create: Vec::new(),
+            on_match: Vec::new(),
+            identity: identity(&sought),
+            sought_names: Arc::new(sought_names(&sought)),
+        };
         let only_sets = creating.iter().chain(&matching).all(|operator| matches!(operator, Operator::Set(_)));
         if only_sets {
             let items = |plan: &mut Plan| {
@@ -49,7 +55,6 @@ impl Lowering<'_> {
                     .collect()
             };
             (merge.on_create, merge.on_match) = (items(&mut creating), items(&mut matching));
-            merge.identity = identity(&sought, &merge);
         }
         merge.plan.push(Operator::Match(sought));
         // The ends of a relationship never change, whatever the earlier rows write.
@@ -158,9 +163,8 @@ fn sought(written: &ast::Pattern, create: &[Creation]) -> Pattern {
 
 /// The key under which rows mean the same pattern, so that none has to look for what was created for another.
 ///
-/// There is one for a node, and for a relationship whose direction is given or whose ends are bound. There is none if the
-/// clause itself sets a property or label that it looks for.
-fn identity(sought: &Pattern, merge: &Merge) -> Option<Vec<Expr>> {
+/// There is one for a node, and for a relationship whose direction is given or whose ends are bound.
+fn identity(sought: &Pattern) -> Option<Vec<Expr>> {
     let ends: Vec<Expr> =
         sought.nodes.iter().filter(|node| node.is_bound).map(|node| Expr::Slot(node.slot)).collect();
     let ends = match &sought.relationships[..] {
@@ -170,20 +174,21 @@ fn identity(sought: &Pattern, merge: &Merge) -> Option<Vec<Expr>> {
         [_] if ends.len() == sought.nodes.len() => vec![Expr::List(ends)],
         _ => return None,
     };
-    let properties = sought
+    Some(properties(sought).map(|(_, value)| value.clone()).chain(ends).collect())
+}
+
+fn sought_names(sought: &Pattern) -> BTreeSet<Arc<str>> {
+    properties(sought)
+        .map(|(name, _)| name)
+        .chain(sought.nodes.iter().flat_map(|node| &node.labels))
+        .cloned()
+        .collect()
+}
+
+fn properties(sought: &Pattern) -> impl Iterator<Item = &(Arc<str>, Expr)> {
+    sought
         .nodes
         .iter()
         .flat_map(|node| &node.equal)
-        .chain(sought.relationships.iter().flat_map(|edge| &edge.properties));
-    let names: BTreeSet<_> = properties.clone().map(|(name, _)| name).collect();
-    let wanted: BTreeSet<_> = sought.nodes.iter().flat_map(|node| &node.labels).collect();
-    let is_harmless = |item: &SetItem| match item {
-        SetItem::Assignments(all) => all
-            .iter()
-            .all(|one| matches!(&one.name, Expr::Constant(Value::String(name)) if !names.contains(name))),
-        SetItem::Labels { labels, .. } => !labels.iter().any(|label| wanted.contains(label)),
-        SetItem::Properties { .. } => names.is_empty(),
-    };
-    let key = properties.map(|(_, value)| value.clone()).chain(ends);
-    merge.on_create.iter().chain(&merge.on_match).all(is_harmless).then(|| key.collect())
+        .chain(sought.relationships.iter().flat_map(|edge| &edge.properties))
 }

@@ -1,5 +1,10 @@
 //! Memory that an operator or an expression retains.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
 use super::{
     super::{error::Error, value::Value},
     Meter, VALUE_BYTES,
@@ -7,12 +12,22 @@ use super::{
 };
 use crate::hashed::HashSet;
 
-/// The bytes charged by one operator, until it releases them or the statement ends.
+/// The bytes charged by one operator, until it releases them or is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Holding {
     bytes: usize,
     /// Addresses of shared allocations that are charged already.
     charged: HashSet<usize>,
+    /// Where the meter finds the bytes after a drop.
+    abandoned: Option<Arc<AtomicUsize>>,
+}
+
+impl Drop for Holding {
+    fn drop(&mut self) {
+        if let Some(abandoned) = self.abandoned.as_ref().filter(|_| self.bytes > 0) {
+            abandoned.fetch_add(self.bytes, Relaxed);
+        }
+    }
 }
 
 impl Holding {
@@ -22,6 +37,7 @@ impl Holding {
 
     pub(crate) fn add(&mut self, bytes: usize, holder: &str, meter: &Meter) -> Result<(), Error> {
         meter.hold(bytes, holder)?;
+        self.abandoned.get_or_insert_with(|| Arc::clone(&meter.abandoned));
         self.bytes += bytes;
         Ok(())
     }
@@ -63,7 +79,7 @@ impl Holding {
     }
 
     pub(crate) fn release(&mut self, meter: &Meter) {
-        meter.release(std::mem::take(self).bytes);
+        self.release_bytes(self.bytes, meter);
     }
 
     /// Releases the share of `part` items out of `whole`.

@@ -61,6 +61,20 @@ impl Ledger {
         self.entries.remove(&address(value)).map_or(0, |(_, record)| record.charge())
     }
 
+    /// The live lists and maps that it charges, and the sum of their charges.
+    pub(super) fn containers(&self) -> (Vec<Value>, usize) {
+        let (mut containers, mut bytes) = (Vec::new(), 0);
+        for (handle, record) in self.entries.values().filter(|(_, record)| record.is_charged) {
+            let container = match handle {
+                Handle::String(_) => None,
+                Handle::List(items) => items.upgrade().map(Value::List),
+                Handle::Map(map) => map.upgrade().map(Value::Map),
+            };
+            containers.extend(container.inspect(|_| bytes += record.charge()));
+        }
+        (containers, bytes)
+    }
+
     /// Removes the values that are gone, and returns the bytes that they charged.
     pub(super) fn sweep(&mut self) -> usize {
         let mut freed = 0;

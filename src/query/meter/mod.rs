@@ -13,7 +13,10 @@ mod size;
 
 use std::{
     cell::{Cell, RefCell},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use self::ledger::Ledger;
@@ -45,6 +48,11 @@ pub(crate) struct Meter {
     work: Cell<u64>,
     next_check: Cell<u64>,
     next_sweep: Cell<u64>,
+    next_recount: Cell<u64>,
+    /// Bytes entered into the ledger since the last recount.
+    entered: Cell<usize>,
+    /// Bytes of holdings that were dropped without a release, after an error.
+    abandoned: Arc<AtomicUsize>,
     held: Cell<usize>,
     /// Bytes taken from the pool: at least `held`.
     granted: Cell<usize>,
@@ -62,6 +70,9 @@ impl Meter {
             work: Cell::new(0),
             next_check: Cell::new(CHECK_INTERVAL as u64),
             next_sweep: Cell::new(0),
+            next_recount: Cell::new(0),
+            entered: Cell::new(0),
+            abandoned: Arc::default(),
             held: Cell::new(0),
             granted: Cell::new(0),
             bytes_max,
@@ -172,10 +183,10 @@ impl Meter {
     }
 
     /// Releases the values of the ledger that nothing refers to any more.
-    fn sweep(&self) {
+    pub(crate) fn sweep(&self) {
         let mut ledger = self.ledger.borrow_mut();
         self.count(ledger.len());
-        self.release(ledger.sweep());
+        self.release(ledger.sweep() + self.abandoned.swap(0, Relaxed));
         // Sweeping stays a small part of all work, however many values live.
         self.next_sweep.set(self.work() + 16 * ledger.len() as u64);
     }

@@ -211,7 +211,34 @@ impl Meter {
             let record = Record { size, is_charged: true };
             self.hold(record.charge(), maker)?;
             self.release(self.ledger.borrow_mut().insert(value, record));
+            self.entered.update(|entered| entered.saturating_add(size.bytes));
+            if self.entered.get() > self.bytes_max / 8 && self.work() >= self.next_recount.get() {
+                self.recount(maker)?;
+            }
         }
+        Ok(())
+    }
+
+    /// Measures the ledger's containers again: their share of a part grows as its other references go.
+    #[cold]
+    fn recount(&self, maker: &str) -> Result<(), Error> {
+        let (containers, before) = self.ledger.borrow().containers();
+        let items: usize = containers.iter().map(|container| shallow_bytes(container) / VALUE_BYTES).sum();
+        self.tick(items)?;
+        let records: Vec<Record> = (containers.iter())
+            .map(|container| Record {
+                size: self.measure_parts(container, &mut Sharing::Divided),
+                is_charged: true,
+            })
+            .collect();
+        let after: usize = records.iter().map(Record::charge).sum();
+        self.hold(after.saturating_sub(before), maker)?;
+        self.release(before.saturating_sub(after));
+        for (container, record) in containers.iter().zip(records) {
+            self.ledger.borrow_mut().insert(container, record);
+        }
+        self.entered.set(0);
+        self.next_recount.set(self.work() + 8 * items as u64);
         Ok(())
     }
 

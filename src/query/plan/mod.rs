@@ -18,7 +18,7 @@ mod row_order;
 mod solve;
 mod written;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 pub use self::describe::Description;
 pub(crate) use self::{
@@ -259,6 +259,8 @@ pub(crate) struct Expand {
     pub(crate) from: Slot,
     pub(crate) relationship: Slot,
     pub(crate) to: Slot,
+    /// Whether `from` is known already.
+    pub(crate) is_from_bound: bool,
     /// Whether `to` is known already.
     pub(crate) into: bool,
     pub(crate) direction: Direction,
@@ -353,6 +355,8 @@ pub(crate) struct Merge {
     pub(crate) create: Vec<Creation>,
     pub(crate) on_create: Vec<SetItem>,
     pub(crate) on_match: Vec<SetItem>,
+    /// The labels and property names in the pattern.
+    pub(crate) sought_names: Arc<BTreeSet<Arc<str>>>,
     /// What tells rows apart that cannot find what was created for another one. `None`: they may.
     pub(crate) identity: Option<Vec<Expr>>,
 }

@@ -8,7 +8,7 @@ use super::{
         plan::{Names, Operator, Plan, RowOrder, Slot},
         value::Value,
     },
-    Output, Pipeline, Row, Session, Stage, State, arguments, memory,
+    Output, Pipeline, Row, Run, Session, Stage, State, arguments, memory,
 };
 
 /// Bytes of results that are buffered to restore their order, and the part of the statement's limit that they may take.
@@ -96,12 +96,20 @@ impl Stage {
                 return self.apply_in_order(inner, plan, join, session).await;
             }
             // The matches of a single row need no sorting, however many they are.
-            self.batch = Some(session.run.batch.min(batch * GROWTH));
+            if order != RowOrder::Any {
+                self.batch = Some(self.batch_max(&session.run).min(batch * GROWTH));
+            }
             self.state = State::Inner(inner);
         }
         let State::Inner(inner) = &mut self.state else { return Ok(Output::Finished) };
-        if let Some(found) = inner.next(plan, join, session).await? {
-            return Ok(inner.output(found));
+        match inner.next(plan, join, session).await {
+            Ok(Some(found)) => return Ok(inner.output(found)),
+            Ok(None) => {}
+            Err(error) if inner.is_met.contains(&true) => return Err(error),
+            Err(error) => {
+                let rows = std::mem::take(&mut inner.rows);
+                return self.retry_with_fewer(rows, error, &mut session.run);
+            }
         }
         self.reset(&session.run.meter);
         Ok(Output::Rows(Vec::new()))
@@ -117,7 +125,15 @@ impl Stage {
     ) -> Result<Output, Error> {
         let bytes_max = BUFFER_BYTES_MAX.min(session.run.meter.bytes_max() / BUFFER_SHARE);
         let (mut buffer, before, count) = (Vec::new(), session.run.meter.held_bytes(), inner.rows.len());
-        while let Some(found) = inner.next(plan, join, session).await? {
+        loop {
+            let found = match inner.next(plan, join, session).await {
+                Ok(Some(found)) => found,
+                Ok(None) => break,
+                Err(error) => {
+                    drop((inner.pipeline, buffer));
+                    return self.retry_with_fewer(inner.rows, error, &mut session.run);
+                }
+            };
             let meter = &session.run.meter;
             let bytes = memory::rows_bytes(&found, meter);
             // Large values in the rows are charged apart from them.
@@ -133,11 +149,34 @@ impl Stage {
             buffer.extend(found);
         }
         if self.held.bytes() < bytes_max / (2 * GROWTH) {
-            self.batch = Some(session.run.batch.min(count * GROWTH));
+            self.batch = Some(self.batch_max(&session.run).min(count * GROWTH));
         }
         self.held.release(&session.run.meter);
         buffer.sort_by_key(|row| row.origin);
         Ok(inner.output(buffer))
+    }
+
+    /// An inner plan that only reads has failed for these rows, before any output. If it lacked memory, it gets fewer at a time.
+    pub(super) fn retry_with_fewer(
+        &mut self,
+        rows: Vec<Row>,
+        error: Error,
+        run: &mut Run,
+    ) -> Result<Output, Error> {
+        run.is_out_of_memory |= rows.len() == 1;
+        if error.code != Error::MEMORY || run.is_out_of_memory {
+            return Err(error);
+        }
+        self.batch_max = Some(rows.len().div_ceil(GROWTH * GROWTH));
+        self.batch = self.batch_max;
+        self.inbox.put_back(rows);
+        self.reset(&run.meter);
+        run.meter.sweep();
+        Ok(Output::Rows(Vec::new()))
+    }
+
+    fn batch_max(&self, run: &Run) -> usize {
+        self.batch_max.unwrap_or(run.batch)
     }
 
     pub(super) async fn union<G: Graph>(

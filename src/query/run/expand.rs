@@ -23,7 +23,7 @@ const REACHED_MAX: usize = 100_000;
 #[derive(Debug)]
 pub(super) struct Expanding {
     rows: Vec<Row>,
-    /// The rows that begin at each node of the question.
+    /// The rows that begin at each node of the question, sorted by their other end if that is bound.
     places: Vec<Vec<usize>>,
     expansion: Expansion,
     hops: std::vec::IntoIter<Hop>,
@@ -141,7 +141,12 @@ impl Stage {
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
-            let (from, places) = starts(&rows, expand.from)?;
+            let (from, mut places) = starts(&rows, expand.from)?;
+            if expand.into {
+                places
+                    .iter_mut()
+                    .for_each(|places| places.sort_by_key(|place| node_id(&rows[*place], expand.to)));
+            }
             let to = node_filter(&expand.labels, &expand.equal, &mut Values::new(), &session.run.env())?;
             let Some(to) = to.filter(|_| !from.is_empty()) else { return Ok(Output::Rows(Vec::new())) };
             let expansion = Expansion { from, direction: expand.direction, kinds: expand.kinds.clone(), to };
@@ -166,14 +171,20 @@ impl Stage {
         let is_once = expand.wanted.as_ref().is_some_and(|wanted| wanted.is_once);
         while found.len() < session.run.batch && !env.meter.is_slice_over(start) {
             let Some(hop) = expanding.hops.next() else { break };
-            env.meter.tick(expanding.places[hop.from].len())?;
+            let mut places = &expanding.places[hop.from][..];
+            if expand.into {
+                let end = |place: &usize| node_id(&expanding.rows[*place], expand.to);
+                places = &places[places.partition_point(|place| end(place) < Some(&hop.node.id))..];
+                places =
+                    &places[..places.iter().take_while(|place| end(place) == Some(&hop.node.id)).count()];
+            }
+            env.meter.tick(1 + places.len())?;
             if is_once && self.reached.contains(&hop.node.id) {
                 continue;
             }
-            for place in &expanding.places[hop.from] {
+            for place in places {
                 let row = &mut expanding.rows[*place];
-                let leads_there = !expand.into || is_node(row.values.get(expand.to), hop.node.id);
-                if leads_there && matcher.accepts(&hop.relationship, &mut row.values, &env)? {
+                if !self.satisfied.has(row) && matcher.accepts(&hop.relationship, &mut row.values, &env)? {
                     found.push(stepped(row, &hop, expand));
                     if is_once {
                         self.reached.extend((self.reached.len() < REACHED_MAX).then_some(hop.node.id));
@@ -226,12 +237,8 @@ impl Stage {
                 Direction::Both => &[(start, end), (end, start)],
             };
             for (from, to) in ways {
-                let fits = |slot: Slot, node: &Node| match row.values.get(slot) {
-                    Some(Value::Node(known)) => known.id == node.id,
-                    _ => true,
-                };
-                if fits(expand.from, from)
-                    && fits(expand.to, to)
+                if (!expand.is_from_bound || is_node(row.values.get(expand.from), from.id))
+                    && (!expand.into || is_node(row.values.get(expand.to), to.id))
                     && (expand.from != expand.to || from.id == to.id)
                 {
                     let node = |node: &Arc<Node>| Value::Node(Arc::clone(node));
@@ -288,6 +295,10 @@ fn stepped(row: &Row, hop: &Hop, expand: &Expand) -> Row {
         put(&mut values, slot, value);
     }
     Row { origin: row.origin, values }
+}
+
+fn node_id(row: &Row, slot: Slot) -> Option<&NodeId> {
+    if let Some(Value::Node(node)) = row.values.get(slot) { Some(&node.id) } else { None }
 }
 
 pub(super) fn is_node(value: Option<&Value>, id: NodeId) -> bool {

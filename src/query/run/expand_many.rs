@@ -129,6 +129,9 @@ impl Stage {
         {
             for way in walking.places[hop.from].iter().map(|place| &walking.ways[*place]) {
                 env.meter.tick(ROW_WORK + 2 * way.steps.len())?;
+                if self.satisfied.has(&walking.rows[way.row]) {
+                    continue;
+                }
                 let row = &mut walking.rows[way.row].values;
                 if way.has(&hop.relationship)
                     || !Matcher::new(expand).accepts_step(&hop.relationship, &hop.node, row, &env)?

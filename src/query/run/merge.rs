@@ -14,6 +14,7 @@ use super::{
     Output, Pipeline, Row, STEP_WORK, Session, Stage, arguments,
     rows::bind_path,
     session::EntityIds,
+    set::Watch,
 };
 
 const NAME: &str = "MERGE";
@@ -38,7 +39,7 @@ impl Stage {
         Ok(self.done(results, &session.run))
     }
 
-    /// Merges rows until one wants another pattern than was searched for it, because an earlier one has changed what it reads.
+    /// Merges rows until an action changes what a later row looks for, or what it would find.
     /// Returns their number, at least 1.
     async fn merge_batch<G: Graph>(
         &mut self,
@@ -68,8 +69,11 @@ impl Stage {
         }
         memory.release(&session.run.meter);
         let (mut created, mut changed, mut merged) = (BTreeMap::<Key, usize>::new(), EntityIds::default(), 0);
+        session.run.watch = Watch { names: Arc::clone(&merge.sought_names), is_changed: false };
         for ((row, key), mut matches) in rows.iter_mut().zip(keys).zip(found) {
-            if changed.len() > 0 && identify(merge, &mut row.values, &session.run.env())? != key {
+            if session.run.watch.is_changed
+                || changed.len() > 0 && identify(merge, &mut row.values, &session.run.env())? != key
+            {
                 break;
             }
             let (mut values, mut actions) = (std::mem::take(&mut row.values), &merge.on_match);

@@ -29,7 +29,7 @@ mod sort;
 mod subquery;
 mod update;
 
-use std::{collections::VecDeque, future::Future, mem::take, pin::Pin};
+use std::{collections::VecDeque, future::Future, mem::take, pin::Pin, sync::Arc};
 
 use self::{apply::Join, seek::Seek};
 pub(crate) use self::{
@@ -142,6 +142,16 @@ impl Inbox {
     }
 }
 
+/// The origins for which a later LIMIT has all its rows. Stages need not go on with their rows.
+#[derive(Clone, Debug, Default)]
+struct Satisfied(Option<Arc<[bool]>>);
+
+impl Satisfied {
+    fn has(&self, row: &Row) -> bool {
+        self.0.as_ref().is_some_and(|origins| origins[row.origin])
+    }
+}
+
 /// What a stage remembers from one call to the next.
 #[derive(Debug, Default)]
 enum State {
@@ -173,8 +183,11 @@ struct Stage {
     /// Rows that the plan began with.
     origins: usize,
     held: Holding,
+    satisfied: Satisfied,
     /// Rows for which an inner plan runs at a time, where that adapts to the size of their results.
     batch: Option<usize>,
+    /// The bound on that, once the plan has run out of memory.
+    batch_max: Option<usize>,
     /// Nodes that a hop need not lead to again.
     reached: HashSet<NodeId>,
 }
@@ -230,6 +243,15 @@ impl Pipeline {
                         let Some(first) = rows.first() else { continue };
                         run.count_rows(stage.place, rows.len());
                         run.meter.tick(rows.len() * (ROW_WORK + first.values.len()))?;
+                        if let (Operator::Limit { exhausts: false, .. }, State::Count(counting), 2..) =
+                            (&plan[at], &stage.state, stage.origins)
+                        {
+                            let satisfied = Satisfied(Some(counting.satisfied().collect()));
+                            for earlier in &mut self.stages[..at] {
+                                earlier.inbox.rows.retain(|row| !satisfied.has(row));
+                                earlier.satisfied = satisfied.clone();
+                            }
+                        }
                         if at == last {
                             return Ok(Some(rows));
                         }

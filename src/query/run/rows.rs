@@ -31,6 +31,13 @@ pub(super) struct Counting {
     seen: Vec<u64>,
 }
 
+impl Counting {
+    /// For each origin, whether it has reached the count.
+    pub(super) fn satisfied(&self) -> impl Iterator<Item = bool> {
+        self.seen.iter().map(|seen| *seen >= self.count)
+    }
+}
+
 /// Rows that were there already.
 #[derive(Debug, Default)]
 pub(super) struct Seen(HashSet<RowKey>, Interner);
@@ -40,8 +47,9 @@ impl Stage {
         match operator {
             Operator::Unwind { list, slot } => self.unwind(list, *slot, run),
             Operator::Limit { count, exhausts } => {
-                let Counting { count, seen } = self.counting(count, "LIMIT", run)?;
-                if !exhausts && seen.iter().all(|seen| seen >= count) {
+                if self.counting(count, "LIMIT", run)?.satisfied().all(|is_satisfied| is_satisfied)
+                    && !exhausts
+                {
                     return Ok(Output::Finished);
                 }
                 Ok(self.count_rows(run, |seen, count| seen <= count))
@@ -116,7 +124,7 @@ impl Stage {
                 rows.extend(
                     items.by_ref().take(run.batch - rows.len()).map(|item| with(row, [(slot, item)])),
                 );
-                if items.left() == 0 {
+                if items.left() == 0 || self.satisfied.has(row) {
                     self.state = State::New;
                 }
                 continue;

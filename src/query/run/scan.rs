@@ -69,6 +69,11 @@ impl Stage {
             return Ok(self.inbox.wait());
         };
         if scan.item >= scan.nodes.len() {
+            scan.rows.retain(|row| !self.satisfied.has(row));
+            if scan.rows.is_empty() {
+                self.reset(&session.run.meter);
+                return Ok(Output::Rows(Vec::new()));
+            }
             (scan.relationships, scan.nodes) = (Vec::new(), Vec::new());
             self.held.release(&session.run.meter);
             let filter = node_filter(labels, equal, &mut scan.rows[0].values, &session.run.env())?;
@@ -102,6 +107,11 @@ impl Stage {
             return Ok(self.inbox.wait());
         };
         if scan.item >= scan.relationships.len() {
+            scan.rows.retain(|row| !self.satisfied.has(row));
+            if scan.rows.is_empty() {
+                self.reset(&session.run.meter);
+                return Ok(Output::Rows(Vec::new()));
+            }
             (scan.relationships, scan.nodes) = (Vec::new(), Vec::new());
             self.held.release(&session.run.meter);
             let page = session.graph.scan_relationships(&expand.kinds, scan.resume.as_deref()).await?;

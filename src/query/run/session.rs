@@ -14,6 +14,7 @@ use super::{
     },
     BATCH, STEP_WORK,
     delete::PendingDeletes,
+    set::Watch,
 };
 
 /// Values in one batch of rows: wide rows go in smaller batches.
@@ -38,6 +39,9 @@ pub(crate) struct Run {
     pub(crate) meter: Meter,
     /// Rows that stages pass on at a time.
     pub(super) batch: usize,
+    /// Whether a subquery ran out of memory for a single row, so that smaller batches will not help.
+    pub(super) is_out_of_memory: bool,
+    pub(super) watch: Watch,
     /// The meter's work when the statement last yielded.
     yielded: u64,
     memo: Memo,
@@ -59,6 +63,8 @@ impl Run {
             pending: PendingDeletes::default(),
             meter,
             batch: (BATCH_VALUES / width.max(1)).clamp(1, BATCH),
+            is_out_of_memory: false,
+            watch: Watch::default(),
             yielded: 0,
             memo: Memo::default(),
             profile: Vec::new(),

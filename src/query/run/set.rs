@@ -1,6 +1,6 @@
 //! SET and REMOVE.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{
@@ -17,6 +17,13 @@ use super::{
 };
 
 const NAME: &str = "SET";
+
+/// Names of properties and labels, and whether SET has changed one of them on any entity.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    pub(super) names: Arc<BTreeSet<Arc<str>>>,
+    pub(super) is_changed: bool,
+}
 
 impl Stage {
     pub(super) async fn set<G: Graph>(
@@ -49,7 +56,7 @@ impl Run {
                     let evaluated = assignments.iter().map(|assignment| self.evaluate(assignment, row));
                     for (entity, name, value) in evaluated.collect::<Result<Vec<_>, _>>()? {
                         if self.begin_change(&entity, changed)? {
-                            self.put_property(&entity, name, value)?;
+                            self.put_property(&entity, &name, value)?;
                         }
                     }
                 }
@@ -62,7 +69,7 @@ impl Run {
                             new.entry(Arc::clone(name)).or_insert(Value::Null);
                         }
                         new.into_iter()
-                            .try_for_each(|(name, value)| self.put_property(entity, name, value))?;
+                            .try_for_each(|(name, value)| self.put_property(entity, &name, value))?;
                     }
                 }
                 SetItem::Labels { entity, labels, removes } => match row.get(*entity) {
@@ -151,20 +158,21 @@ impl Run {
         }
     }
 
-    fn put_property(&mut self, entity: &Value, name: Arc<str>, value: Value) -> Result<(), Error> {
-        if value == Value::Null {
-            let is_removed = self.properties_mut(entity).remove(&name).is_some();
-            self.counters.properties_set += u64::from(is_removed);
-            return self.meter.tick(ROW_WORK);
-        }
-        check_storable(&name, &value, &self.meter)?;
-        self.counters.properties_set += 1;
-        let (entry, bytes) = (2 * VALUE_BYTES + name.len(), self.meter.size(&value).bytes);
-        let growth = match self.properties_mut(entity).insert(name, value) {
-            Some(old) => bytes.saturating_sub(self.meter.size(&old).bytes),
-            None => entry + bytes,
+    fn put_property(&mut self, entity: &Value, name: &Arc<str>, value: Value) -> Result<(), Error> {
+        let new = Some(value).filter(|value| *value != Value::Null);
+        new.iter().try_for_each(|value| check_storable(name, value, &self.meter))?;
+        let old = match &new {
+            Some(value) => self.properties_mut(entity).insert(Arc::clone(name), value.clone()),
+            None => self.properties_mut(entity).remove(name),
         };
-        self.overlay_memory.add(growth, NAME, &self.meter)
+        self.counters.properties_set += u64::from(new.is_some() || old.is_some());
+        self.watch.is_changed |= self.watch.names.contains(name) && old != new;
+        let [old, new] = [old, new].map(|value| {
+            value.map_or(0, |value| 2 * VALUE_BYTES + name.len() + self.meter.size(&value).bytes)
+        });
+        self.overlay_memory.release_bytes(old.min(self.overlay_memory.bytes()), &self.meter);
+        self.overlay_memory.add(new, NAME, &self.meter)?;
+        self.meter.tick(ROW_WORK)
     }
 
     fn set_labels(&mut self, node: &Node, labels: &[Arc<str>], removes: bool) -> Result<(), Error> {
@@ -174,6 +182,7 @@ impl Run {
                 self.counters.labels_removed += u64::from(node.labels.remove(label));
             } else if node.labels.insert(Arc::clone(label)) {
                 self.counters.labels_added += 1;
+                self.watch.is_changed |= self.watch.names.contains(label);
                 self.overlay_memory.add(2 * size_of_val(label), NAME, &self.meter)?;
             }
         }

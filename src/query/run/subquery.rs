@@ -21,10 +21,27 @@ impl Stage {
         slot: Slot,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        const NAME: &str = "A subquery";
         let batch = self.batch.unwrap_or(session.run.batch);
         let Some(mut rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
-        let mut pipeline = Pipeline::new(plan, self.place + 1, arguments(&rows));
+        match self.results(plan, kind, &rows, session).await {
+            Ok(results) => {
+                rows.iter_mut().zip(results).for_each(|(row, result)| put(&mut row.values, slot, result));
+            }
+            Err(error) => return self.retry_with_fewer(rows, error, &mut session.run),
+        }
+        Ok(Output::Rows(rows))
+    }
+
+    /// The value of a subquery for each row.
+    async fn results<G: Graph>(
+        &mut self,
+        plan: &Plan,
+        kind: &Rollup,
+        rows: &[Row],
+        session: &mut Session<G>,
+    ) -> Result<Vec<Value>, Error> {
+        const NAME: &str = "A subquery";
+        let mut pipeline = Pipeline::new(plan, self.place + 1, arguments(rows));
         let mut counts = vec![0_i64; rows.len()];
         let mut lists = vec![Vec::new(); rows.len()];
         while let Some(found) = pipeline.next(plan, session).await? {
@@ -40,25 +57,14 @@ impl Stage {
                     )?;
                 }
             }
-            // The lists of fewer rows at a time may fit.
-            if rows.len() > 1 && self.held.bytes() > env.meter.bytes_max() / 4 {
-                pipeline.close(env.meter);
-                self.held.release(env.meter);
-                self.batch = Some(rows.len().div_ceil(8));
-                self.inbox.put_back(rows);
-                return Ok(Output::Rows(Vec::new()));
-            }
         }
         self.held.release(&session.run.meter);
-        for ((row, count), list) in rows.iter_mut().zip(counts).zip(lists) {
-            let value = match kind {
-                Rollup::Exists => Value::Boolean(count > 0),
-                Rollup::Count => Value::Integer(count),
-                Rollup::Collect(_) => session.run.meter.adopt(Value::List(Arc::new(list)), NAME)?,
-            };
-            put(&mut row.values, slot, value);
-        }
-        Ok(Output::Rows(rows))
+        let results = counts.into_iter().zip(lists).map(|(count, list)| match kind {
+            Rollup::Exists => Ok(Value::Boolean(count > 0)),
+            Rollup::Count => Ok(Value::Integer(count)),
+            Rollup::Collect(_) => session.run.meter.adopt(Value::List(Arc::new(list)), NAME),
+        });
+        results.collect()
     }
 
     pub(super) async fn conditional<G: Graph>(

@@ -419,7 +419,7 @@ impl<'a> Solver<'a> {
         } = edge;
         let is_reversed = from != left;
         let to = if is_reversed { left } else { right };
-        let into = self.is_known(to);
+        let (is_from_bound, into) = (self.is_known(from), self.is_known(to));
         let (labels, equal) =
             if into || is_bound { (Vec::new(), Vec::new()) } else { self.take_filter(to, true) };
         let direction = match direction {
@@ -434,6 +434,7 @@ impl<'a> Solver<'a> {
             from,
             relationship,
             to,
+            is_from_bound,
             into,
             direction,
             kinds,
