@@ -1,5 +1,8 @@
 //! Cypher, tested from outside: the `.feature` files below this directory, openCypher's TCK, and random statements.
 //! `docs/testing.md` lists the steps of feature files and the environment variables.
 
+#[cfg(feature = "node")]
+mod cluster;
 mod features;
 mod memory;
+mod random;

@@ -25,7 +25,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Conditions {
     estimates: Estimates,
     finds_any_value: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Conditions {
     is_reversed: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Estimates {
     Unknown,
     /// The true counts at the start of the transaction.

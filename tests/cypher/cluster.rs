@@ -1,0 +1,124 @@
+//! The feature files and random statements on real nodes. Each transaction begins at another node than the one before.
+
+use std::{
+    cell::Cell,
+    net::{Ipv4Addr, TcpListener},
+    sync::{Mutex, PoisonError},
+};
+
+use kotoba_db_cluster::{
+    ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, Transaction,
+    query::{Failure, Graph, Value, tck::Scene},
+};
+
+use crate::{features, memory::CONSTRAINT_FAILED, random};
+
+struct Cluster {
+    nodes: Vec<KotobaCluster>,
+    turn: Cell<usize>,
+}
+
+impl Cluster {
+    fn next_node(&self) -> &KotobaCluster {
+        &self.nodes[self.turn.replace(self.turn.get() + 1) % self.nodes.len()]
+    }
+
+    async fn query(&self, statement: &str) -> Vec<Vec<Value>> {
+        self.next_node().query(statement, Parameters::new()).await.expect(statement).rows
+    }
+
+    async fn emptied(&self) -> &Self {
+        self.query("MATCH (n) DETACH DELETE n").await;
+        let schema = self.next_node().begin().await.unwrap().schema().await.unwrap();
+        for index in schema.indexes {
+            let kind = if index.is_constraint() { "CONSTRAINT" } else { "INDEX" };
+            self.query(&format!("DROP {kind} `{}` IF EXISTS", index.name)).await;
+        }
+        self
+    }
+}
+
+fn failure(error: &ClusterError) -> Failure {
+    let code = match error.code() {
+        ErrorCode::Constraint => CONSTRAINT_FAILED,
+        _ => "Neo.DatabaseError.General.UnknownError",
+    };
+    Failure { code, message: error.to_string() }
+}
+
+impl Scene for &Cluster {
+    type Graph = Transaction;
+
+    async fn begin(&mut self) -> Result<Transaction, Failure> {
+        self.next_node().begin().await.map_err(|error| failure(&error))
+    }
+
+    async fn commit(&mut self, transaction: Transaction) -> Result<(), Failure> {
+        transaction.commit().await.map_err(|error| failure(&error))
+    }
+}
+
+/// Clusters run one after the other, so that few cores do not cause elections.
+fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
+    static ALONE: Mutex<()> = Mutex::new(());
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let directory = tempfile::tempdir().unwrap();
+    let listeners: Vec<_> = (0..size).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).collect();
+    let addresses: Vec<_> = listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut cluster = Cluster { nodes: Vec::new(), turn: Cell::new(0) };
+        for (listener, address) in listeners.into_iter().zip(&addresses) {
+            let name = format!("node-{}", cluster.nodes.len() + 1);
+            let peers = addresses.iter().filter(|other| *other != address).map(ToString::to_string);
+            let config = ClusterConfig { partition_count: 4, ..ClusterConfig::default() };
+            let builder = KotobaCluster::builder(NodeId(name.clone())).config(config).peers(peers);
+            let mut node = builder.data_dir(directory.path().join(name)).build().await.unwrap();
+            drop(listener);
+            node.start(*address).await.unwrap();
+            cluster.nodes.push(node);
+        }
+        for node in &cluster.nodes {
+            node.ready().await.unwrap();
+        }
+        Box::pin(test(&cluster)).await;
+        for node in &mut cluster.nodes {
+            node.stop().await.unwrap();
+        }
+    });
+}
+
+async fn run_features(cluster: &Cluster) {
+    let (mut files, _) = features::own_files();
+    files.retain(|file| !file.parent().is_some_and(|directory| directory.ends_with("in_memory")));
+    let outcomes = features::run(&files, async || Ok(cluster.emptied().await)).await;
+    features::assert_passed(&format!("a cluster of {}", cluster.nodes.len()), &outcomes);
+}
+
+#[test]
+fn features_on_one_node() {
+    with_cluster(1, run_features);
+}
+
+#[test]
+fn features_on_three_nodes() {
+    with_cluster(3, run_features);
+}
+
+#[test]
+fn random_on_three_nodes() {
+    with_cluster(3, async |cluster| random::compare(300, async |_| cluster.emptied().await).await);
+}
+
+/// A `Transaction` refuses `IN TRANSACTIONS`, so `in_memory/batches.feature` cannot run here.
+#[test]
+fn later_clauses_see_all_batches() {
+    for size in [1, 3] {
+        with_cluster(size, async |cluster| {
+            cluster.query("CREATE (:Till {sum: 0})").await;
+            let statement = "MATCH (t:Till) UNWIND [1, 2, 3] AS i
+                             CALL (t) { SET t.sum = t.sum + 1 } IN TRANSACTIONS OF 1 ROW
+                             MATCH (u:Till) RETURN DISTINCT t.sum, u.sum";
+            assert_eq!(cluster.query(statement).await, [[Value::Integer(3), Value::Integer(3)]]);
+        });
+    }
+}
