@@ -40,7 +40,8 @@ impl Cluster {
 
 fn failure(error: &ClusterError) -> Failure {
     let code = match error.code() {
-        ErrorCode::Constraint => CONSTRAINT_FAILED,
+        // A commit reports a deleted node that still has relationships as `Statement`.
+        ErrorCode::Constraint | ErrorCode::Statement => CONSTRAINT_FAILED,
         _ => "Neo.DatabaseError.General.UnknownError",
     };
     Failure { code, message: error.to_string() }
