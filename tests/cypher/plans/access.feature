@@ -14,7 +14,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      AllNodesScan (n) ⇒ n
       """
 
   Scenario: A label
@@ -24,7 +24,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (p:Person) ⇒ p
       """
 
   Scenario: A value in a map
@@ -34,7 +34,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeValueSeek (p:Person {age: 7}) ⇒ p
       """
 
   Scenario: A value in WHERE
@@ -44,7 +44,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeValueSeek (p:Person {age: $age}) ⇒ p
       """
 
   Scenario: A list of values
@@ -54,7 +54,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeValueSeek (p:Person) WHERE p.age IN [1, 2] ⇒ p
       """
 
   Scenario: A value from each row
@@ -64,7 +64,9 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      Unwind $ages AS age ⇒ age
+      NodeValueSeek (p:Person {age: age}) ⇒ age, p
+      Projection p ⇒ p
       """
 
   Scenario: An index
@@ -74,7 +76,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeIndexSeek (t:Town {name: $name}) by names ⇒ t
       """
 
   Scenario: An element id
@@ -84,7 +86,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeByElementIdSeek elementId(n) IN [$id] ⇒ n
       """
 
   Scenario: A relationship type
@@ -94,7 +96,8 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      RelationshipTypeScan (anon_0)-[r:KNOWS]->(anon_2) ⇒ r
+      Projection r ⇒ r
       """
 
   Scenario: The rarer label
@@ -104,7 +107,9 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (t:Town) ⇒ t
+      Expand(All) (t)<-[anon_1:LIVES_IN]-(p:Person) ⇒ p, t
+      Projection p, t ⇒ p, t
       """
 
   Scenario: A join by value
@@ -114,5 +119,6 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (a:Person) ⇒ a
+      NodeValueSeek (b:Person {age: a.age + 1}) ⇒ a, b
       """

@@ -14,7 +14,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (n:Town) at the data: WITH n WHERE (n.`name` > $p0) RETURN n AS c0; $p0 = "a" ⇒ t
+      Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
+      Expand(All) (p)-[anon_3]->(q) ⇒ t, p, q
+      Filter p.age < q.age ⇒ t, p, q
+      Projection q ⇒ q
       """
 
   Scenario: A random predicate runs last
@@ -24,7 +28,10 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (t:Town) ⇒ t
+      Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
+      Filter rand() < 0.5 ⇒ t, p
+      Projection p ⇒ p
       """
 
   Scenario: A map waits for its variables
@@ -34,7 +41,10 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeValueSeek (a:Person {age: 1}) ⇒ a
+      Expand(All) (a)-[anon_1:KNOWS]->(b) ⇒ a, b
+      Filter anon_1.since = b.age ⇒ a, b
+      Projection b ⇒ b
       """
 
   Scenario: An aggregation is pushed down
@@ -44,7 +54,9 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (n:Person) at the data: WITH n WHERE (n.`age` > $p0) RETURN n.`age` AS c0, count(*) AS c1; $p0 = 7
+      Aggregation anon_0, sum(anon_1) AS anon_1
+      Projection anon_0 AS `p.age`, anon_1 AS `count(*)` ⇒ `p.age`, `count(*)`
       """
 
   Scenario: The top rows are pushed down
@@ -54,7 +66,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (n:Person) at the data: RETURN n.`age` AS c1, n.`age` AS c2 ORDER BY c2 DESC LIMIT $p0; $p0 = 3 ⇒ `p.age`
+      Top anon_2 DESC ⇒ `p.age`
+      Projection ⇒ `p.age`
+      Limit 3 ⇒ `p.age`
+      Projection `p.age` ⇒ `p.age`
       """
 
   Scenario: Distinct neighbours
@@ -64,7 +80,10 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (anon_0:Town)
+      Expand(All) (anon_0)-[anon_1]-(p) ⇒ p
+      Projection p ⇒ p
+      Distinct p ⇒ p
       """
 
   Scenario: A variable length
@@ -74,7 +93,9 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeValueSeek (anon_0:Person {age: 1})
+      VarLengthExpand (anon_0)-[anon_1:KNOWS*1..3]->(b) ⇒ b
+      Projection b ⇒ b
       """
 
   Scenario: A shortest path with a predicate
@@ -87,7 +108,12 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeValueSeek (anon_0:Person {age: 1})
+      NodeByLabelScan (anon_2:Town)
+      ShortestPath (anon_0)-[anon_1*1..5]-(anon_2)
+      BindPath p ⇒ p
+      Filter all(n IN nodes(p) WHERE n.open) ⇒ p
+      Projection p ⇒ p
       """
 
   Scenario: OPTIONAL MATCH
@@ -97,7 +123,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (t:Town) ⇒ t
+      Optional in input order ⇒ t, p
+        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
+        Filter p.age > 7 ⇒ t, p
+      Projection t, p ⇒ t, p
       """
 
   Scenario: EXISTS
@@ -107,7 +137,12 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (p:Person) ⇒ p
+      Subquery EXISTS AS anon_1 ⇒ p
+        Expand(All) (p)-[anon_1:KNOWS]->(anon_2) ⇒ p
+        Limit 1 ⇒ p
+      Filter NOT anon_1 ⇒ p
+      Projection p ⇒ p
       """
 
   Scenario: CALL
@@ -117,7 +152,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (t:Town) ⇒ t
+      Apply in input order ⇒ t, oldest
+        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
+        Aggregation max(p.age) AS oldest ⇒ t, oldest
+        Projection oldest ⇒ oldest
       """
 
   Scenario: UNION
@@ -127,5 +166,8 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      ?
+      Union ⇒ n
+        NodeByLabelScan (n:Town) ⇒ n
+        NodeByLabelScan (n:Person) ⇒ n
+      Distinct n ⇒ n
       """

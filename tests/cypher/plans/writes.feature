@@ -14,7 +14,8 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      ?
+      NodeIndexSeek (t:Town {name: $name}) by names ⇒ t
+      Create (anon_1:Person), (anon_1)-[anon_2:LIVES_IN]->(t) ⇒ t
       """
 
   Scenario: MERGE
@@ -24,7 +25,9 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      ?
+      Unwind $rows AS row ⇒ row
+      Merge (t:Town {name: row.name}) ON CREATE SET t.size = row.size ⇒ row, t
+        NodeIndexSeek (t:Town {name: row.name}) by names ⇒ row, t
       """
 
   Scenario: A read after a write
@@ -34,7 +37,11 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (p:Person) ⇒ p
+      Set p.age = p.age + 1 ⇒ p
+      Expand(All) (p)-[anon_1]->(q) ⇒ p, q
+      Projection q.age ⇒ p, q, `q.age`
+      Projection `q.age` ⇒ `q.age`
       """
 
   Scenario: DETACH DELETE
@@ -44,7 +51,9 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (p:Person) ⇒ p
+      Filter p.age > 50 ⇒ p
+      DetachDelete p ⇒ p
       """
 
   Scenario: FOREACH
@@ -54,7 +63,8 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      ?
+      Foreach age IN $ages
+        Create (anon_1:Person {age: age})
       """
 
   Scenario: IN TRANSACTIONS
@@ -64,5 +74,8 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      ?
+      NodeByLabelScan (p:Person) ⇒ p
+      TransactionApply 10 ⇒ p
+        Apply ⇒ p
+          Set p.age = null ⇒ p
       """

@@ -139,7 +139,7 @@ impl Model {
     ) -> Result<Table> {
         let mut output = Table::new();
         for block in table {
-            let is_ordered = is_uniform(&block);
+            let (is_ordered, are_equal) = (block.len() == 1, is_uniform(&block));
             let (mut blocks, mut bounds) = (Table::new(), vec![self.accesses.len()]);
             for row in block {
                 self.step()?;
@@ -148,7 +148,7 @@ impl Model {
             }
             if is_ordered {
                 output.extend(blocks);
-            } else if self.has_conflict(&bounds) {
+            } else if !are_equal && self.has_conflict(&bounds) {
                 return Err(Rejection::OrderDependent);
             } else {
                 output.push(blocks.into_iter().flatten().collect());
