@@ -143,3 +143,12 @@ Feature: After DISTINCT or an aggregation, a name in WHERE or ORDER BY means the
       MATCH (a)-->(b) WITH b, count(*) AS n WHERE a.k = 1 RETURN n
       """
     Then a SyntaxError should be raised at any time: *
+
+  Scenario: A relationship and its alias in one pattern match nothing
+    When executing query:
+      """
+      MATCH ()-[r {w: 1}]->() RETURN r AS s ORDER BY COUNT { ()-[r]-()-[s]-() }
+      """
+    Then the result should be, in order:
+      | s               |
+      | [:FERRY {w: 1}] |

@@ -167,7 +167,7 @@ pub(crate) async fn compare<S: Scene>(count: usize, mut make: impl AsyncFnMut(Co
     assert_eq!(failed, 0, "statements disagree with the evaluator; the shortest are printed above");
     if count >= 1000 {
         assert!(
-            with_rows > count / 3 && with_order.min(with_writes) > count / 20,
+            with_rows > count / 3 && with_order.min(with_writes) > count / 10,
             "the generated statements do too little"
         );
     }

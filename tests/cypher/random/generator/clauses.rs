@@ -2,11 +2,12 @@
 
 use super::{
     super::{
-        ast::{Clause, Expr, Projection, Query, Var},
+        ast::{Clause, Direction, Expr, Hop, Part, Pattern, Projection, Query, Var},
         model::Value,
     },
     Generator, Scope,
     Type::{self, Boolean, Integer, List, Mixed, Node, Path, Relationship},
+    bare,
     expressions::{function, number},
 };
 
@@ -56,7 +57,7 @@ impl Generator<'_> {
             return (Query::single(clauses), Vec::new());
         }
         let mut columns = Vec::new();
-        let branches = self.repeat([1, 3], 15, |this| {
+        let branches = self.repeat([1, 3], if depth == DEPTH { 8 } else { 30 }, |this| {
             let mut scope = imports.clone();
             let mut clauses = if depth == DEPTH || this.chance(85) {
                 this.clauses(&mut scope, access, depth)
@@ -74,7 +75,8 @@ impl Generator<'_> {
 
     /// Clauses that any other clause may follow.
     pub(super) fn clauses(&mut self, scope: &mut Scope, access: Access, depth: usize) -> Vec<Clause> {
-        let percent = if depth == DEPTH { 62 } else { 30 };
+        let input = if depth == DEPTH && self.chance(45) { self.ordered_input(scope) } else { Vec::new() };
+        let percent = if depth == DEPTH && input.is_empty() { 62 } else { 30 };
         let groups = self.repeat([1, 5], percent, |this| {
             if access == Access::Write && this.chance(if scope.vars.is_empty() { 10 } else { 55 }) {
                 this.writing(scope, depth)
@@ -82,7 +84,27 @@ impl Generator<'_> {
                 this.reading(scope, depth)
             }
         });
-        groups.concat()
+        [input, groups.concat()].concat()
+    }
+
+    /// Several rows in a defined order that share entities. Bugs of order and of visibility need such input.
+    fn ordered_input(&mut self, scope: &mut Scope) -> Vec<Clause> {
+        let start = bare(self.declare(Node, scope));
+        let hops = self.repeat([0, 1], 60, |this| Hop {
+            relationship: bare(this.declare(Relationship, scope)),
+            direction: Direction::Out,
+            length: None,
+            node: bare(this.declare(Node, scope)),
+        });
+        let mut clauses = vec![
+            Clause::Match(Pattern { parts: vec![Part::new(start, hops)], predicate: None }),
+            self.sorting(scope),
+        ];
+        if self.chance(30) {
+            clauses
+                .push(Clause::Unwind(Expr::List(vec![number(1), number(0)]), self.declare(Integer, scope)));
+        }
+        clauses
     }
 
     fn reading(&mut self, scope: &mut Scope, depth: usize) -> Vec<Clause> {

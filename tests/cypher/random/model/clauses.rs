@@ -34,10 +34,13 @@ impl Model {
         clauses.iter().try_fold(vec![vec![imports.clone()]], |table, clause| match clause {
             Clause::With(projection) | Clause::Return(projection) => self.project(projection, table, imports),
             _ => {
-                if matches!(clause, Clause::Set(_)) {
-                    self.set_start = self.accesses.len();
-                }
-                self.flat_map(table, |model, row| model.apply(clause, row))
+                let start = self.accesses.len();
+                self.flat_map(table, |model, row| {
+                    if matches!(clause, Clause::Set(_) | Clause::Foreach(..)) {
+                        model.clause_start = start;
+                    }
+                    model.apply(clause, row)
+                })
             }
         })
     }
@@ -69,7 +72,7 @@ impl Model {
                 }
             }
             Clause::Foreach(var, list, body) => {
-                for item in self.evaluate(list, &row)?.items() {
+                for item in self.operand(list, &row)?.items() {
                     self.clauses(body, &bind(&row, *var, item.clone()))?;
                 }
             }

@@ -90,8 +90,8 @@ pub(super) struct Model {
     pub(super) has_null_end: bool,
     /// Every read (`None`) and every write with its value.
     accesses: Vec<(Location, Option<Value>)>,
-    /// Where the accesses of the current `SET` begin.
-    set_start: usize,
+    /// Where the accesses of the current `SET` or `FOREACH` begin.
+    clause_start: usize,
     steps: usize,
 }
 

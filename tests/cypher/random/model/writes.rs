@@ -65,7 +65,7 @@ impl Model {
             self.create(part, &mut row)?;
             rows.push(row);
         }
-        self.set_start = self.accesses.len();
+        self.clause_start = self.accesses.len();
         self.flat_map(vec![rows], |model, row| model.set(action, &row).map(|()| vec![vec![row]]))
     }
 
@@ -80,14 +80,14 @@ impl Model {
                 match assignment {
                     Assignment::Label(label) => self.write_label(target, label, true)?,
                     Assignment::Property(key, value) => {
-                        writes.push((target, *key, self.right_side(value, row)?))
+                        writes.push((target, *key, self.operand(value, row)?))
                     }
                     Assignment::Update(map) | Assignment::Replace(map) => {
                         if matches!(assignment, Assignment::Replace(_)) {
                             writes.extend(KEYS.map(|key| (target, key, Value::Null)));
                         }
                         for (key, value) in map {
-                            writes.push((target, *key, self.right_side(value, row)?));
+                            writes.push((target, *key, self.operand(value, row)?));
                         }
                     }
                 }
@@ -99,11 +99,11 @@ impl Model {
         Ok(())
     }
 
-    /// A subquery need not see the writes of its own `SET`, so a value that depends on that is rejected.
-    fn right_side(&mut self, expression: &Expr, row: &Row) -> Result<Value> {
+    /// A subquery need not see the writes of its own clause, so a value that depends on that is rejected.
+    pub(super) fn operand(&mut self, expression: &Expr, row: &Row) -> Result<Value> {
         let start = self.accesses.len();
         let value = self.evaluate(expression, row)?;
-        let (earlier, reads) = (&self.accesses[self.set_start..start], &self.accesses[start..]);
+        let (earlier, reads) = (&self.accesses[self.clause_start..start], &self.accesses[start..]);
         let has_read = |location| reads.contains(&(location, None));
         if has_read(Location::Topology)
             && earlier.iter().any(|(location, written)| written.is_some() && has_read(*location))
