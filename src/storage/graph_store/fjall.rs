@@ -15,7 +15,7 @@ use fjall::{
     config::{BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry},
 };
 
-use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, Visitor};
+use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, Visitor, key_length};
 
 const KEYSPACE: &str = "graph";
 /// fjall's own lower bound.
@@ -201,14 +201,15 @@ fn keyspace_options(options: &StoreOptions) -> KeyspaceCreateOptions {
 
 impl ReadView for FjallView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !key_length::fits(key) {
+            return Ok(None);
+        }
         let value = self.snapshot.get(&self.rows, key).map_err(failed("read"))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
-        if range.is_empty() {
-            return Ok(());
-        }
+        let Some(range) = key_length::clamp(range) else { return Ok(()) };
         let end = range.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Included(&range.start), end);
         let mut rows = self.snapshot.range::<&[u8], _>(&self.rows, bounds);
@@ -230,6 +231,9 @@ impl ReadView for FjallView {
 
 impl ReadView for FjallStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !key_length::fits(key) {
+            return Ok(None);
+        }
         let value = self.rows.get(key).map_err(failed("read"))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
@@ -247,6 +251,7 @@ impl GraphStore for FjallStore {
     }
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        key_length::check(&batch)?;
         let mut writes = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), batch.len());
         for (key, value) in batch {
             match value {

@@ -10,6 +10,8 @@ mod batch;
 mod buffered;
 #[cfg(feature = "node")]
 mod fjall;
+#[cfg(feature = "node")]
+mod key_length;
 mod memory;
 #[cfg(feature = "redb")]
 mod redb;
@@ -224,16 +226,16 @@ const CLEAR_KEYS: usize = 1024;
 /// # Errors
 /// Where the store fails; some keys may be gone.
 pub fn clear_prefix<S: GraphStore>(store: &S, prefix: &[u8]) -> Result<(), StoreError> {
-    let range = KeyRange::prefix(prefix);
+    let mut range = KeyRange::prefix(prefix);
     loop {
         let mut batch = Batch::new();
         store.scan(&range, Order::Ascending, &mut |key, _| {
             batch.remove(key.to_vec());
             if batch.len() < CLEAR_KEYS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        if batch.is_empty() {
-            return Ok(());
-        }
+        let Some(last) = batch.changes().last() else { return Ok(()) };
+        // A scan from the start would pass the tombstones of all earlier steps.
+        range = range.after(last.key);
         store.commit(batch)?;
     }
 }

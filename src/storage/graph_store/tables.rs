@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
-    Visitor, batch::INLINE_BYTES_MAX,
+    Visitor, batch::INLINE_BYTES_MAX, key_length,
 };
 use crate::{
     raft::GroupId,
@@ -110,16 +110,23 @@ fn stretch(range: &KeyRange, order: Order) -> Stretch<'_> {
 
 impl ReadView for TablesView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !key_length::fits(key) {
+            return Ok(None);
+        }
         Ok(self.0.get(key)?)
     }
 
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
-        Ok(self.0.scan(&stretch(range, order), visit)?)
+        let Some(range) = key_length::clamp(range) else { return Ok(()) };
+        Ok(self.0.scan(&stretch(&range, order), visit)?)
     }
 }
 
 impl ReadView for TablesStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !key_length::fits(key) {
+            return Ok(None);
+        }
         Ok(self.0.get(key)?)
     }
 
@@ -145,6 +152,7 @@ impl GraphStore for TablesStore {
     }
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        key_length::check(&batch)?;
         const { assert!(INLINE_BYTES_MAX <= tables::SMALL_VALUE_BYTES) };
         let rows = batch.changes().map(|Change { key, value, shared, before }| Row {
             key,

@@ -419,3 +419,28 @@ fn fjall_store_is_locked_while_open_and_refuses_what_is_no_directory() {
     std::fs::write(&file, b"x").unwrap();
     assert!(FjallStore::open(&file, &StoreOptions::default()).is_err());
 }
+
+#[cfg(feature = "node")]
+#[test]
+fn stores_on_disk_check_the_length_of_keys() {
+    fn check(store: &impl GraphStore) {
+        let (longest, long) = (vec![7; key_length::KEY_BYTES_MAX], vec![7; 70_000]);
+        put(store, &longest, b"below");
+        put(store, &[7, 7, 7, 7, 8], b"above");
+        let mut batch = Batch::new();
+        batch.remove(longest);
+        batch.put(long.clone(), &b""[..]);
+        assert!(store.commit(batch).unwrap_err().to_string().contains("a key has 70000 bytes"));
+        store.persist().unwrap();
+        assert_eq!((store.get(&long), store.view().get(&long)), (Ok(None), Ok(None)));
+        let values = |range| -> Vec<u8> {
+            rows(store, &range, Order::Ascending, 9).into_iter().flat_map(|(_, value)| value).collect()
+        };
+        assert_eq!(values(KeyRange::prefix(&long)), b"");
+        assert_eq!(values(KeyRange { start: long.clone(), end: None }), b"above");
+        assert_eq!(values(KeyRange { start: Vec::new(), end: Some(long) }), b"below");
+        assert_eq!(values(KeyRange::prefix(&vec![u8::MAX; 70_000])), b"");
+    }
+    check(&open(tempfile::tempdir().unwrap().path()));
+    check(&tables::open(tempfile::tempdir().unwrap().path()));
+}
