@@ -70,6 +70,7 @@ spec:
             - --advertised-address=$(POD).$(DOMAIN):8080
             # The first three, however many there are later.
             - --peers=kotoba-0.$(DOMAIN):8080,kotoba-1.$(DOMAIN):8080,kotoba-2.$(DOMAIN):8080
+            - --bolt-address=0.0.0.0:7687
             - --log-format=json
             - --when-removed=wait
           env:
@@ -99,7 +100,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 500m, memory: 1Gi}
+            requests: {cpu: 500m, memory: 2Gi}
+            # The default memory limits of statements follow this.
+            limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
