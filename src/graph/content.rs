@@ -101,6 +101,10 @@ fn versions(
     }
     let mut history =
         Cursor::new(view, KeyRange::prefix(&rows::history_prefix(&rows::key(group, table, &[]))));
+    if let Some((entity, index)) = after.and_then(split_key) {
+        // A long history spans many pages: each resumes within it.
+        history.skip_to(&rows::history_key(entity, index));
+    }
     let (mut flow, mut failure) = (ControlFlow::Continue(()), None);
     let (mut version_key, mut value) = (Vec::new(), Vec::new());
     let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {

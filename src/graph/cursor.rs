@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use crate::storage::graph_store::{KeyRange, Order, ReadView, StoreError};
 
-/// Rows that are read at a time, and about how many bytes.
+/// Rows of the first read. Each further one doubles that, so a short page does not pay for a long read-ahead.
+const ROWS_FIRST: usize = 16;
+/// Rows that are read at a time at most, and about how many bytes.
 const ROWS: usize = 256;
 const BYTES: usize = 256 << 10;
 
@@ -18,12 +20,13 @@ pub(crate) struct Cursor<'v, V> {
     view: &'v V,
     range: KeyRange,
     rows: VecDeque<Row>,
+    read_ahead: usize,
     is_at_end: bool,
 }
 
 impl<'v, V: ReadView> Cursor<'v, V> {
     pub(crate) fn new(view: &'v V, range: KeyRange) -> Self {
-        Self { view, range, rows: VecDeque::new(), is_at_end: false }
+        Self { view, range, rows: VecDeque::new(), read_ahead: ROWS_FIRST, is_at_end: false }
     }
 
     /// The next row, which stays the next one.
@@ -71,12 +74,13 @@ impl<'v, V: ReadView> Cursor<'v, V> {
         self.view.scan(&self.range, Order::Ascending, &mut |key, row| {
             bytes += key.len() + row.len();
             rows.push_back((key.to_vec(), Bytes::copy_from_slice(row)));
-            if rows.len() < ROWS && bytes < BYTES {
+            if rows.len() < self.read_ahead && bytes < BYTES {
                 return ControlFlow::Continue(());
             }
             *is_at_end = false;
             ControlFlow::Break(())
         })?;
+        self.read_ahead = ROWS.min(2 * self.read_ahead);
         if let Some((last, _)) = rows.back() {
             self.range = self.range.clone().after(last);
         }

@@ -205,8 +205,8 @@ pub fn look(view: &impl ReadView, group: GroupId, look: &Look) -> Result<Looked,
 pub(super) struct Hints {
     /// The clock is below the reader's number.
     pub(super) sees_all: bool,
-    /// There are no intents but under these keys.
-    pub(super) locked: Option<Vec<Vec<u8>>>,
+    /// There are no intents but under these keys, and those that the reader ignores.
+    pub(super) locked: Option<BTreeSet<Vec<u8>>>,
     /// For each filter or node of the question, whether there are no rows for it.
     pub(super) lacking: Vec<bool>,
     /// For each filter of the question, the only node that may have an index row for it.
@@ -284,8 +284,11 @@ impl<V: ReadView> Looking<'_, V> {
                         continue;
                     }
                     let prefix = self.nodes_like(filter);
-                    let flow =
-                        self.scan(of, &prefix, &mut |this, key, row| this.node_like(of, filter, key, row))?;
+                    let rarest = self.rarest_value(of, filter)?;
+                    let source = rarest.as_ref().unwrap_or(&prefix);
+                    let flow = self.scan_via(of, &prefix, source, &mut |this, key, row| {
+                        this.node_like(of, filter, key, row)
+                    })?;
                     if flow.is_break() {
                         break;
                     }
@@ -321,6 +324,30 @@ impl<V: ReadView> Looking<'_, V> {
         let Some(label) = labels.first() else { return rows::key(self.group, NODE, &[]) };
         let valued = equal.iter().find_map(|(name, value)| index::valued(self.group, name, value));
         valued.unwrap_or_else(|| index::labelled(self.group, label))
+    }
+
+    /// The index prefix of the most selective of several values, if one has less than a page of rows.
+    fn rarest_value(&self, of: u32, filter: &Filter) -> Result<Option<Vec<u8>>, StoreError> {
+        let is_known = matches!(self.hints.only.get(of as usize), Some(Some(_)));
+        if is_known || filter.labels.is_empty() || filter.equal.len() < 2 {
+            return Ok(None);
+        }
+        // Growing limits keep the probes in proportion to the rows of the rarest value.
+        for limit in [4, 32, ROWS_AT_ONCE] {
+            for prefix in
+                filter.equal.iter().filter_map(|(name, value)| index::valued(self.group, name, value))
+            {
+                let mut rows = 0;
+                self.view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |_, _| {
+                    rows += 1;
+                    if rows < limit { Flow::Continue(()) } else { Flow::Break(()) }
+                })?;
+                if rows < limit {
+                    return Ok(Some(prefix));
+                }
+            }
+        }
+        Ok(None)
     }
 
     fn node_like(&mut self, of: u32, filter: &Filter, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
@@ -482,6 +509,18 @@ impl<V: ReadView> Looking<'_, V> {
 
     /// Shows the rows of a prefix, from where the question goes on, until the answer is full.
     fn scan(&mut self, of: u32, prefix: &[u8], show: Show<'_, Self>) -> Result<Flow, StoreError> {
+        self.scan_via(of, prefix, prefix, show)
+    }
+
+    /// The same for the nodes under `source`, an index prefix with less than a page of rows. They get keys under `prefix`, so
+    /// that any replica can resume, whichever index it reads.
+    fn scan_via(
+        &mut self,
+        of: u32,
+        prefix: &[u8],
+        source: &[u8],
+        show: Show<'_, Self>,
+    ) -> Result<Flow, StoreError> {
         let place = |key: &[u8]| [&of.to_be_bytes()[..], &key[KEY_PREFIX - 1..]].concat();
         let mut range = KeyRange::prefix(prefix);
         if let Some(after) = &self.look.after {
@@ -500,6 +539,12 @@ impl<V: ReadView> Looking<'_, V> {
             if let Some(Some(node)) = self.hints.only.get(of as usize) {
                 let key = [prefix, node].concat();
                 page.extend((key >= range.start).then(|| (key, Bytes::new())));
+            } else if source != prefix {
+                self.view.scan(&KeyRange::prefix(source), Order::Ascending, &mut |key, _| {
+                    let key = [prefix, &key[source.len()..]].concat();
+                    page.extend((key >= range.start).then(|| (key, Bytes::new())));
+                    Flow::Continue(())
+                })?;
             } else {
                 self.view.scan(&range, Order::Ascending, &mut |key, row| {
                     page.push((key.to_vec(), Bytes::copy_from_slice(row)));

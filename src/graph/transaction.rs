@@ -345,6 +345,13 @@ pub(super) fn holders_of(
     failure.map_or(Ok(holders), Err)
 }
 
+/// The part of a [`HELD`] key up to the entity's row, the attempt in it, and the key of the intent.
+#[cfg(feature = "node")]
+pub(super) fn split_held_key(group: GroupId, key: &[u8]) -> Option<(&[u8], Attempt, Vec<u8>)> {
+    let (prefix, place) = key.split_at_checked(KEY_PREFIX + 24)?;
+    Some((prefix, parse_attempt(prefix)?, rows::key(group, INTENT, &[place])))
+}
+
 fn parse_attempt(key: &[u8]) -> Option<Attempt> {
     let part = key.last_chunk::<24>()?;
     let number = |at: usize| Some(u64::from_be_bytes(part[at..][..8].try_into().ok()?));

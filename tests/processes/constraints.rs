@@ -104,3 +104,18 @@ async fn a_constraint_whose_client_is_gone_is_completed() {
     assert!(!create(&client, 7, 1).await);
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_are_unique_without_an_index() {
+    let cluster = Cluster::start(4).await;
+    let client = &cluster.client(PATIENCE).await;
+    run(client, "CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS UNIQUE").await.unwrap();
+    run(client, "UNWIND range(1, 50) AS i CREATE (:U {v: [i]})").await.unwrap();
+    run(client, "MATCH (u:U) SET u.v = [51 - u.v[0]]").await.expect("nodes may swap their values");
+    for statement in ["CREATE (:U {v: [0]}), (:U {v: [7.0]})", "CREATE (:U {v: [0]}), (:U {v: [0]})"] {
+        assert_eq!(run(client, statement).await.unwrap_err().code(), ErrorCode::Constraint, "{statement}");
+    }
+    let racing = join_all((0..4).map(|_| run(client, "CREATE (:U {v: [0]})"))).await;
+    assert_eq!(racing.iter().filter(|created| created.is_ok()).count(), 1);
+    cluster.finish();
+}

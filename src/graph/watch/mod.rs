@@ -24,15 +24,15 @@ use self::{census::Census, news::Journal, sieves::Sieves};
 use super::{
     Applied, applied,
     look::{Filter, Hints, Identity, Look, Looked, Question, Until, look_with},
-    rows::{self, APPLIED, CLOCK, IMPORTING, INTENT, RECORD},
-    transaction::{Concern, Left, clock_of, holders_of, left_of},
+    rows::{self, APPLIED, CLOCK, HELD, IMPORTING, INTENT, RECORD},
+    transaction::{Concern, Left, clock_of, holders_of, left_of, split_held_key},
 };
 use crate::{
     raft::{GroupId, GroupMap, Index},
     storage::graph_store::{
         Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
     },
-    txn::{Holder, Timestamp},
+    txn::{Attempt, Holder, Timestamp},
 };
 
 /// Locked rows that are read one by one. More are found faster by a scan.
@@ -67,7 +67,7 @@ struct Post {
 struct Watch {
     /// No version has a larger number.
     clock: Timestamp,
-    /// The keys of all intents.
+    /// The [`HELD`] keys of all intents, which sort by transaction.
     locked: BTreeSet<Vec<u8>>,
     journal: Journal,
     sieves: Sieves,
@@ -128,7 +128,7 @@ impl<S: GraphStore> Watched<S> {
         }
         let mut hints = Hints {
             sees_all: watch.clock < look.number,
-            locked: (watch.locked.len() <= LOCKED_MAX).then(|| watch.locked.iter().cloned().collect()),
+            locked: watch.intents(group, &look.ignored),
             lacking: watch.sieves.lacking(look.question),
             only: match look.question {
                 Question::NodesLike(filters) => {
@@ -182,7 +182,8 @@ impl<S: GraphStore> Watched<S> {
         let mut news = watch.journal.news(since, watch.clock);
         if !watch.locked.is_empty() {
             // An intent that this view lacks was locked after the reader came, or the journal has what became of it.
-            let (view, locked) = (self.store.group_view(group), watch.locked.clone());
+            let view = self.store.group_view(group);
+            let Some(locked) = watch.intents(group, &[]) else { return Ok(None) };
             drop(post);
             for key in &locked {
                 news::of_intent(&view, group, key, &mut news.locked)?;
@@ -250,7 +251,7 @@ impl Post {
         }
         let index = applied(view, group)?.ok_or(StoreError::NoState(group.0))?.position.index;
         let mut locked = BTreeSet::new();
-        view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |key, _| {
+        view.scan(&KeyRange::prefix(&rows::key(group, HELD, &[])), Order::Ascending, &mut |key, _| {
             locked.insert(key.to_vec());
             ControlFlow::Continue(())
         })?;
@@ -279,6 +280,21 @@ impl Post {
 }
 
 impl Watch {
+    /// The keys of the intents of all other transactions; `None` if they are too many. A commit validates each of its reads, and
+    /// must not pass all its own locks each time.
+    fn intents(&self, group: GroupId, ignored: &[Attempt]) -> Option<BTreeSet<Vec<u8>>> {
+        let (mut intents, mut rest) = (BTreeSet::new(), self.locked.range::<Vec<u8>, _>(..));
+        while let Some(key) = rest.next() {
+            let (prefix, attempt, intent) = split_held_key(group, key)?;
+            if ignored.contains(&attempt) {
+                rest = self.locked.range(KeyRange::prefix(prefix).end?..);
+            } else if intents.insert(intent) && intents.len() > LOCKED_MAX {
+                return None;
+            }
+        }
+        Some(intents)
+    }
+
     /// `None`: the batch is not that of the log's next entries, and the watch is worth nothing any more.
     fn note<'b>(
         &mut self,
@@ -294,11 +310,12 @@ impl Watch {
                 (CLOCK, Some(row)) => {
                     self.clock = self.clock.max(Timestamp(u64::from_le_bytes(row[..].try_into().ok()?)));
                 }
-                (INTENT, Some(_)) => {
+                (INTENT, _) => {}
+                (HELD, Some(_)) => {
                     unlocked.remove(key);
                     self.locked.insert(key.to_vec());
                 }
-                (INTENT, None) => drop(unlocked.insert(key.to_vec())),
+                (HELD, None) => drop(unlocked.insert(key.to_vec())),
                 (_, Some(row)) => {
                     self.journal.note(group, key, row)?;
                     self.sieves.note(key);

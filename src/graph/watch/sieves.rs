@@ -125,10 +125,9 @@ impl Sieves {
         }
     }
 
-    /// The only node that has ever had a filter's first value, where that is known.
+    /// The only node that has ever had one of a filter's values, where that is known.
     pub(super) fn only(&self, filter: &Filter) -> Option<Identity> {
-        let (subject, print) = values(filter).next()?;
-        *self.whole(subject)?.nodes.as_ref()?.get(&print)?
+        values(filter).find_map(|(subject, print)| *self.whole(subject)?.nodes.as_ref()?.get(&print)?)
     }
 
     /// What to read next, so that questions like this one are helped.

@@ -50,16 +50,42 @@ impl Transaction {
     ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
         let mut breaches: Vec<_> = nodes.iter().map(|node| lacking(constraint, node)).collect();
         let (mut places, mut filters) = (Vec::new(), Vec::new());
+        let mut unindexed = BTreeMap::<Key, Vec<usize>>::new();
         for (place, node) in nodes.iter().enumerate() {
             if let Some(values) = unique(constraint, node) {
                 let equal = constraint.properties.iter().cloned().zip(values.0.iter().cloned()).collect();
-                filters.push(NodeFilter { equal, ..labelled(constraint) });
-                places.push(place);
+                let filter = NodeFilter { equal, ..labelled(constraint) };
+                if values::filter(&filter).equal.is_empty() {
+                    unindexed.entry(values).or_default().push(place);
+                } else {
+                    filters.push(filter);
+                    places.push(place);
+                }
             }
         }
         for (place, found) in places.into_iter().zip(self.nodes_like_each(&filters).await?) {
             let other = found.iter().find(|other| other.id != nodes[place].id);
             breaches[place] = other.map(|other| shared(constraint, &nodes[place], other.id));
+        }
+        // Lists have no index rows, and a seek for each would scan the label: one scan serves them all.
+        let mut after = None;
+        while !unindexed.is_empty() {
+            let page = self.nodes_like(&labelled(constraint), after.as_deref()).await?;
+            for other in &page.items {
+                let Some(places) = unique(constraint, other).and_then(|values| unindexed.get_mut(&values))
+                else {
+                    continue;
+                };
+                for place in places.extract_if(.., |place| nodes[*place].id != other.id) {
+                    breaches[place] = Some(shared(constraint, &nodes[place], other.id));
+                }
+            }
+            after = page.resume;
+            if after.is_none() {
+                // Pages from the cache enter the read set.
+                self.settle().await?;
+                break;
+            }
         }
         Ok(breaches)
     }
