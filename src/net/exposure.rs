@@ -30,6 +30,14 @@ impl Exposure {
         { plain }.find(|address| !address.ip().to_canonical().is_loopback())
     }
 
+    /// The certificates in use, and when each expires, in seconds since 1970.
+    pub(crate) fn expiries(&self) -> Vec<(&'static str, u64)> {
+        let all = self.grpc.1.iter().flat_map(Tls::expiries);
+        #[cfg(not(madsim))]
+        let all = all.chain(self.bolt.iter().filter_map(|(_, tls)| Some(("bolt", tls.as_ref()?.expiry()?))));
+        all.collect()
+    }
+
     /// A sentence each.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let plain = self.without_tls().map(|address| {

@@ -6,12 +6,16 @@ use std::{
     net::TcpStream,
 };
 
+use futures_util::future::join_all;
+
 use crate::{
     bolt::Driver,
     harness::{Cluster, PATIENCE, eventually},
+    transfers::rows,
 };
 
 const PAGE: &str = include_str!("../../docs/monitoring.md");
+const EXPIRY: &str = "kotoba_tls_certificate_expiry_timestamp_seconds";
 
 /// A scrape over HTTP/1: the status line and the text.
 pub(crate) fn scrape(address: &str) -> (String, String) {
@@ -43,11 +47,13 @@ fn documented() -> BTreeSet<(&'static str, &'static str)> {
         let (name, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
         Some((name, rest.split(" | ").next()?))
     };
-    PAGE.lines().filter_map(row).collect()
+    // These nodes have no certificates.
+    PAGE.lines().filter_map(row).filter(|(name, _)| *name != EXPIRY).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
+    let began = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64().floor();
     let mut cluster = Cluster::prepare(3, 4);
     cluster.launch(0);
     let address = cluster.nodes[0].address.clone();
@@ -119,15 +125,39 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     .await;
     assert!(sum("kotoba_disk_free_bytes") > 1e6 && sum("kotoba_process_resident_memory_bytes") > 1e6);
     assert!((15.0..sum("kotoba_process_max_fds")).contains(&sum("kotoba_process_open_fds")));
+    assert!(sum("kotoba_process_cpu_seconds_total") > 0.0);
+    assert!(sum("kotoba_process_start_time_seconds") / 3.0 >= began);
+    assert_eq!(sum("kotoba_transaction_conflicts_total"), 0.0);
+    let (client, parameters) = (cluster.client(PATIENCE).await, Default::default());
+    let increment = "MATCH (n {number: 1}) SET n.x = coalesce(n.x, 0) + 1";
+    eventually("conflict", PATIENCE, async || {
+        join_all((0..8).map(|_| rows(&client, increment, &parameters))).await;
+        if sum("kotoba_transaction_conflicts_total") > 0.0 { Ok(()) } else { Err("none".to_owned()) }
+    })
+    .await;
 
     cluster.kill(2);
     eventually("node less", PATIENCE, async || {
         let (_, text) = scrape(&address);
         let series = series(&text);
-        assert_eq!(series["kotoba_cluster_nodes_total"], 3.0);
+        assert_eq!([series["kotoba_cluster_nodes"], series["kotoba_cluster_nodes_total"]], [3.0; 2]);
         let active = series["kotoba_cluster_nodes_active"];
         if active == 2.0 { Ok(()) } else { Err(format!("{active} nodes are active")) }
     })
     .await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_reports_its_expiry() {
+    let mut cluster = Cluster::prepare(1, 1);
+    let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+    params.not_after = rcgen::date_time_ymd(2100, 1, 1);
+    let file = cluster.path("bolt.pem");
+    std::fs::write(&file, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
+    cluster.launch_with_settings(0, &format!("bolt_tls_cert = {file:?}\nbolt_tls_key = {file:?}\n"));
+    cluster.until_serving().await;
+    let (_, text) = scrape(&cluster.nodes[0].address);
+    assert_eq!(series(&text)[format!("{EXPIRY}{{certificate=\"bolt\"}}").as_str()], 4_102_444_800.0);
     cluster.finish();
 }

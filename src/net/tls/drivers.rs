@@ -40,6 +40,12 @@ impl DriversTls {
         }
     }
 
+    /// When the certificate expires, unless it is the node's.
+    pub(crate) fn expiry(&self) -> Option<u64> {
+        let Source::Own(own) = &self.0 else { return None };
+        Some(own.current().1.until)
+    }
+
     /// What [`Tls::warnings`] does not say already.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Source::Own(own) = &self.0 else { return Vec::new() };

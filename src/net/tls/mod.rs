@@ -119,6 +119,12 @@ impl Tls {
         self.current().server.clone()
     }
 
+    /// When the certificate and its authority expire, in seconds since 1970.
+    pub(super) fn expiries(&self) -> [(&'static str, u64); 2] {
+        let sides = self.current();
+        [("node", sides.own.until), ("authority", sides.authority.until)]
+    }
+
     /// What is about to expire, and why renewed files are not used.
     pub(super) fn warnings(&self) -> Vec<String> {
         let sides = self.current();

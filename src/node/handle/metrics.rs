@@ -9,7 +9,7 @@ use prometheus_client::{
     metrics::{
         counter::Counter,
         family::Family,
-        gauge::Gauge,
+        gauge::{ConstGauge, Gauge},
         histogram::{Histogram, exponential_buckets},
     },
     registry::Registry,
@@ -18,6 +18,7 @@ use prometheus_client::{
 use super::calls::Calls;
 use crate::{
     placement::NodeId,
+    runtime::clock,
     storage::graph_store::{GraphStore, StoreFigures},
 };
 
@@ -29,6 +30,10 @@ type Label = [(&'static str, String); 1];
 pub(crate) struct Metrics {
     /// Clients' requests.
     pub(crate) calls: Calls,
+    /// When the node started, in seconds since 1970.
+    started: u64,
+    /// Commits coordinated here that a conflict aborted.
+    pub(crate) conflicts: Counter,
     /// Another replica was found to lead a group.
     pub(crate) leader_changes: Counter,
     /// Entries appended for clients, where this node led.
@@ -100,6 +105,8 @@ impl Default for Metrics {
     fn default() -> Self {
         Self {
             calls: Calls::default(),
+            started: clock::time_of_day().as_secs(),
+            conflicts: Counter::default(),
             leader_changes: Counter::default(),
             proposals: Counter::default(),
             proposals_refused: Counter::default(),
@@ -132,6 +139,8 @@ impl Metrics {
     pub(crate) fn register(&self, registry: &mut Registry) {
         let Self {
             calls,
+            started,
+            conflicts,
             leader_changes,
             proposals,
             proposals_refused,
@@ -151,6 +160,7 @@ impl Metrics {
         let Snapshots { built, failed, installed, bytes_sent, bytes_received } = snapshots;
         let mut count = |name, help, counter: &Counter| registry.register(name, help, counter.clone());
         count("cluster_leader_changes", "Times this node learnt of a group's next leader", leader_changes);
+        count("transaction_conflicts", "Commits coordinated here that a conflict aborted", conflicts);
         count("raft_proposals", "Entries that this node appended as a leader", proposals);
         count("raft_proposals_refused", "Entries that it was asked to append and did not", proposals_refused);
         count("partition_replaced", "Damaged replicas here that were replaced by new ones", replaced);
@@ -163,6 +173,8 @@ impl Metrics {
         count("snapshot_installed", "Snapshots that took the place of a state here", installed);
         count("snapshot_sent_bytes", "Bytes of snapshots sent", bytes_sent);
         count("snapshot_received_bytes", "Bytes of snapshots received", bytes_received);
+        let start_help = "When the node started, in seconds since 1970";
+        registry.register("process_start_time_seconds", start_help, ConstGauge::new(*started));
         let dispute_help =
             "Partitions led here whose replicas hold different states, none of them a majority's";
         registry.register("partition_disputed", dispute_help, disputed.clone());

@@ -123,7 +123,9 @@ impl Collector for Sight {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         use MetricType::{Counter, Gauge};
         let mut figures = Figures(encoder);
-        figures.gauge("cluster_nodes_total", "Members of the cluster", self.meta.active().count())?;
+        let members = self.meta.active().count();
+        figures.gauge("cluster_nodes", "Members of the cluster", members)?;
+        figures.gauge("cluster_nodes_total", "The earlier name of kotoba_cluster_nodes", members)?;
         let active = "Members that this node has a connection to, itself included";
         figures.gauge("cluster_nodes_active", active, self.connected.len() + 1)?;
 
@@ -198,6 +200,8 @@ struct Program {
     node: String,
     level: FeatureLevel,
     is_ready: bool,
+    /// The certificates in use, and when each expires.
+    expiries: Vec<(&'static str, u64)>,
     /// Names, help, and values where the system tells them.
     resources: [(&'static str, &'static str, Option<u64>); 4],
 }
@@ -214,6 +218,9 @@ impl Collector for Program {
         )?;
         figures.gauge("cluster_feature_level", "The cluster's feature level", self.level.number())?;
         figures.gauge("node_ready", "1 while /readyz says so", u64::from(self.is_ready))?;
+        let expiries = self.expiries.iter().map(|&(name, at)| (vec![("certificate", name.to_owned())], at));
+        let help = "When a certificate in use expires, in seconds since 1970";
+        figures.family(MetricType::Gauge, "tls_certificate_expiry_timestamp_seconds", help, expiries)?;
         for (name, help, value) in self.resources {
             figures.family(MetricType::Gauge, name, help, value.map(|value| (Vec::new(), value)))?;
         }
@@ -239,11 +246,19 @@ impl Services {
             resources.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
         let mut registry = Registry::with_prefix(PREFIX);
         serving.coordinator.handle.shared.metrics.register(&mut registry);
+        if let Some(time) = process::cpu_time() {
+            registry.register(
+                "process_cpu_seconds",
+                "User and system CPU time",
+                ConstCounter::new(time.as_secs_f64()),
+            );
+        }
         registry.register_collector(Box::new(Sight::of(serving).await?));
         registry.register_collector(Box::new(Program {
             node: self.node_id().0.clone(),
             level: serving.coordinator.routing.level(),
             is_ready: health.condition() == Condition::Ready,
+            expiries: self.0.access.exposure.expiries(),
             resources,
         }));
         let mut text = String::new();

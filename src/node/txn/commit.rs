@@ -83,7 +83,10 @@ impl Transaction {
                 self.shell.coordinator.handle.shared.learn_number(number);
                 Ok(())
             }
-            None => Err(conflict()),
+            None => {
+                self.shell.coordinator.handle.shared.metrics.conflicts.inc();
+                Err(conflict())
+            }
         }
     }
 }

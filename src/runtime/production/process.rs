@@ -17,3 +17,8 @@ pub(crate) fn resident_bytes() -> Option<usize> {
     let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"))?;
     size.trim().parse::<usize>().ok()?.checked_mul(1024)
 }
+
+/// User and system CPU time of all threads.
+pub(crate) fn cpu_time() -> Option<std::time::Duration> {
+    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().ok()
+}

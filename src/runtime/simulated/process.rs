@@ -11,3 +11,7 @@ pub(crate) fn open_files() -> Option<usize> {
 pub(crate) fn resident_bytes() -> Option<usize> {
     None
 }
+
+pub(crate) fn cpu_time() -> Option<std::time::Duration> {
+    None
+}
