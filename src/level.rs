@@ -32,6 +32,9 @@ impl FeatureLevel {
     pub(crate) const TIE_BREAKERS: Self = Self(5);
     /// Single writes wait for a node that a transaction is creating.
     pub(crate) const NEW_NODES: Self = Self(6);
+    /// The highest one of release 0.2, whose `backup` does not state what it reads.
+    #[cfg(feature = "node")]
+    pub(crate) const RELEASE_0_2: Self = Self::NEW_NODES;
 
     /// Its number, from 1.
     #[must_use]

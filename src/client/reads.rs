@@ -348,7 +348,7 @@ impl Client {
         let mut last = ClusterError::NoLeader;
         for address in self.addresses_to_try() {
             let mut service = self.shared.channels.transactions(&address)?;
-            let call = service.begin_backup(v1::BeginBackupRequest {});
+            let call = service.begin_backup(wire::backup::request(v1::BeginBackupRequest {}));
             last = match tokio::time::timeout(self.shared.options.deadline, call).await {
                 Ok(Ok(begun)) => return Ok(begun.into_inner()),
                 // A node of release 0.1, whose cluster has no transactions.
@@ -377,7 +377,10 @@ impl Client {
         partition: PartitionId,
     ) -> Result<tonic::Streaming<v1::BackupPart>, ClusterError> {
         let request = v1::BackupPartitionRequest { partition: partition.0 };
-        self.ask_node(address, &call!(backup_partition, request)).await
+        let call = |mut service: Service| async move {
+            service.backup_partition(wire::backup::request(request)).await
+        };
+        self.ask_node(address, &call).await
     }
 
     /// One page of one member's state at such a position: asked of the node at `address`, once.

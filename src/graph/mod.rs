@@ -67,4 +67,10 @@ pub use self::{
     value::{Properties, Value, ValueError, canonical_properties},
 };
 #[cfg(feature = "node")]
-pub(crate) use self::{layout::is_of_old_release, living::LivingNodes, machine::Told, transaction::clock_of};
+pub(crate) use self::{
+    layout::is_of_old_release,
+    living::LivingNodes,
+    machine::Told,
+    released::downgrade::{Downgrade, DowngradeError},
+    transaction::clock_of,
+};

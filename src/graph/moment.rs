@@ -39,7 +39,7 @@ impl<'v, V: ReadView> Moment<'v, V> {
         Self { view, group, number, unseen: Index(u64::MAX) }
     }
 
-    fn sees(&self, when: When) -> bool {
+    pub(super) fn sees(&self, when: When) -> bool {
         when.number.map_or(when.index < self.unseen, |own| own < self.number)
     }
 

@@ -1,12 +1,12 @@
 //! What a client asks for, and the canonical form of it that enters the log.
 //!
-//! [`Operation`] is the specification's type: easy to write, unordered, unchecked. A coordinator turns it
+//! [`Operation`] is the public type: easy to write, unordered, unchecked. A coordinator turns it
 //! into a [`GraphOperation`], which is sorted, checked against every limit and complete: applying it needs
 //! nothing but the partition's state.
 
 #![allow(
     clippy::disallowed_types,
-    reason = "the specification gives properties as a HashMap; they are sorted at once"
+    reason = "the public API gives properties as a HashMap; they are sorted at once"
 )]
 
 use std::collections::{BTreeSet, HashMap};
@@ -67,7 +67,7 @@ pub enum Operation {
     },
 }
 
-/// What an operation may say beside the specification's fields.
+/// What an operation may say beside the fields of its variant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OperationDetails {
     /// For `CreateNode`: part of the first block, so that equal nodes can be kept apart.

@@ -22,6 +22,7 @@ use crate::{
         stored::{Later, Stored},
     },
     level::FeatureLevel,
+    limits::LABEL_BYTES_MAX,
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
 };
@@ -262,28 +263,53 @@ pub fn history(
     group: GroupId,
     identity: Cid,
 ) -> Result<Option<Vec<VersionRecord>>, StoreError> {
+    Ok(history_page(view, group, identity, 0, usize::MAX)?.map(|page| page.versions))
+}
+
+/// Consecutive versions of an entity.
+#[derive(Debug)]
+pub(crate) struct HistoryPage<T> {
+    pub(crate) versions: Vec<T>,
+    /// How many versions the entity has.
+    pub(crate) total: u64,
+}
+
+/// About `bytes` of the versions after the first `skip`. The others are counted, not decoded.
+pub(crate) fn history_page(
+    view: &impl ReadView,
+    group: GroupId,
+    identity: Cid,
+    skip: u64,
+    mut bytes: usize,
+) -> Result<Option<HistoryPage<VersionRecord>>, StoreError> {
     let Some(entity) = Stored::any(view, group, identity)? else { return Ok(None) };
-    let mut versions = Vec::new();
-    let mut note = |index: Index, block: &Bytes| -> Result<(), StoreError> {
+    let mut page = HistoryPage { versions: Vec::new(), total: 0 };
+    let mut note = |index: Index, block: &[u8]| -> Result<(), StoreError> {
+        page.total += 1;
+        if page.total <= skip || bytes == 0 {
+            return Ok(());
+        }
+        bytes = bytes.saturating_sub(block.len());
         let version = Cid::of(block);
         let (deleted, generation, properties) = match decode(block)? {
             Block::Version(block) => (block.deleted, block.generation, block.properties),
             first => (false, Generation::FIRST, first.into_properties()),
         };
-        versions.push(VersionRecord { version, deleted, generation, properties, index });
+        page.versions.push(VersionRecord { version, deleted, generation, properties, index });
         Ok(())
     };
     if entity.head.version.is_some() {
-        let prefix = rows::history_prefix(&entity.key);
-        let mut older = Cursor::new(view, KeyRange::prefix(&prefix));
-        while let Some((key, row)) = older.next()? {
+        let (prefix, mut noted) = (rows::history_prefix(&entity.key), Ok(()));
+        view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, row| {
             let index = key[prefix.len()..].try_into().map(u64::from_be_bytes);
-            let index = index.map_err(|_| StoreError::Damaged("a version's key"))?;
-            note(Index(index), &rows::parse_history_row(&row)?)?;
-        }
+            let index = index.map_err(|_| StoreError::Damaged("a version's key"));
+            noted = index.and_then(|index| note(Index(index), rows::split_history_row(row)?.1));
+            if noted.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        noted?;
     }
     note(entity.head.index, &entity.block)?;
-    Ok(Some(versions))
+    Ok(Some(page))
 }
 
 /// The edges that leave a node, of one label or of any. Empty where the node does not live here.
@@ -360,6 +386,9 @@ fn edges(
     page: &Page,
     edge: impl FnMut(&[u8], &[u8]) -> Result<Option<EdgeRef>, StoreError>,
 ) -> Result<PageOf<EdgeRef>, StoreError> {
+    if of.and_then(|(_, label)| label).is_some_and(|label| label.len() > LABEL_BYTES_MAX) {
+        return Ok(PageOf { items: Vec::new(), resume: None });
+    }
     let (range, old) = (edge_range(group, table, of), released::edge_table(table));
     let within = |mut key: Vec<u8>, table| {
         if let Some(at) = key.get_mut(KEY_PREFIX - 1) {

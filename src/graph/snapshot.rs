@@ -103,7 +103,7 @@ pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreEr
     let Applied { position, digest } = rows::applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
     let header = SnapshotHeader { group, position, digest };
     let state = State::of(&view, group)?;
-    Ok(Export { view, group, state, last: Vec::new(), stage: Stage::Header(header), rows: 0, digest: 0 })
+    Ok(Export::new(view, state, header))
 }
 
 impl<V: ReadView> Iterator for Export<V> {
@@ -128,6 +128,11 @@ impl<V: ReadView> Iterator for Export<V> {
 }
 
 impl<V: ReadView> Export<V> {
+    pub(super) fn new(view: V, state: State, header: SnapshotHeader) -> Self {
+        let (group, stage) = (header.group, Stage::Header(header));
+        Self { view, group, state, last: Vec::new(), stage, rows: 0, digest: 0 }
+    }
+
     /// The next frame of rows, or the trailer where there are none.
     fn frame(&mut self) -> Result<Bytes, StoreError> {
         let mut frame = BytesMut::with_capacity(FRAME_BYTES + 8);
@@ -408,7 +413,7 @@ pub(crate) fn item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
 }
 
 /// For items that are only looked at.
-struct Unwritten;
+pub(super) struct Unwritten;
 
 impl Rows for Unwritten {
     fn add(&mut self, _: &[u8], _: &[&[u8]]) {}

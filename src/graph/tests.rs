@@ -2,16 +2,19 @@
 
 #![allow(
     clippy::disallowed_types,
-    reason = "the specification gives properties as a HashMap; they are sorted at once"
+    reason = "the public API gives properties as a HashMap; they are sorted at once"
 )]
 
 mod blocks;
 mod commands;
+#[cfg(feature = "node")]
+mod downgrade;
 mod layouts;
 mod levels;
 mod machine;
 mod malformed;
 mod reads;
+mod scaling;
 mod sessions;
 pub(crate) mod snapshots;
 mod transactions;

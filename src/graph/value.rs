@@ -2,7 +2,7 @@
 
 #![allow(
     clippy::disallowed_types,
-    reason = "the specification gives properties as a HashMap; they are sorted at once"
+    reason = "the public API gives properties as a HashMap; they are sorted at once"
 )]
 
 use std::{

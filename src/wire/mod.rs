@@ -1,5 +1,7 @@
 //! What nodes and clients send each other, as protobuf.
 
+#[cfg(feature = "node")]
+pub(crate) mod backup;
 pub(crate) mod consensus;
 #[cfg(feature = "node")]
 pub(crate) mod convert;

@@ -9,6 +9,7 @@
 mod all_killed;
 mod altered_state;
 mod backup;
+mod backup_formats;
 mod bad_luck;
 mod bolt;
 mod certificates;

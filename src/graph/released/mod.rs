@@ -4,6 +4,8 @@
 //! backups and snapshots hold them too, and are [converted](convert).
 
 mod convert;
+#[cfg(feature = "node")]
+pub(super) mod downgrade;
 mod scan;
 
 use bytes::Bytes;

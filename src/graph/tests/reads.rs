@@ -279,3 +279,14 @@ fn many_deletions_give_empty_pages_that_go_on() {
         assert!((12..=13).contains(&pages), "{pages} pages for 599 entities");
     }
 }
+
+#[test]
+fn no_edge_has_a_label_that_is_too_long_for_a_key() {
+    let mut bench = Bench::new();
+    let node = bench.ok(create_node("a")).cid;
+    bench.ok(create_edge(node, "l", node, 1));
+    for edges in [read::out_edges, read::in_edges] {
+        let found = edges(&bench.store, GROUP, node, Some(&"l".repeat(70_000)), &read::Page::first(9));
+        assert_eq!(found, Ok(read::PageOf { items: Vec::new(), resume: None }));
+    }
+}

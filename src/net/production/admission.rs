@@ -197,6 +197,16 @@ struct Shown {
     asker: OnceLock<Asker>,
     /// Whom its certificate was made for.
     holder: OnceLock<Holder>,
+    /// What services remember of it.
+    state: Mutex<http::Extensions>,
+}
+
+/// The value of a type that all requests of a connection share. It is dropped with the connection.
+pub(crate) fn connection_state<T: Default + Send + Sync + 'static>(request: &http::Extensions) -> Arc<T> {
+    let Some(visitor) = request.get::<Visitor>() else { return Arc::default() };
+    Arc::clone(
+        visitor.shown.state.lock().expect("no holder of this lock panics").get_or_insert_default::<Arc<T>>(),
+    )
 }
 
 /// Tells a request's connection that it is in use.

@@ -46,7 +46,7 @@ use crate::{
 };
 
 pub(crate) use self::{
-    admission::{Visitor, certified_user, is_certified_client},
+    admission::{Visitor, certified_user, connection_state, is_certified_client},
     dial::{Dial, Timing, dial},
     socket::{Socket, lengthen_queue},
 };

@@ -313,6 +313,11 @@ impl fmt::Debug for Watched {
     }
 }
 
+/// Simulated requests share no state.
+pub(crate) fn connection_state<T: Default>(_request: &tonic::Extensions) -> std::sync::Arc<T> {
+    std::sync::Arc::default()
+}
+
 /// Simulated clients are on machines of their own.
 pub(crate) fn is_from_loopback(_request: &tonic::Extensions) -> bool {
     false

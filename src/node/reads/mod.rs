@@ -29,7 +29,7 @@ use self::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{Cid, Marks, Properties, transaction::Concern},
+    graph::{Cid, Marks, Properties, read::HistoryPage, transaction::Concern},
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX},
     node::{
         routing::Coordinator,
@@ -103,18 +103,19 @@ impl Reads {
         }
     }
 
-    /// All versions of an entity, oldest first.
+    /// A page of an entity's versions after the oldest `skip`.
     pub(crate) async fn history(
         &self,
         cid: Cid,
+        skip: u64,
         terms: Terms<'_>,
-    ) -> Result<Option<Found<Vec<Version>>>, ClusterError> {
+    ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
         let first = self.first_place(&cid, terms).await?;
-        if let Some(found) = self.history_in(first, cid, terms).await? {
+        if let Some(found) = self.history_in(first, cid, skip, terms).await? {
             return Ok(Some(found));
         }
         match self.other_place(cid, first, terms).await? {
-            Some(partition) => self.history_in(partition, cid, terms).await,
+            Some(partition) => self.history_in(partition, cid, skip, terms).await,
             None => Ok(None),
         }
     }
@@ -380,13 +381,15 @@ impl Reads {
         &self,
         partition: PartitionId,
         cid: Cid,
+        skip: u64,
         terms: Terms<'_>,
-    ) -> Result<Option<Found<Vec<Version>>>, ClusterError> {
+    ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
         if !self.answers_here(partition, terms)? {
-            return remote::history(self, partition, cid, terms).await;
+            return remote::history(self, partition, cid, skip, terms).await;
         }
         let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
-        let history = self.coordinator.reads.history(partition, &cid)?;
+        let reads = Arc::clone(&self.coordinator.reads);
+        let history = remote::blocking(move || reads.history(partition, &cid, skip)).await?;
         Ok(history.map(|value| Found { value, partition, index }))
     }
 

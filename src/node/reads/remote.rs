@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::{Cid, Kind},
+    graph::{Cid, Kind, read::HistoryPage},
     net,
     node::state::local::Wanted,
     placement::PartitionId,
@@ -79,29 +79,15 @@ pub(super) async fn history(
     reads: &Reads,
     partition: PartitionId,
     cid: Cid,
+    skip: u64,
     terms: Terms<'_>,
-) -> Result<Option<Found<Vec<Version>>>, ClusterError> {
-    let mut request = v1::HistoryRequest {
-        cid: cid.to_string(),
-        options: Some(terms.to_wire(partition)),
-        ..v1::HistoryRequest::default()
-    };
-    let mut versions = Vec::new();
-    loop {
-        let response = ask!(reads, partition, history, &request)?;
-        terms.note_wire(response.staleness);
-        if !response.found {
-            return Ok(None);
-        }
-        let last = response.versions.is_empty();
-        for version in response.versions {
-            versions.push(version_from_wire(version)?);
-        }
-        request.skip = versions.len() as u64;
-        if last || request.skip >= response.total {
-            return Ok(Some(Found { value: versions, partition, index: Index::ZERO }));
-        }
-    }
+) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
+    let request = v1::HistoryRequest { cid: cid.to_string(), options: Some(terms.to_wire(partition)), skip };
+    let response = ask!(reads, partition, history, &request)?;
+    terms.note_wire(response.staleness);
+    let versions = response.versions.into_iter().map(version_from_wire).collect::<Result<_, _>>()?;
+    let value = HistoryPage { versions, total: response.total };
+    Ok(response.found.then_some(Found { value, partition, index: Index::ZERO }))
 }
 
 pub(super) async fn neighbors(

@@ -436,11 +436,7 @@ impl ClusterService for Services {
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Response<Self::BackupPartitionStream>, Status> {
         let pass = Pass::of(&request);
-        answer(
-            self.do_backup_partition(request.into_inner())
-                .await
-                .map(|parts| self.while_admitted(pass, parts)),
-        )
+        answer(self.do_backup_partition(request).await.map(|parts| self.while_admitted(pass, parts)))
     }
 
     async fn verify_scan(
@@ -487,9 +483,9 @@ impl TransactionService for Services {
 
     async fn begin_backup(
         &self,
-        _request: Request<v1::BeginBackupRequest>,
+        request: Request<v1::BeginBackupRequest>,
     ) -> Result<Response<v1::BeginBackupResponse>, Status> {
-        answer(async { self.serving()?.transactions.begin_backup().await }.await)
+        answer(self.do_begin_backup(request).await)
     }
 
     async fn set_register(

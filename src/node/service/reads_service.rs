@@ -114,14 +114,13 @@ impl Services {
         request: v1::HistoryRequest,
     ) -> Result<v1::HistoryResponse, ClusterError> {
         let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.history(cid, wanted.terms()).await?;
+        let found = self.serving()?.reads.history(cid, request.skip, wanted.terms()).await?;
         let staleness = wanted.staleness_to_wire();
         let Some(found) = found else {
             return Ok(v1::HistoryResponse { staleness, ..v1::HistoryResponse::default() });
         };
-        let total = found.value.len() as u64;
-        let skip = usize::try_from(request.skip).unwrap_or(usize::MAX);
-        let rest = found.value.into_iter().skip(skip).map(version_to_wire);
+        let total = found.value.total;
+        let rest = found.value.versions.into_iter().map(version_to_wire);
         let (versions, _) = fill(rest, usize::MAX, Message::encoded_len);
         Ok(v1::HistoryResponse { found: true, versions, total, staleness })
     }

@@ -12,10 +12,11 @@ use crate::{
     graph::{
         Cid, Kind, Marks, Properties, Value,
         look::{Filter, Identity, Look, Looked, Question},
-        read::{Page, PageOf},
+        read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
         watch::News,
     },
+    level::FeatureLevel,
     placement::PartitionId,
     raft::Index,
     txn::{Holder, Timestamp},
@@ -36,12 +37,13 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError>;
     /// The bytes of a block.
     fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError>;
-    /// All versions of an entity, oldest first; `None` where there is no such entity.
+    /// A page of an entity's versions after the oldest `skip`; `None` where there is no such entity.
     fn history(
         &self,
         partition: PartitionId,
         cid: &Cid,
-    ) -> Result<Option<Vec<crate::types::Version>>, ClusterError>;
+        skip: u64,
+    ) -> Result<Option<HistoryPage<crate::types::Version>>, ClusterError>;
     /// A page of the undeleted edges that leave a node which lives, whatever became of their targets.
     fn out_edges(
         &self,
@@ -97,7 +99,16 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// The partition's clock.
     fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError>;
     /// The partition's whole state as it is now.
-    fn snapshot(&self, partition: PartitionId) -> Result<Frames, ClusterError>;
+    fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError>;
+}
+
+/// The snapshots that a backup can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BackupFormat {
+    /// Those of release 0.1. They have no timestamps, so no version may be newer than `latest`.
+    First { latest: Timestamp },
+    /// Those of any feature level up to this one.
+    UpTo(FeatureLevel),
 }
 
 /// Which entities a scan is for.

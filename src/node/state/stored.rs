@@ -4,23 +4,27 @@ use std::{collections::BTreeSet, fmt};
 
 use bytes::Bytes;
 
-use super::local::{Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, Wanted};
+use super::local::{
+    BackupFormat, Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, Wanted,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
-        self, Cid, Kind,
+        self, Cid, Downgrade, DowngradeError, Kind,
         look::{Filter, Identity, Look, Looked, Question},
-        read::{self, Detail, EdgeEnds, EdgeRef, Page, PageOf, VersionRecord},
+        read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left},
         watch::{News, Watched},
     },
+    level::FeatureLevel,
     limits::ANSWER_BYTES_MAX,
     placement::PartitionId,
     raft::Index,
     storage::graph_store::{GraphStore, ReadView, StoreError},
     txn::{Holder, Timestamp},
     types::Version,
+    wire::backup,
 };
 
 /// Rows that a scan looks at before whoever asked can call it off: some 50 ms.
@@ -97,9 +101,17 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.at_once(partition, |view| read::block(view, partition.group(), *cid))
     }
 
-    fn history(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Vec<Version>>, ClusterError> {
-        let history = self.at_once(partition, |view| read::history(view, partition.group(), *cid))?;
-        Ok(history.map(|versions| versions.into_iter().map(Version::from).collect()))
+    fn history(
+        &self,
+        partition: PartitionId,
+        cid: &Cid,
+        skip: u64,
+    ) -> Result<Option<HistoryPage<Version>>, ClusterError> {
+        let page = |view: &S::View| read::history_page(view, partition.group(), *cid, skip, READ_BYTES_MAX);
+        Ok(self.at_once(partition, page)?.map(|HistoryPage { versions, total }| HistoryPage {
+            versions: versions.into_iter().map(Version::from).collect(),
+            total,
+        }))
     }
 
     fn out_edges(
@@ -193,10 +205,29 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.at_once(partition, |view| graph::clock_of(view, partition.group()))
     }
 
-    fn snapshot(&self, partition: PartitionId) -> Result<Frames, ClusterError> {
-        let view = self.0.group_view(partition.group());
-        let export = snapshot::export(view, partition.group()).map_err(failed(partition))?;
-        Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
+    fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
+        let (group, view) = (partition.group(), self.0.group_view(partition.group()));
+        let level = graph::level_of(&view, group).map_err(failed(partition))?;
+        match format {
+            BackupFormat::First { latest } if level > FeatureLevel::FIRST => {
+                let refused = move |error| match error {
+                    DowngradeError::Store(error) => failed(partition)(error),
+                    reason => backup::refusal(
+                        &format!("partition {} {reason}", partition.0),
+                        FeatureLevel::TRANSACTIONS,
+                    ),
+                };
+                let export = Downgrade::new(view, group, latest).map_err(refused)?;
+                Ok(Box::new(export.map(move |frame| frame.map_err(refused))))
+            }
+            BackupFormat::UpTo(readable) if level > readable => {
+                Err(backup::refusal(&format!("partition {} has feature level {level}", partition.0), level))
+            }
+            BackupFormat::First { .. } | BackupFormat::UpTo(_) => {
+                let export = snapshot::export(view, group).map_err(failed(partition))?;
+                Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
+            }
+        }
     }
 }
 

@@ -32,7 +32,7 @@ use crate::{
         },
         peers::{LocalHello, Peers, PeersConfig},
         routing::{Coordinator, Route, Routing},
-        state::local::{Frames, LocalEdge, LocalEntity, LocalPage, LocalReads},
+        state::local::{BackupFormat, Frames, LocalEdge, LocalEntity, LocalPage, LocalReads},
     },
     placement::{GenesisMember, Incarnation, MetaState, NodeId, PartitionId},
     raft::{BusyReason, GroupId, Index, PeerId, Refusal, RoleKind, Term},
@@ -78,7 +78,12 @@ impl LocalReads for Living {
     fn block(&self, _: PartitionId, _: &Cid) -> Result<Option<Bytes>, ClusterError> {
         Ok(None)
     }
-    fn history(&self, _: PartitionId, _: &Cid) -> Result<Option<Vec<Version>>, ClusterError> {
+    fn history(
+        &self,
+        _: PartitionId,
+        _: &Cid,
+        _: u64,
+    ) -> Result<Option<crate::graph::read::HistoryPage<Version>>, ClusterError> {
         Ok(None)
     }
     fn out_edges(
@@ -120,7 +125,7 @@ impl LocalReads for Living {
         Ok(crate::txn::Timestamp::ZERO)
     }
 
-    fn snapshot(&self, _: PartitionId) -> Result<Frames, ClusterError> {
+    fn snapshot(&self, _: PartitionId, _: BackupFormat) -> Result<Frames, ClusterError> {
         Ok(Box::new(std::iter::empty()))
     }
 }

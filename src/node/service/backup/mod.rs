@@ -1,27 +1,48 @@
 //! A partition's whole state for a backup.
 
+mod negotiation;
+
+use std::sync::{Mutex, MutexGuard};
+
 use futures_util::stream;
 use kotoba_db_cluster_proto::v1;
+use tokio::time::Instant;
+use tonic::Request;
 
+use self::negotiation::Negotiation;
 use super::{Answers, Services};
 use crate::{
     error::{ClusterError, ErrorCode},
+    level::FeatureLevel,
+    net::connection_state,
     node::{
         handle::{ReadUntil, of_request},
         reads::remote,
+        state::local::{BackupFormat, Frames},
     },
+    placement::Register,
     raft::ReadMode,
-    wire::errors,
+    types::catalogue::Catalogue,
+    wire::{backup, errors},
 };
 
 impl Services {
+    pub(super) async fn do_begin_backup(
+        &self,
+        request: Request<v1::BeginBackupRequest>,
+    ) -> Result<v1::BeginBackupResponse, ClusterError> {
+        lock(&connection_state(request.extensions())).has_begun = true;
+        self.serving()?.transactions.begin_backup().await
+    }
+
     /// The state with everything that was acknowledged before; it is of one moment, however long the stream takes.
     pub(super) async fn do_backup_partition(
         &self,
-        request: v1::BackupPartitionRequest,
+        request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Answers<v1::BackupPart>, ClusterError> {
         let coordinator = &self.serving()?.coordinator;
-        let partition = coordinator.checked_partition(request.partition)?;
+        let partition = coordinator.checked_partition(request.get_ref().partition)?;
+        let stated = backup::stated_level(&request)?;
         if let Some(fault) = coordinator.routing.fault(partition.group()) {
             return Err(fault);
         }
@@ -31,15 +52,43 @@ impl Services {
         }
         let read = coordinator.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| of_request(error, partition))?;
-        let frames = coordinator.reads.snapshot(partition)?;
-        Ok(Box::pin(stream::unfold(Some(frames), |frames| async {
-            let mut frames = frames?;
-            let read = remote::blocking(move || Ok((frames.next().transpose()?, frames))).await;
-            match read {
-                Ok((Some(data), frames)) => Some((Ok(v1::BackupPart { data }), Some(frames))),
-                Ok((None, _)) => None,
-                Err(error) => Some((Err(errors::status(&error)), None)),
+
+        let (shared, began) = (&coordinator.handle.shared, Instant::now());
+        let latest = coordinator.reads.clock(partition)?.max(shared.known());
+        let negotiation = connection_state(request.extensions());
+        let format = match stated {
+            Some(FeatureLevel::FIRST) => BackupFormat::First { latest },
+            Some(level) => BackupFormat::UpTo(level),
+            None => lock(&negotiation).format(partition, began),
+        };
+        let is_first = matches!(format, BackupFormat::First { .. });
+        if is_first && !Catalogue::decode(shared.registers().get(Register::Catalogue))?.rules.is_empty() {
+            return Err(backup::refusal("the cluster has indexes or constraints", FeatureLevel::CATALOGUE));
+        }
+        let meta = coordinator.routing.meta();
+        let places = meta.map.partition(partition).into_iter().flat_map(|group| &group.replicas);
+        let replicas = places.map(|place| u32::from(!place.peer.is_tie_breaker())).sum();
+        let delivered = std::iter::from_fn(move || {
+            if stated.is_none() && !is_first {
+                lock(&negotiation).delivered(partition, replicas, latest, began..Instant::now());
             }
-        })))
+            None
+        });
+        parts(Box::new(coordinator.reads.snapshot(partition, format)?.chain(delivered))).await
     }
+}
+
+/// Reads the first frame before it answers: released clients show an error's code only if it precedes the stream.
+async fn parts(frames: Frames) -> Result<Answers<v1::BackupPart>, ClusterError> {
+    let next = |mut frames: Frames| remote::blocking(move || Ok((frames.next().transpose()?, frames)));
+    let (first, rest) = next(frames).await?;
+    let frames: Frames = Box::new(first.map(Ok).into_iter().chain(rest));
+    Ok(Box::pin(stream::try_unfold(frames, move |frames| async move {
+        let (data, frames) = next(frames).await.map_err(|error| errors::status(&error))?;
+        Ok(data.map(|data| (v1::BackupPart { data }, frames)))
+    })))
+}
+
+fn lock(negotiation: &Mutex<Negotiation>) -> MutexGuard<'_, Negotiation> {
+    negotiation.lock().expect("no holder of this lock panics")
 }

@@ -1,0 +1,72 @@
+#!/usr/bin/env python3
+"""Backups between this program and releases 0.1 and 0.2, on one node and on three. Each is restored and compared."""
+
+import contextlib
+import os
+import subprocess
+
+from nodes import Nodes, arguments, until
+
+parser = arguments(__doc__)
+parser.add_argument("release_0_1", type=os.path.abspath)
+parser.add_argument("release_0_2", type=os.path.abspath)
+options = parser.parse_args()
+TODAY, FIRST, SECOND = options.program, options.release_0_1, options.release_0_2
+
+
+def run(program, address, *words, code=0):
+    done = subprocess.run([program, *words, f"--endpoints={address}"], capture_output=True, text=True, check=False)
+    assert done.returncode == code, done
+    return done.stderr if code else done.stdout
+
+
+def export(address):
+    return sorted(run(TODAY, address, "export").splitlines())
+
+
+@contextlib.contextmanager
+def cluster(program, count, offset=0, backup=None):
+    with Nodes(options) as nodes:
+        nodes.addresses = [f"127.0.0.1:{options.port + offset + node}" for node in range(count)]
+        for node, address in enumerate(nodes.addresses):
+            flags = [f"--node-id=n{node}", f"--address={address}", f"--data-dir={nodes.directory}/n{node}"]
+            if backup:
+                subprocess.run([program, "restore", backup, *flags], check=True, stdout=subprocess.DEVNULL)
+            flags += ["--peers=" + ",".join(nodes.addresses)] if count > 1 else []
+            flags += [] if program == FIRST else ["--bolt-address=off"]
+            nodes.spawn([program, "--partitions=4", *flags], f"n{node}", stdout=subprocess.DEVNULL)
+        until("the cluster serves", lambda: nodes.status().get("serving"))
+        yield nodes.addresses[0], nodes.directory
+
+
+def fill(address, directory):
+    (directory / "edges.txt").write_text("".join(f"{n} {n * n % 50}\n" for n in range(50)))
+    run(TODAY, address, "import", directory / "edges.txt")
+
+
+def round_trip(client, address, backup, *restorers):
+    run(client, address, "backup", backup)
+    for program in client, *restorers:
+        with cluster(program, 1, offset=3, backup=backup) as (restored, _):
+            assert export(restored) == export(address) != [], (client, program)
+            run(program, restored, "node", "create", "after=restore")
+            run(program, restored, "verify")
+
+
+for count in 1, 3:
+    with cluster(TODAY, count) as (address, directory):
+        fill(address, directory)
+        round_trip(FIRST, address, directory / "plain")
+        run(TODAY, address, "query", "MATCH (n) SET n.x = 1 WITH n LIMIT 5 DETACH DELETE n CREATE ({y: [1]})")
+        round_trip(SECOND, address, directory / "second")
+        round_trip(FIRST, address, directory / "changed", SECOND, TODAY)
+        run(TODAY, address, "query", "CREATE (:L {on: date()})-[:R]->()")
+        refusal = run(FIRST, address, "backup", directory / "refused", code=1)
+        assert "KDB-0030" in refusal and "0.2.0 or later" in refusal, refusal
+        run(TODAY, address, "query", "CREATE CONSTRAINT FOR (n:L) REQUIRE n.on IS UNIQUE")
+        round_trip(SECOND, address, directory / "labelled", TODAY)
+    for server in FIRST, SECOND:
+        with cluster(server, count) as (address, directory):
+            fill(address, directory)
+            round_trip(TODAY, address, directory / "today", server)
+    print(f"{count} nodes: passed")
