@@ -5,13 +5,17 @@
 //! `b` and 58 lower-case characters without padding (multiformats.io: CID, multihash, multibase).
 //! Only this one kind of CID exists here, so a [`Cid`] holds nothing but the digest.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, sync::LazyLock};
 
+use data_encoding::{Encoding, Specification};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// What stands before the digest in the binary form.
 const PREFIX: [u8; 4] = [0x01, 0x71, 0x1e, 0x20];
-const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
+    let symbols = "abcdefghijklmnopqrstuvwxyz234567".to_owned();
+    Specification { symbols, ..Specification::new() }.encoding().expect("32 different symbols")
+});
 /// Characters after the multibase letter: 36 bytes of 8 bits in groups of 5 bits.
 const TEXT_CHARACTERS: usize = 58;
 
@@ -92,15 +96,9 @@ impl Cid {
 
 impl fmt::Display for Cid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut bytes, mut text) = ([0; 40], [b'b'; 1 + 64]);
-        bytes[..Self::BYTES].copy_from_slice(&self.to_bytes());
-        // Five bytes are eight characters.
-        for (&[a, b, c, d, e], characters) in bytes.as_chunks().0.iter().zip(text[1..].as_chunks_mut().0) {
-            let number = u64::from_be_bytes([0, 0, 0, a, b, c, d, e]);
-            *characters =
-                [35, 30, 25, 20, 15, 10, 5, 0].map(|shift| ALPHABET[(number >> shift) as usize & 31]);
-        }
-        f.pad(std::str::from_utf8(&text[..=TEXT_CHARACTERS]).map_err(|_| fmt::Error)?)
+        let mut text = [b'b'; 1 + TEXT_CHARACTERS];
+        BASE32.encode_mut(&self.to_bytes(), &mut text[1..]);
+        f.pad(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -124,23 +122,8 @@ impl FromStr for Cid {
             return Err(CidError::TextLength(text.len()));
         }
         let mut bytes = [0; Self::BYTES];
-        let mut at = 0;
-        let (mut buffer, mut bits) = (0_u32, 0_u32);
-        for character in characters.bytes() {
-            let five = if character >= b'a' { character - b'a' } else { character - b'2' + 26 };
-            buffer = (buffer << 5) | u32::from(five);
-            bits += 5;
-            if bits >= 8 {
-                bits -= 8;
-                bytes[at] = (buffer >> bits) as u8;
-                at += 1;
-                buffer &= (1 << bits) - 1;
-            }
-        }
-        // One identifier, one text: leftover bits must be zero.
-        if buffer != 0 {
-            return Err(CidError::TrailingBits);
-        }
+        // Characters and length are right, which leaves one error: leftover bits that are not zero.
+        BASE32.decode_mut(characters.as_bytes(), &mut bytes).map_err(|_| CidError::TrailingBits)?;
         Self::from_bytes(&bytes)
     }
 }

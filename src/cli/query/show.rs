@@ -99,11 +99,21 @@ pub(super) fn footer(rows: usize, summary: &v1::Summary, took: Duration) -> Stri
 }
 
 fn csv(rows: &[Vec<Value>]) -> String {
-    let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
+    let (mut writer, mut text) = (csv_core::Writer::new(), Vec::new());
     for row in rows {
-        writer.write_record(row.iter().map(cell)).expect("memory takes everything");
+        let (cells, mut end) = (row.iter().map(cell).collect::<Vec<_>>(), text.len());
+        // At worst every byte is a quote; each cell, or an empty row, adds two more and a separator.
+        text.resize(end + 3 + cells.iter().map(|cell| 2 * cell.len() + 3).sum::<usize>(), 0);
+        for (column, cell) in cells.iter().enumerate() {
+            if column > 0 {
+                end += writer.delimiter(&mut text[end..]).1;
+            }
+            end += writer.field(cell.as_bytes(), &mut text[end..]).2;
+        }
+        end += writer.terminator(&mut text[end..]).1;
+        text.truncate(end);
     }
-    String::from_utf8(writer.into_inner().expect("memory takes everything")).expect("only texts were written")
+    String::from_utf8(text).expect("only texts were written")
 }
 
 /// A cell of a CSV file. A spreadsheet would run one that begins like a formula, unless it is a number.
@@ -172,6 +182,15 @@ fn map(entries: &Map) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn csv_cells_are_quoted_where_needed() {
+        let row = ["\"\"", "a,b", "c\nd", "e"].map(|text| Value::String(text.into())).to_vec();
+        assert_eq!(
+            csv(&[row, vec![Value::Null], vec![Value::Null; 2]]),
+            "\"\"\"\"\"\",\"a,b\",\"c\nd\",e\n\"\"\n,\n"
+        );
+    }
 
     #[test]
     fn parts_add_up_to_one_result_and_no_cell_is_a_formula() {
