@@ -92,7 +92,8 @@ def kubernetes(nodes):
     until("the removed one waits", lambda: nodes.logged("waiting to be stopped") and pods[3].passes("liveness"))
     assert not pods.pop().passes("readiness")
     all_ready()
-    assert works(*nodes.command("user", "add", "ann"), env=pods[0].env, input=b"a long password\n")
+    assert works(nodes.program, "user", "add", "ann", f"--endpoints={nodes.addresses[0]}",
+                 env=pods[0].env, input=b"a long password\n")
     authority = TrustCustomCAs(str(nodes.directory / "ca.crt"))
     drive(f"localhost:{nodes.port + 5}", auth=("ann", "a long password"), encrypted=True, trusted_certificates=authority)
     assert all("level" in json.loads(line) for line in nodes.logged(""))

@@ -31,7 +31,7 @@ def cluster(program, count, offset=0, backup=None):
         for node, address in enumerate(nodes.addresses):
             flags = [f"--node-id=n{node}", f"--address={address}", f"--data-dir={nodes.directory}/n{node}"]
             if backup:
-                subprocess.run([program, "restore", backup, *flags], check=True, stdout=subprocess.DEVNULL)
+                subprocess.run([program, "restore", backup, *flags], check=True, capture_output=True)
             flags += ["--peers=" + ",".join(nodes.addresses)] if count > 1 else []
             flags += [] if program == FIRST else ["--bolt-address=off"]
             nodes.spawn([program, "--partitions=4", *flags], f"n{node}", stdout=subprocess.DEVNULL)
