@@ -36,7 +36,7 @@ struct Builder<'p> {
     /// The place of each node in the pattern.
     places: BTreeMap<Slot, usize>,
     /// Relationships that this clause has named.
-    relationships: BTreeSet<Slot>,
+    relationships: BTreeSet<&'p str>,
     /// Properties come after all names are known: they may use any.
     nodes: Vec<(usize, &'p Expression)>,
     edges: Vec<(usize, &'p Expression)>,
@@ -239,7 +239,7 @@ impl Lowering<'_> {
                 Some(variable) if !variable.kind.kind.meets(wanted.kind) => {
                     return Err(type_conflict(name, &variable.kind, what));
                 }
-                Some(variable) if builder.relationships.contains(&variable.slot) => {
+                Some(_) if builder.relationships.contains(&*name.text) => {
                     let message = format!(
                         "{} is in this pattern twice, but no relationship can be: take two names",
                         name.text
@@ -252,7 +252,7 @@ impl Lowering<'_> {
                 None => (self.scope.define(&name.text, wanted), false),
             },
         };
-        builder.relationships.insert(slot);
+        builder.relationships.extend(relationship.variable.iter().map(|name| &*name.text));
         // A list that is known is compared with what is found.
         let (slot, is_bound) = if is_bound && relationship.length.is_some() {
             let found = self.scope.slot();

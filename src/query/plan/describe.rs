@@ -218,6 +218,7 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Extend(values) => {
             ("Projection", join(values.iter().map(|(slot, value)| column((*slot, print.expr(value)))), ", "))
         }
+        Operator::Project { names: None, .. } => ("Projection", "without the sort keys".to_owned()),
         Operator::Project { keep, items, .. } => {
             ("Projection", join((*keep..).zip(items.iter().map(|item| print.expr(item))).map(column), ", "))
         }
@@ -313,6 +314,13 @@ fn hop(print: &Printer, expand: &Expand, length: Option<Length>) -> String {
         inside += &format!("*{min}..{}", max.map(|max| max.to_string()).unwrap_or_default());
     }
     inside += &properties(print, &expand.properties);
+    if !expand.each.is_empty() {
+        let steps = expand.each.iter().map(|step| {
+            let condition = print.expr(&step.condition);
+            if step.truth { format!("({condition})") } else { format!("NOT ({condition})") }
+        });
+        inside += &format!(" WHERE {}", join(steps, " AND "));
+    }
     let (left, right) = match expand.direction {
         Direction::Out => ("-", "->"),
         Direction::In => ("<-", "-"),

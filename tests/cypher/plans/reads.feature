@@ -68,7 +68,7 @@ Feature: Plans of reading statements
       """
       NodeByLabelScan (n:Person) at the data: RETURN n.`age` AS c1, n.`age` AS c2 ORDER BY c2 DESC LIMIT $p0; $p0 = 3 ⇒ `p.age`
       Top anon_2 DESC ⇒ `p.age`
-      Projection ⇒ `p.age`
+      Projection without the sort keys ⇒ `p.age`
       Limit 3 ⇒ `p.age`
       Projection `p.age` ⇒ `p.age`
       """
@@ -110,7 +110,7 @@ Feature: Plans of reading statements
       """
       NodeValueSeek (anon_0:Person {age: 1})
       NodeByLabelScan (anon_2:Town)
-      ShortestPath (anon_0)-[anon_1*1..5]-(anon_2)
+      ShortestPath (anon_0)-[anon_1*1..5 WHERE (n.open)]-(anon_2)
       BindPath p ⇒ p
       Filter all(n IN nodes(p) WHERE n.open) ⇒ p
       Projection p ⇒ p
