@@ -29,6 +29,9 @@ pub(super) fn keep(vars: &[(Var, Type)]) -> Projection {
 
 impl Generator<'_> {
     pub(in super::super) fn statement(&mut self) -> Query {
+        if self.chance(15) {
+            return self.hazard();
+        }
         let access = if self.chance(45) { Access::Write } else { Access::Read };
         let mut query = self.query(&Scope::default(), access, DEPTH).0;
         if access == Access::Write {
@@ -88,7 +91,7 @@ impl Generator<'_> {
     }
 
     /// Several rows in a defined order that share entities. Bugs of order and of visibility need such input.
-    fn ordered_input(&mut self, scope: &mut Scope) -> Vec<Clause> {
+    pub(super) fn ordered_input(&mut self, scope: &mut Scope) -> Vec<Clause> {
         let start = bare(self.declare(Node, scope));
         let hops = self.repeat([0, 1], 60, |this| Hop {
             relationship: bare(this.declare(Relationship, scope)),

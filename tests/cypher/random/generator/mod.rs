@@ -5,6 +5,7 @@
 
 mod clauses;
 mod expressions;
+mod hazards;
 mod patterns;
 mod writes;
 
