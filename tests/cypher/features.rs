@@ -44,7 +44,7 @@ pub(crate) fn own_files() -> (Vec<PathBuf>, Vec<PathBuf>) {
 
 /// Prints past the test harness, which hides the output of tests that pass.
 pub(crate) fn announce(message: &str) {
-    writeln!(io::stderr(), "{message}").unwrap();
+    writeln!(io::stderr().lock(), "{message}").unwrap();
 }
 
 pub(crate) async fn run<S: Scene>(

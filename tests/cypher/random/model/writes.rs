@@ -80,7 +80,7 @@ impl Model {
                 match assignment {
                     Assignment::Label(label) => self.write_label(target, label, true)?,
                     Assignment::Property(key, value) => {
-                        writes.push((target, *key, self.operand(value, row)?))
+                        writes.push((target, *key, self.operand(value, row)?));
                     }
                     Assignment::Update(map) | Assignment::Replace(map) => {
                         if matches!(assignment, Assignment::Replace(_)) {
