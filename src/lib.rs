@@ -90,7 +90,7 @@ pub use self::{
         Answer, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency, Direction,
         DistributedQuery, Entity, EntityKind, LogEntry, LogTuning, MembershipConfig, Neighbor, NetworkTuning,
         NodeId, NodeInfo, NodeRole, PartitionId, Query, QueryResult, RaftTuning, ReadOptions, ReadPlace,
-        Receipt, ReplicationConfig, ReplicationHealth, SessionToken, Staleness, StoreTuning, Table,
-        TlsConfig, Tuning, Version,
+        Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken, Staleness, StoreTuning,
+        Table, TlsConfig, Tuning, Version,
     },
 };

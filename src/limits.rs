@@ -43,11 +43,11 @@ pub const OPERATION_BYTES_MAX: usize = 1 << 20;
 pub const TRANSACTION_BYTES_MAX: usize = 8 << 20;
 /// Bytes of the rows that one statement holds.
 pub const STATEMENT_MEMORY_BYTES_MAX: usize = 64 << 20;
-/// Bytes of what an open transaction has changed; as many of what it has to read again at its commit.
+/// Unused: nodes go by `ResourceLimits::transaction_memory_bytes`.
 pub const TRANSACTION_MEMORY_BYTES_MAX: usize = 256 << 20;
-/// Bytes of both, for all statements and transactions of a node.
+/// Unused: nodes go by `ResourceLimits::query_memory_bytes`.
 pub const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
-/// Bytes of the nodes and relationships that a node remembers for later statements.
+/// Unused: nodes go by `ResourceLimits::read_cache_bytes`.
 pub const REMEMBERED_BYTES_MAX: usize = 256 << 20;
 /// Values, and targets of edges, of which a node knows from memory whether a partition has them.
 pub const SIFTED_VALUES_MAX: usize = 458_752;
@@ -138,7 +138,7 @@ pub const VALUE_NESTING_MAX: usize = 100;
 pub const VALUE_ITEMS_MAX: usize = 100_000_000;
 /// Bytes of a text that `+` or `replace` makes.
 pub const EXPRESSION_BYTES_MAX: usize = 64 << 20;
-/// Bytes of rows that wait for one client: of a statement that has committed, or unread when the next statement came.
+/// Unused: nodes go by `ResourceLimits::statement_memory_bytes`.
 pub const STATEMENT_ROWS_BYTES_MAX: usize = 64 << 20;
 /// Drivers' connections that have logged on to one node, or a third of the files it may open where that is less (of under 8,192: an eighth).
 pub const BOLT_CONNECTIONS_MAX: usize = 16_384;
@@ -172,6 +172,8 @@ pub const PAGE_STATEMENT_MAX: Duration = Duration::from_secs(30);
 pub const SLOW_STATEMENTS_MAX: usize = 50;
 /// Bytes that it keeps of each.
 pub const SLOW_STATEMENT_BYTES_MAX: usize = 1024;
+/// Bytes of a statement's text that `SHOW TRANSACTIONS` shows, and of the metadata; larger metadata is left out.
+pub const LISTED_BYTES_MAX: usize = 4096;
 /// Bytes of a user's name.
 pub const USER_NAME_BYTES_MAX: usize = 64;
 /// Bytes of a password.

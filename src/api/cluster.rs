@@ -37,7 +37,7 @@ use crate::{
     storage::graph_store::{BufferedStore, GraphStore},
     types::{
         Answer, Consistency, Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult,
-        ReadOptions, Receipt,
+        ReadOptions, Receipt, ResourceLimits,
         cluster::{ClusterStatus, NodeId, NodeInfo, NodeRole, ReplicationHealth},
         config::{ClusterConfig, MembershipConfig, ReplicationConfig, TlsConfig, Tuning},
     },
@@ -67,6 +67,7 @@ struct Settings {
     peers: Vec<String>,
     tls: Option<TlsConfig>,
     zone: String,
+    limits: ResourceLimits,
     max_feature_level: FeatureLevel,
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
     bolt: Option<SocketAddr>,
@@ -97,6 +98,7 @@ pub struct KotobaClusterBuilder {
     data_dir: Option<PathBuf>,
     peers: Vec<String>,
     zone: String,
+    limits: ResourceLimits,
     max_feature_level: FeatureLevel,
     bolt: Option<SocketAddr>,
 }
@@ -124,6 +126,12 @@ impl KotobaClusterBuilder {
     /// Elections, log, store and connections.
     pub fn tuning(mut self, tuning: Tuning) -> Self {
         self.tuning = tuning;
+        self
+    }
+
+    /// The memory and time that statements may use. By default the node sizes itself as if it had the process to itself.
+    pub fn limits(mut self, limits: ResourceLimits) -> Self {
+        self.limits = limits;
         self
     }
 
@@ -183,6 +191,7 @@ impl KotobaClusterBuilder {
         self.membership.check()?;
         self.replication.check()?;
         self.tuning.check()?;
+        self.limits.check()?;
         let tls = self.tls.as_ref().map(Tls::load).transpose()?;
         let network = ClusterNetwork::new(Arc::new(Channels::new(tls, self.tuning.network.clone())));
         let partition_count = u32::try_from(self.config.partition_count).ok().and_then(NonZeroU32::new);
@@ -204,6 +213,7 @@ impl KotobaClusterBuilder {
                 peers: self.peers,
                 tls: self.tls,
                 zone: self.zone,
+                limits: self.limits,
                 max_feature_level: self.max_feature_level,
                 bolt: self.bolt,
             },
@@ -236,6 +246,7 @@ impl KotobaCluster {
             data_dir: None,
             peers: Vec::new(),
             zone: String::new(),
+            limits: ResourceLimits::default(),
             max_feature_level: FeatureLevel::CURRENT,
             bolt: None,
         }
@@ -565,6 +576,7 @@ impl KotobaCluster {
             tuning: self.shared.tuning.clone(),
             tls: self.settings.tls.clone(),
             zone: self.settings.zone.clone(),
+            limits: self.settings.limits.clone(),
             replication: self.shared.replication.clone(),
             membership: self.shared.membership.clone(),
             max_feature_level: self.settings.max_feature_level,

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use super::cluster::KotobaCluster;
 use crate::{
     error::{ClusterError, ErrorCode},
-    node::txn::{self, statements::to_cluster_error},
+    node::txn,
     query::{
-        Expansion, Failure, Graph, Hop, Map, Node, NodeFilter, NodeId, Page, Relationship, RelationshipId,
-        Schema, SchemaChange,
+        Counted, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId, Page,
+        Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination, TransactionInfo,
     },
     types::Table,
 };
@@ -29,9 +29,9 @@ impl Transaction {
     ///
     /// # Errors
     /// Where the statement cannot be carried out. Then the transaction is to be given up: a part of the statement may have
-    /// been.
+    /// been. The same holds where this future is dropped, which cancels the statement.
     pub async fn run(&mut self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
-        self.0.run(statement, parameters).await.map_err(to_cluster_error)
+        self.0.query(statement, parameters).await
     }
 
     /// Makes all changes, or none.
@@ -40,12 +40,49 @@ impl Transaction {
     /// [`ErrorCode::Conflict`](crate::ErrorCode::Conflict) where another transaction was in the way: nothing has changed, and
     /// the whole transaction can be run again. [`KotobaCluster::transaction`] does that.
     pub async fn commit(self) -> Result<(), ClusterError> {
-        self.0.commit().await
+        self.0.commit_embedded().await
     }
 }
 
 /// What statements are made of, for those who need other ones.
 impl Graph for Transaction {
+    fn is_spread(&self) -> bool {
+        self.0.is_spread()
+    }
+
+    async fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, Failure> {
+        self.0.scan_through(labels, fragment, after).await
+    }
+
+    fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        self.0.estimate(counted)
+    }
+
+    fn pool(&self) -> Pool {
+        self.0.pool()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        self.0.monitor()
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        self.0.pending_deletes()
+    }
+
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        self.0.transactions().await
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.0.terminate_transactions(ids).await
+    }
+
     async fn scan_nodes(
         &mut self,
         filter: &NodeFilter,
@@ -134,9 +171,7 @@ impl KotobaCluster {
     /// # Errors
     /// Where it cannot be carried out. See [`ClusterError`]: each says whether anything changed.
     pub async fn query(&self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
-        let transactions = self.transactions().await?;
-        let running = transactions.run(statement, parameters).await.map_err(to_cluster_error)?;
-        running.into_table().await.map_err(to_cluster_error)
+        self.transactions().await?.query(statement, parameters).await
     }
 
     /// Begins a transaction.
@@ -144,7 +179,7 @@ impl KotobaCluster {
     /// # Errors
     /// Where the cluster cannot begin one now.
     pub async fn begin(&self) -> Result<Transaction, ClusterError> {
-        self.transactions().await?.begin().await.map(Transaction)
+        self.transactions().await?.begin_embedded(None).await.map(Transaction)
     }
 
     /// Runs something as a transaction and commits it: again, from its beginning, where another transaction was in its way.
@@ -179,7 +214,7 @@ impl KotobaCluster {
         let transactions = self.transactions().await?;
         let (until, mut age) = (transactions.deadline(), None);
         loop {
-            let mut transaction = Transaction(transactions.begin_again(age).await?);
+            let mut transaction = Transaction(transactions.begin_embedded(age).await?);
             age = Some(transaction.0.age());
             let done = match body(&mut transaction).await {
                 Ok(value) => transaction.commit().await.map(|()| value),
@@ -203,13 +238,54 @@ mod tests {
     use super::*;
     use crate::{placement::NodeId, query::Value, types::ClusterConfig};
 
-    #[tokio::test]
-    async fn a_commit_with_more_steps_than_its_session_has_turns_does_not_wait_for_itself() {
+    async fn start(partition_count: usize) -> (tempfile::TempDir, KotobaCluster) {
         let directory = tempfile::tempdir().unwrap();
-        let config = ClusterConfig { partition_count: 24, ..ClusterConfig::default() };
+        let config = ClusterConfig { partition_count, ..ClusterConfig::default() };
         let builder = KotobaCluster::builder(NodeId("a".into())).config(config).data_dir(directory.path());
         let mut node = builder.build().await.unwrap();
         node.start("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        (directory, node)
+    }
+
+    async fn until_listed(node: &KotobaCluster, count: usize) {
+        while node.query("SHOW TRANSACTIONS", Parameters::new()).await.unwrap().rows.len() != count {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn an_endless_expression_blocks_neither_its_task_nor_the_only_thread() {
+        let (_directory, mut node) = start(1).await;
+        let endless = "WITH range(1, 9999) AS l RETURN any(a IN l WHERE any(b IN l WHERE any(c IN l WHERE a + b < -c)))";
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run("CREATE ()", Parameters::new()).await.unwrap();
+        tokio::select! {
+            biased;
+            ended = node.query(endless, Parameters::new()) => panic!("{ended:?}"),
+            ended = transaction.run(endless, Parameters::new()) => panic!("{ended:?}"),
+            written = node.query("CREATE ()", Parameters::new()) => drop(written.unwrap()),
+        }
+        assert!(transaction.commit().await.unwrap_err().to_string().contains("cancelled"));
+        until_listed(&node, 1).await;
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_statement_that_turns_out_long_takes_effect_once() {
+        let (_directory, mut node) = start(1).await;
+        let long = "CREATE () WITH 1 AS one RETURN reduce(s = one, i IN range(1, 300000) | s + i)";
+        node.query(long, Parameters::new()).await.unwrap();
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run(&format!("{long} AS other"), Parameters::new()).await.unwrap();
+        transaction.commit().await.unwrap();
+        let counted = node.query("MATCH (n) RETURN count(n)", Parameters::new()).await.unwrap();
+        assert_eq!(counted.rows, [[Value::Integer(2)]]);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_commit_with_more_steps_than_its_session_has_turns_does_not_wait_for_itself() {
+        let (_directory, mut node) = start(24).await;
         let create = node.query("UNWIND range(1, 100) AS i CREATE ()", Parameters::new());
         tokio::time::timeout(std::time::Duration::from_secs(60), create).await.expect("it ends").unwrap();
         let counted = node.query("MATCH (n) RETURN count(n)", Parameters::new()).await.unwrap();

@@ -2,8 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::query::Failure;
+
 /// Bytes of the length in front of a part.
 const HEADER_BYTES: usize = 2;
+/// A larger output buffer is not kept for reuse.
+const KEPT_BYTES_MAX: usize = 1 << 20;
 /// The longest part.
 const CHUNK_BYTES_MAX: usize = u16::MAX as usize;
 
@@ -14,6 +18,8 @@ pub(super) enum Received {
     Whole(Vec<u8>),
     /// It is longer than allowed, and what is still to come of it will be skipped.
     TooLong,
+    /// The embedder has refused it, and the rest will be skipped.
+    Refused(Failure),
 }
 
 impl Received {
@@ -21,14 +27,14 @@ impl Received {
     pub(super) fn tag(&self) -> Option<u8> {
         match self {
             Self::Whole(message) => message.get(1).copied(),
-            Self::TooLong => None,
+            Self::TooLong | Self::Refused(_) => None,
         }
     }
 
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Whole(message) => message.len(),
-            Self::TooLong => 0,
+            Self::TooLong | Self::Refused(_) => 0,
         }
     }
 }
@@ -57,8 +63,7 @@ impl Dechunker {
                     continue;
                 }
                 if chunk.len() > message_bytes_max.saturating_sub(self.message.len()) {
-                    self.is_skipping = true;
-                    self.message = Vec::new();
+                    self.skip();
                     return Some(Received::TooLong);
                 }
                 self.message.extend_from_slice(chunk);
@@ -70,6 +75,16 @@ impl Dechunker {
             }
         }
         None
+    }
+
+    /// Bytes of the message that is arriving.
+    pub(super) fn len(&self) -> usize {
+        self.message.len()
+    }
+
+    /// Drops that message, and skips the rest of it.
+    pub(super) fn skip(&mut self) {
+        (self.is_skipping, self.message) = (true, Vec::new());
     }
 
     /// Whether a message has begun and not ended.
@@ -106,7 +121,7 @@ impl Chunker {
 
     /// Takes what was written, and keeps the memory behind it for what follows.
     pub(super) fn take(&mut self) -> Bytes {
-        self.buffer.split().freeze()
+        if self.buffer.len() > KEPT_BYTES_MAX { self.take_all() } else { self.buffer.split().freeze() }
     }
 
     /// Takes what was written, and keeps nothing.

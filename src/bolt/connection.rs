@@ -105,6 +105,24 @@ impl Connection {
         self.waiting.has_room(self.settings.limits.waiting_max, self.message_bytes_max())
     }
 
+    /// Bytes of complete messages that [`Connection::poll_request`] has yet to decode.
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting.bytes()
+    }
+
+    /// The same, with the message that is still arriving.
+    pub fn input_bytes(&self) -> usize {
+        self.waiting.bytes() + self.dechunker.len()
+    }
+
+    /// Skips the message that is still arriving, if there is one. In its turn it is answered with this failure.
+    pub fn refuse_message(&mut self, failure: Failure) {
+        if self.dechunker.len() > 0 {
+            self.dechunker.skip();
+            self.waiting.push(Received::Refused(failure));
+        }
+    }
+
     /// The next request, once the last one is answered. Only [`Request::Reset`] comes before that, and then the last one must
     /// not be answered any more.
     pub fn poll_request(&mut self) -> Option<Request> {
@@ -274,6 +292,9 @@ impl Connection {
         if matches!(self.state, State::Failed) && !matches!(received.tag(), Some(tag::GOODBYE | tag::RESET)) {
             self.write_ignored();
             return Ok(None);
+        }
+        if let Received::Refused(failure) = received {
+            return Err(failure);
         }
         let Received::Whole(message) = received else {
             let most = self.message_bytes_max();

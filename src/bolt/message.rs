@@ -94,10 +94,10 @@ impl Message {
             tag::ROLLBACK => Self::Rollback,
             tag::RESET => Self::Reset,
             tag::GOODBYE => Self::Goodbye,
-            tag::TELEMETRY => {
-                fields.value()?;
-                Self::Telemetry
-            }
+            tag::TELEMETRY => match fields.value()? {
+                Value::Integer(0..=3) => Self::Telemetry,
+                _ => return Err(invalid("The API of TELEMETRY must be a number from 0 to 3.")),
+            },
             _ => return Err(invalid(format!("Bolt {version} has no message {tag:#04X}."))),
         };
         if fields.left > 0 || !fields.from.is_empty() {

@@ -144,10 +144,12 @@ fn plan(output: &mut Chunker, mut operators: &[Description]) {
         output.string("operatorType");
         output.string(operator.operator);
         output.string("identifiers");
-        output.list(0);
+        let identifiers = operator.identifiers();
+        output.list(identifiers.len());
+        identifiers.iter().for_each(|name| output.string(name));
         output.string("args");
         entries(output, |arguments| {
-            arguments.text("Details", &operator.details);
+            arguments.text("Details", operator.arguments());
             // Some tools look for them here, and some beside.
             counts.clone().for_each(|(argument, _, count)| arguments.count(argument, count));
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{chunks::Chunker, tag, version::Version};
-use crate::query::{DateTime, Map, Node, Path, Point, Relationship, Value, Zone};
+use crate::query::{DateTime, Map, Node, Path, Point, Relationship, Value, Zone, temporal};
 
 /// How structures look, which differs from version to version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,14 +182,15 @@ impl Packer<'_> {
             (local, tag::LEGACY_DATE_TIME, tag::LEGACY_DATE_TIME_ZONE)
         };
         match &time.zone {
-            Zone::Offset(offset) => {
-                self.numbers(with_offset, &[seconds, time.nanoseconds.into(), (*offset).into()]);
-            }
-            Zone::Named(zone, _) => {
+            Zone::Named(zone, _) if temporal::follows_zone_rules(time) => {
                 self.output.structure(with_zone, 3);
                 self.output.integer(seconds);
                 self.output.integer(time.nanoseconds.into());
                 self.output.string(zone);
+            }
+            // A value stored under other zone rules keeps its instant.
+            Zone::Offset(_) | Zone::Named(..) => {
+                self.numbers(with_offset, &[seconds, time.nanoseconds.into(), (*offset).into()]);
             }
         }
     }

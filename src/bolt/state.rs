@@ -82,7 +82,7 @@ impl State {
                 *self = Self::LoggedOff;
                 return Ok(Step::Agree);
             }
-            (Self::Ready | Self::Transaction(_), Message::Telemetry) => return Ok(Step::Agree),
+            (Self::Ready, Message::Telemetry) => return Ok(Step::Agree),
             (Self::Ready, Message::Route(route)) => (Asked::Route, Request::Route(route)),
             (Self::Ready, Message::Begin(options)) => (Asked::Begin, Request::Begin(options)),
             (Self::Ready, Message::Run { statement, parameters, options }) => {

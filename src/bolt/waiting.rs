@@ -36,6 +36,10 @@ impl Waiting {
         self.resets > 0 && self.log_ons == 0
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn has_room(&self, messages_max: usize, bytes_max: usize) -> bool {
         self.messages.len() < messages_max && self.bytes < bytes_max
     }

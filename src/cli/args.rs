@@ -59,6 +59,8 @@ pub(super) struct NodeArgs {
     pub(super) max_feature_level: Option<u32>,
     #[command(flatten)]
     pub(super) bolt: BoltArgs,
+    #[command(flatten)]
+    pub(super) limits: super::resources::ResourceArgs,
     /// For when all passwords are lost: this node's gRPC port asks nobody for one. Only as a flag.
     #[arg(long)]
     pub(super) without_passwords: bool,

@@ -33,6 +33,7 @@ mod query;
 mod recover;
 mod refused;
 mod removed;
+mod resources;
 mod restore;
 mod serve;
 mod settings;
@@ -41,7 +42,7 @@ mod stopped;
 mod user;
 mod verify;
 
-use std::{ffi::OsString, pin::Pin, process::ExitCode};
+use std::{ffi::OsString, pin::Pin, process::ExitCode, time::Duration};
 
 use clap::{Parser as _, error::ErrorKind};
 
@@ -71,32 +72,44 @@ fn run_all(arguments: Vec<OsString>) -> ExitCode {
 fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterError> {
     let failed = |error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}"));
     command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::say_when).map_err(failed)?;
-    let (is_lone_node, running): (_, Running) = match command {
-        Some(command) => (false, dispatch(command)),
+    let (role, running): (_, Running) = match command {
+        Some(command) => (Role::Client, dispatch(command)),
         None => {
             let settings = settings::Settings::gather(node, |name| std::env::var(name).ok())?;
-            (settings.peers.is_empty(), Box::pin(serve::run(settings)))
+            let role = if settings.peers.is_empty() { Role::LoneNode } else { Role::Node };
+            (role, Box::pin(serve::run(settings)))
         }
     };
-    runtime(is_lone_node).map_err(failed)?.block_on(running)
+    runtime(role).map_err(failed)?.block_on(running)
 }
 
+/// What the process is run as.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Client,
+    Node,
+    LoneNode,
+}
+
+/// An idle thread keeps memory that others have freed, until it exits.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(250);
+
 /// One processor is left to the log and the state machines, which have threads of their own; without it, workers wake each
-/// other for nothing. A node without peers has less work for those, and its statements use all. A single worker is the thread
-/// that is here already.
-fn runtime(is_lone_node: bool) -> std::io::Result<tokio::runtime::Runtime> {
-    let workers =
-        std::thread::available_parallelism().map_or(1, std::num::NonZero::get) - usize::from(!is_lone_node);
+/// other for nothing. A node without peers has less work for those, and its statements use all. A client's single worker is
+/// the main thread; a node's must be able to move away from a long statement.
+fn runtime(role: Role) -> std::io::Result<tokio::runtime::Runtime> {
+    let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+        - usize::from(role != Role::LoneNode);
     let mut builder = match std::env::var_os("TOKIO_WORKER_THREADS") {
         Some(_) => tokio::runtime::Builder::new_multi_thread(),
-        None if workers <= 1 => tokio::runtime::Builder::new_current_thread(),
+        None if workers <= 1 && role == Role::Client => tokio::runtime::Builder::new_current_thread(),
         None => {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
-            builder.worker_threads(workers);
+            builder.worker_threads(workers.max(1));
             builder
         }
     };
-    builder.enable_all().build()
+    builder.thread_keep_alive(THREAD_KEEP_ALIVE).enable_all().build()
 }
 
 /// What is under way. A box for each command: all of them in one future would be compiled three times, for each way

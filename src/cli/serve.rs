@@ -69,6 +69,7 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
         partition_count: settings.partitions,
         replication_factor: settings.replication_factor,
         tuning: settings.tuning,
+        limits: settings.limits,
         tls: settings.tls,
         zone: settings.zone,
         tie_breaker: settings.tie_breaker,

@@ -17,15 +17,16 @@ use super::{
     connect::DEFAULT_ADDRESS,
     logging::LogFormat,
     removed::WhenRemoved,
+    resources::{ResourceArgs, default_tuning},
 };
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     node::service::bolt::BoltConfig,
     placement::NodeId,
-    types::config::{
+    types::{
         ClusterConfig, LogTuning, MembershipConfig, NetworkTuning, RaftTuning, ReplicationConfig,
-        StoreTuning, TlsConfig, Tuning,
+        ResourceLimits, StoreTuning, TlsConfig, Tuning,
     },
 };
 
@@ -53,6 +54,7 @@ pub(super) struct Settings {
     pub(super) log_format: LogFormat,
     pub(super) when_removed: WhenRemoved,
     pub(super) tuning: Tuning,
+    pub(super) limits: ResourceLimits,
     pub(super) replication: ReplicationConfig,
     pub(super) membership: MembershipConfig,
 }
@@ -80,6 +82,7 @@ struct File {
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_ca: Option<PathBuf>,
+    limits: ResourceArgs,
     raft: RaftTable,
     log: LogTable,
     store: StoreTable,
@@ -90,14 +93,21 @@ struct File {
 
 /// A duration as people write it: "150ms", "2s".
 #[derive(Clone, Copy, Debug)]
-struct Span(Duration);
+pub(super) struct Span(Duration);
+
+impl FromStr for Span {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        humantime::parse_duration(text)
+            .map(Self)
+            .map_err(|error| format!("{text:?} is no duration such as \"150ms\": {error}"))
+    }
+}
 
 impl<'de> Deserialize<'de> for Span {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        humantime::parse_duration(&text)
-            .map(Self)
-            .map_err(|error| de::Error::custom(format!("{text:?} is no duration such as \"150ms\": {error}")))
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }
 
@@ -219,7 +229,8 @@ impl Settings {
             args.tls.tls_key.or_else(|| path("KOTOBA_TLS_KEY")).or(file.tls_key),
             args.tls.tls_ca.or_else(|| path("KOTOBA_TLS_CA")).or(file.tls_ca),
         )?;
-        let mut tuning = Tuning::default();
+        let limits = args.limits.gather(&variable, file.limits)?;
+        let mut tuning = default_tuning(&limits);
         file.raft.onto(&mut tuning.raft);
         file.log.onto(&mut tuning.log);
         file.store.onto(&mut tuning.store);
@@ -253,6 +264,7 @@ impl Settings {
             tie_breaker,
             max_feature_level,
             tuning,
+            limits,
             replication,
             membership,
         };
@@ -296,7 +308,7 @@ fn usage(what: impl Into<String>) -> ClusterError {
     ClusterError::new(ErrorCode::Usage, what)
 }
 
-fn number<T>(
+pub(super) fn number<T>(
     flag: Option<T>,
     variable: &impl Fn(&str) -> Option<String>,
     name: &str,
@@ -346,7 +358,9 @@ fn reachable(flag: &str, address: Option<String>) -> Result<Option<String>, Clus
 }
 
 fn resolve(flag: &str, address: &str) -> Result<SocketAddr, ClusterError> {
-    let wrong = |why: String| usage(format!("{flag} {address:?} cannot be used: {why}"));
+    // A failed look-up may pass, and supervisors do not restart after a usage error.
+    let code = if is_host_and_port(address) { ErrorCode::AddressInUse } else { ErrorCode::Usage };
+    let wrong = |why: String| ClusterError::new(code, format!("{flag} {address:?} cannot be used: {why}"));
     address
         .to_socket_addrs()
         .map_err(|error| wrong(error.to_string()))?
@@ -462,6 +476,8 @@ mod tests {
             ("[raft]\nelection_timeout = 150", "line 2"),
             ("[raft]\nelection_timeout = \"soon\"", "no duration such as \"150ms\""),
             ("[raft]\nelection_timeout = \"10ms\"", "raft.election_timeout"),
+            ("[limits]\nmemory = \"lots\"", "such as 512MiB"),
+            ("[limits]\nstatement_memory = 5", "statement_memory"),
             ("partitions = 0", "partition_count"),
             ("max_feature_level = 0", "feature levels 1 to"),
             ("partitions = -1", "line 1"),
@@ -473,6 +489,23 @@ mod tests {
             assert!(error.to_string().contains(part), "{text}: {error}");
             assert!(!error.what().contains('\n'), "one sentence: {error}");
         }
+    }
+
+    #[test]
+    fn limits_take_units_and_scale_the_storage_caches() {
+        let file = file("[limits]\nmemory = \"512MiB\"\nread_cache = 7\ntransaction_timeout = \"1s\"");
+        let environment =
+            [("KOTOBA_CONFIG", file.path().to_str().unwrap()), ("KOTOBA_TRANSACTION_TIMEOUT", "2m")];
+        let Settings { limits, tuning, .. } = gather(named("n"), &environment).unwrap();
+        assert_eq!((limits.memory_bytes, limits.read_cache_bytes), (Some(512 << 20), Some(7)));
+        assert_eq!(limits.transaction_timeout, Some(Duration::from_secs(120)));
+        assert_eq!(tuning.store.write_buffer_bytes, 32 << 20);
+    }
+
+    #[test]
+    fn a_name_that_does_not_resolve_is_no_usage_error() {
+        // This name fails before any name server is asked.
+        assert_eq!(resolve("--address", "a\0b:80").unwrap_err().code().exit_status().number(), 1);
     }
 
     #[test]

@@ -197,7 +197,23 @@ impl Looked {
 /// # Errors
 /// Where the store fails or holds a damaged row.
 pub fn look(view: &impl ReadView, group: GroupId, look: &Look) -> Result<Looked, StoreError> {
-    look_with(view, group, &look.borrowed(), &Hints::default())
+    look_with(view, group, &look.borrowed(), &Hints::default(), Quota::UNLIMITED)
+}
+
+/// Bounds the memory of one answer.
+#[derive(Clone, Copy)]
+pub(crate) struct Quota<'a> {
+    /// An answer that can be resumed ends once it has this many bytes.
+    pub(crate) page_bytes: usize,
+    /// Whether entities come with their blocks. Validation only compares versions.
+    pub(crate) wants_blocks: bool,
+    /// Reserves bytes for an entity. After `false` the answer is incomplete and must be discarded.
+    pub(crate) reserve: &'a dyn Fn(usize) -> bool,
+}
+
+impl Quota<'_> {
+    pub(crate) const UNLIMITED: Self =
+        Self { page_bytes: ANSWER_BYTES_MAX, wants_blocks: true, reserve: &|_| true };
 }
 
 /// What is known of a view without reading it. The answer is the same without.
@@ -220,14 +236,26 @@ pub(super) fn look_with(
     group: GroupId,
     look: &Look<&Question>,
     hints: &Hints,
+    quota: Quota<'_>,
 ) -> Result<Looked, StoreError> {
     let moment = match hints.sees_all {
         true => Moment::latest(view, group, look.number),
         false => Moment::new(view, group, look.number)?,
     };
     let answer = Looked::default();
-    let mut looking =
-        Looking { view, group, moment, look, hints, answer, bytes: 0, examined: 0, source: None };
+    let mut looking = Looking {
+        view,
+        group,
+        moment,
+        look,
+        hints,
+        quota,
+        is_refused: false,
+        answer,
+        bytes: 0,
+        examined: 0,
+        source: None,
+    };
     looking.answer.met = looking.met()?;
     if looking.answer.met.is_empty() {
         looking.find()?;
@@ -241,6 +269,9 @@ struct Looking<'v, V> {
     moment: Moment<'v, V>,
     look: &'v Look<&'v Question>,
     hints: &'v Hints,
+    quota: Quota<'v>,
+    /// The quota had no room for an entity.
+    is_refused: bool,
     answer: Looked,
     bytes: usize,
     examined: usize,
@@ -266,6 +297,9 @@ impl<V: ReadView> Looking<'_, V> {
                 for (of, node) in (0..).zip(nodes) {
                     let found = self.moment.node(Cid::from_digest(*node))?;
                     found.map_or(Ok(()), |found| self.add(of, &found))?;
+                    if self.is_refused {
+                        break;
+                    }
                 }
             }
             Question::Edges(edges) => {
@@ -275,6 +309,9 @@ impl<V: ReadView> Looking<'_, V> {
                     self.add(of, &found)?;
                     if let Some(found) = self.answer.found.last_mut() {
                         found.deleted |= !lives;
+                    }
+                    if self.is_refused {
+                        break;
                     }
                 }
             }
@@ -446,6 +483,8 @@ impl<V: ReadView> Looking<'_, V> {
             }
         };
         self.bytes += stored.block.len() + 128;
+        let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };
+        self.is_refused |= !(self.quota.reserve)(size_of::<Found>() + block.len());
         self.answer.found.push(Found {
             of,
             identity: *stored.identity.digest(),
@@ -453,7 +492,7 @@ impl<V: ReadView> Looking<'_, V> {
             generation: stored.head.generation.0,
             deleted: stored.head.deleted,
             edge,
-            block: stored.block.to_vec(),
+            block,
         });
         Ok(())
     }
@@ -465,7 +504,7 @@ impl<V: ReadView> Looking<'_, V> {
     fn is_full(&self) -> bool {
         self.look.until.is_none()
             && (self.answer.found.len() >= ANSWER_ENTITIES_MAX.min(self.look.limit.max(1) as usize)
-                || self.bytes >= ANSWER_BYTES_MAX
+                || self.bytes >= self.quota.page_bytes
                 || self.examined >= EXAMINED_MAX)
     }
 
@@ -533,6 +572,7 @@ impl<V: ReadView> Looking<'_, V> {
         }
         loop {
             let mut page: Vec<(Vec<u8>, Bytes)> = Vec::new();
+            let (mut bytes, mut is_last) = (0, true);
             if range.is_empty() {
                 return Ok(Flow::Continue(()));
             }
@@ -548,10 +588,11 @@ impl<V: ReadView> Looking<'_, V> {
             } else {
                 self.view.scan(&range, Order::Ascending, &mut |key, row| {
                     page.push((key.to_vec(), Bytes::copy_from_slice(row)));
-                    if page.len() < ROWS_AT_ONCE { Flow::Continue(()) } else { Flow::Break(()) }
+                    bytes += row.len();
+                    is_last = page.len() < ROWS_AT_ONCE && bytes < self.quota.page_bytes;
+                    if is_last { Flow::Continue(()) } else { Flow::Break(()) }
                 })?;
             }
-            let is_last = page.len() < ROWS_AT_ONCE;
             if rows::table_of(prefix) == Some(LABELLED) {
                 self.fetch_nodes(&mut page)?;
             }
@@ -563,7 +604,7 @@ impl<V: ReadView> Looking<'_, V> {
                 }
                 self.examined += 1;
                 show(self, key, row)?;
-                if self.is_full() {
+                if self.is_refused || self.is_full() {
                     self.answer.resume = Some(place(key));
                     return Ok(Flow::Break(()));
                 }
@@ -592,7 +633,7 @@ impl<V: ReadView> Looking<'_, V> {
             }
             (passed, bytes) = (passed + 1, bytes + row.len());
             let goes_on =
-                fetched < page.len() && passed <= PASSED_MAX * (fetched + 2) && bytes < ANSWER_BYTES_MAX;
+                fetched < page.len() && passed <= PASSED_MAX * (fetched + 2) && bytes < self.quota.page_bytes;
             if goes_on { Flow::Continue(()) } else { Flow::Break(()) }
         })
     }

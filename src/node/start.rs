@@ -52,7 +52,7 @@ use super::{
         views::KeptViews,
         worker::{Worker, no_thread},
     },
-    txn::Transactions,
+    txn::{Transactions, budget::Budget},
     writes::{ForwardedWrites, OwnSession},
 };
 use crate::{
@@ -62,12 +62,14 @@ use crate::{
     net::{channels::Channels, exposure::Exposure, serve::Listener, tls::Tls},
     node::driver::watcher,
     placement::{Incarnation, MetaGroup, NodeId},
-    runtime::{fs, tasks},
+    runtime::{fs, scheduler::Scheduler, tasks},
     storage::{
         graph_store::{GraphStore, StoreError},
         wal::{DataDirLock, LogId, LogIndex, LogReader, OsDisk, Recovery, WalHandle, WalOptions, WalWriter},
     },
-    types::config::{ClusterConfig, MembershipConfig, ReplicationConfig, StoreTuning, TlsConfig, Tuning},
+    types::{
+        ClusterConfig, MembershipConfig, ReplicationConfig, ResourceLimits, StoreTuning, TlsConfig, Tuning,
+    },
 };
 
 /// What a node is told.
@@ -88,6 +90,7 @@ pub(crate) struct NodeConfig {
     /// Of a cluster to begin; `None`: the default.
     pub(crate) replication_factor: Option<u32>,
     pub(crate) tuning: Tuning,
+    pub(crate) limits: ResourceLimits,
     pub(crate) tls: Option<TlsConfig>,
     /// What may fail together with it; empty where that is not known.
     pub(crate) zone: String,
@@ -600,9 +603,13 @@ impl<S: GraphStore> Loaded<S> {
         };
         let own_session = Arc::new(OwnSession::default());
         let queue = Queue::start(settings, Arc::clone(&coordinator), Arc::clone(&own_session));
-        let transactions = Transactions::start(Arc::clone(&coordinator), wanted)?;
+        let budget = Budget::of_process(&node.config.limits);
+        // In a cluster one CPU is left to replication.
+        let scheduler = Scheduler::new(budget.threads, usize::from(!node.config.peers.is_empty()));
+        let transactions =
+            Transactions::start(Arc::clone(&coordinator), wanted, budget, Arc::clone(&scheduler))?;
         node.services.open(Serving::new(coordinator, own_session, views, queue.clone(), transactions));
-        Ok(Assembled { handle, queue, peers, driving })
+        Ok(Assembled { handle, queue, peers, driving, scheduler })
     }
 }
 
@@ -615,6 +622,7 @@ struct Assembled {
     queue: Queue,
     peers: Peers,
     driving: JoinHandle<()>,
+    scheduler: Arc<Scheduler>,
 }
 
 impl Assembled {
@@ -629,6 +637,7 @@ impl Assembled {
             // The driver drops the sender only after it stopped.
             let _ = stopped.await;
         }
+        self.scheduler.close();
         self.peers.close();
         // It was told to end; a panic of its was reported when it happened.
         let _ = self.driving.await;

@@ -7,6 +7,7 @@ use super::{
     fragment::{Fragment, Scanned},
     monitor::Monitor,
     pool::Pool,
+    transactions::{Termination, TransactionInfo},
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
 
@@ -61,6 +62,19 @@ pub trait Graph: Send {
     /// unless the set is empty. `None`: each statement fails at its end if it leaves such a node.
     fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
         None
+    }
+
+    /// The open transactions, for `SHOW TRANSACTIONS`.
+    fn transactions(&mut self) -> impl Future<Output = Result<Vec<TransactionInfo>, Failure>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Terminates transactions. Returns one outcome for each id, in the same order.
+    fn terminate_transactions(
+        &mut self,
+        ids: &[Arc<str>],
+    ) -> impl Future<Output = Result<Vec<Termination>, Failure>> + Send {
+        async { Ok(vec![Termination::not_found(); ids.len()]) }
     }
 
     /// A statement begins that may write.
@@ -198,6 +212,14 @@ impl<G: Graph> Graph for &mut G {
 
     fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
         (**self).pending_deletes()
+    }
+
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        (**self).transactions().await
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        (**self).terminate_transactions(ids).await
     }
 
     fn expect_changes(&mut self) {
@@ -406,18 +428,23 @@ impl SchemaChange {
     pub fn is_needed(&self, known: &[Index]) -> Result<bool, Failure> {
         let (may_be_needless, code, message) = match self {
             Self::Create { index, if_missing } => {
-                let is_same = |known: &&Index| {
-                    known.name == index.name
-                        || **known
-                            == Index {
-                                name: Arc::clone(&known.name),
-                                progress: known.progress,
-                                ..index.clone()
-                            }
+                let is_equivalent = |known: &&Index| {
+                    **known
+                        == Index { name: Arc::clone(&known.name), progress: known.progress, ..index.clone() }
                 };
-                let Some(known) = known.iter().find(is_same) else { return Ok(true) };
-                let message = format!("{} is there already: add IF NOT EXISTS", known.name);
-                (if_missing, "Neo.ClientError.Schema.EquivalentSchemaRuleAlreadyExists", message)
+                if let Some(known) = known.iter().find(is_equivalent) {
+                    let message = format!("{} is there already: add IF NOT EXISTS", known.name);
+                    (if_missing, "Neo.ClientError.Schema.EquivalentSchemaRuleAlreadyExists", message)
+                } else if let Some(known) = known.iter().find(|known| known.name == index.name) {
+                    let (kind, code) = match known.is_constraint() {
+                        true => ("constraint", "Neo.ClientError.Schema.ConstraintWithNameAlreadyExists"),
+                        false => ("index", "Neo.ClientError.Schema.IndexWithNameAlreadyExists"),
+                    };
+                    let message = format!("A different {kind} is named {}: choose another name", known.name);
+                    (if_missing, code, message)
+                } else {
+                    return Ok(true);
+                }
             }
             Self::Drop { name, .. } if known.iter().any(|known| known.name == *name) => return Ok(true),
             Self::Drop { name, if_there } => {

@@ -37,6 +37,7 @@ pub mod tck;
 pub mod temporal;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod value;
 
 #[cfg(all(feature = "node", not(madsim)))]
@@ -45,8 +46,6 @@ pub(crate) use self::eval::functions::functions;
 pub(crate) use self::eval::{Key, show};
 #[cfg(feature = "node")]
 pub(crate) use self::excerpt::excerpt;
-#[cfg(feature = "node")]
-pub(crate) use self::meter::weight;
 pub use self::{
     context::Context,
     error::{Error, Phase, Position},
@@ -62,6 +61,7 @@ pub use self::{
     procedures::{Procedure, Procedures},
     statement::{Cursor, Statement},
     summary::{Counters, Kind, Summary},
+    transactions::{Termination, TransactionInfo},
     value::{
         Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Node, NodeId, Path, Point, Relationship,
         RelationshipId, Time, Value, Zone,

@@ -3,9 +3,11 @@
 use std::sync::{Arc, LazyLock};
 
 use super::{
+    context::Context,
     error::Error,
-    eval::{Environment, Kind, equal},
-    graph::{Index, Schema},
+    eval::{Kind, equal},
+    graph::{Graph, Index, Schema},
+    transactions,
     value::Value,
 };
 
@@ -23,7 +25,9 @@ enum Body {
     /// Rows with what was asked and what is answered.
     Table(Vec<Vec<Value>>),
     /// Tells something about the graph or the program.
-    Report(fn(&Schema, &Environment<'_>) -> Vec<Vec<Value>>),
+    Report(fn(&Schema, &Context) -> Vec<Vec<Value>>),
+    ShowTransactions,
+    TerminateTransactions,
 }
 
 /// The procedures that a statement can call.
@@ -83,7 +87,18 @@ impl Procedures {
             ("default", Kind::BOOLEAN),
             ("home", Kind::BOOLEAN),
         ];
+        let command = |name: &str, columns: &[(&str, Kind)], body| {
+            let columns = columns.iter().map(|(name, kind)| (Arc::from(*name), *kind)).collect();
+            Arc::new(Procedure {
+                name: name.into(),
+                arguments: vec![("ids".into(), Kind::LIST)],
+                columns,
+                body,
+            })
+        };
         Self(vec![
+            command(transactions::SHOW, &transactions::SHOW_COLUMNS, Body::ShowTransactions),
+            command(transactions::TERMINATE, &transactions::TERMINATE_COLUMNS, Body::TerminateTransactions),
             report("db.labels", &[("label", Kind::STRING)], |schema, _| column(&schema.labels)),
             report("db.relationshipTypes", &[("relationshipType", Kind::STRING)], |schema, _| {
                 column(&schema.kinds)
@@ -91,12 +106,12 @@ impl Procedures {
             report("db.propertyKeys", &[("propertyKey", Kind::STRING)], |schema, _| {
                 column(&schema.property_names)
             }),
-            report("dbms.components", &COMPONENT, |_, env| {
-                let (name, version) = &env.context.product;
+            report("dbms.components", &COMPONENT, |_, context| {
+                let (name, version) = &context.product;
                 vec![vec![text(name), Value::List(Arc::new(vec![text(version)])), text("community")]]
             }),
-            report("dbms.databases", &DATABASE, |_, env| {
-                let name = text(&env.context.database);
+            report("dbms.databases", &DATABASE, |_, context| {
+                let name = text(&context.database);
                 let online = || text("online");
                 let yes = || Value::Boolean(true);
                 vec![vec![
@@ -216,20 +231,23 @@ impl Procedure {
     }
 
     /// Its rows for these arguments.
-    pub(crate) fn call(
+    pub(crate) async fn call(
         &self,
         arguments: &[Value],
         schema: &Schema,
-        env: &Environment<'_>,
-    ) -> Vec<Vec<Value>> {
+        context: &Context,
+        graph: &mut impl Graph,
+    ) -> Result<Vec<Vec<Value>>, Error> {
         let is_same = |(asked, given): (&Value, &Value)| {
             equal(asked, given) == Some(true) || (*asked == Value::Null && *given == Value::Null)
         };
         match &self.body {
-            Body::Report(report) => report(schema, env),
+            Body::Report(report) => Ok(report(schema, context)),
+            Body::ShowTransactions => transactions::show(graph, &arguments[0], &context.database).await,
+            Body::TerminateTransactions => transactions::terminate(graph, &arguments[0]).await,
             Body::Table(rows) => {
                 let hits = rows.iter().filter(|row| row.iter().zip(arguments).all(is_same));
-                hits.map(|row| row[self.arguments.len()..].to_vec()).collect()
+                Ok(hits.map(|row| row[self.arguments.len()..].to_vec()).collect())
             }
         }
     }

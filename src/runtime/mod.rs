@@ -10,6 +10,7 @@
 //! | `fs` | `std::fs` | a disk that loses what was not flushed, tears, fails, fills, stalls |
 //! | `process` | its open files and memory | not known |
 //! | `random` | the system's randomness | the run's seed |
+//! | `scheduler` | long computations move to threads of their own | they run inline |
 //! | `tasks` | tokio's | what the simulator's tokio lacks |
 //! | `thread` | threads of the system | tasks that do the same jobs, with pauses before each |
 
@@ -18,16 +19,21 @@ mod production;
 #[cfg(not(madsim))]
 pub(crate) use self::production::fs;
 #[cfg(all(not(madsim), feature = "node"))]
-pub(crate) use self::production::{clock, process, random, tasks, thread};
+pub(crate) use self::production::{clock, process, random, scheduler, tasks, thread};
 
 #[cfg(madsim)]
 mod simulated;
 #[cfg(madsim)]
 pub use self::simulated::host::{Acceptor, Access, Connection, Disk, FileId, Host, Kind, Waiting, install};
 #[cfg(madsim)]
-pub(crate) use self::simulated::{clock, fs, host::host, process, random, tasks, thread};
+pub(crate) use self::simulated::{clock, fs, host::host, process, random, scheduler, tasks, thread};
 
+#[cfg(feature = "node")]
+mod interrupt;
 #[cfg(feature = "node")]
 mod timer;
 #[cfg(feature = "node")]
-pub(crate) use self::timer::{left, sleep_until};
+pub(crate) use self::{
+    interrupt::{Interrupt, Step},
+    timer::{left, sleep_until},
+};

@@ -472,7 +472,7 @@ fn within(setting: &'static str, value: usize, min: usize, max: usize) -> Result
     Err(problem(setting, format!("{value} is not within {min} to {max}")))
 }
 
-fn in_bytes(setting: &'static str, value: u64, min: u64, max: u64) -> Result<(), ConfigError> {
+pub(super) fn in_bytes(setting: &'static str, value: u64, min: u64, max: u64) -> Result<(), ConfigError> {
     if (min..=max).contains(&value) {
         return Ok(());
     }

@@ -6,6 +6,7 @@ pub mod config;
 mod freshness;
 mod query;
 mod receipt;
+mod resources;
 mod table;
 
 pub use self::{
@@ -20,5 +21,6 @@ pub use self::{
     freshness::{Answer, Consistency, ReadOptions, ReadPlace, SessionToken, Staleness},
     query::{Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult, Version},
     receipt::Receipt,
+    resources::ResourceLimits,
     table::Table,
 };

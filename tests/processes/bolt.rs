@@ -11,9 +11,9 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 use crate::harness::{Cluster, PATIENCE};
 
 const GREETING: [[u8; 4]; 5] = [[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]];
-const RESET: u8 = 0x0F;
-const BEGIN: u8 = 0x11;
-const COMMIT: u8 = 0x12;
+pub(crate) const RESET: u8 = 0x0F;
+pub(crate) const BEGIN: u8 = 0x11;
+pub(crate) const COMMIT: u8 = 0x12;
 /// More rows than anybody could hold or wait for.
 const ENDLESS: &str = "UNWIND range(1, 9999) AS a UNWIND range(1, 9999) AS b UNWIND range(1, 9999) AS c";
 
@@ -42,11 +42,32 @@ impl Driver {
         self.ask(0x3F, &[map(&[("n", vec![2])])])
     }
 
-    fn ask(&mut self, tag: u8, fields: &[Vec<u8>]) -> Told {
+    /// Runs a statement that only reads, and asks for its rows without waiting for them.
+    pub(crate) fn start(&mut self, statement: &str) {
+        self.ask(0x10, &[text(statement), map(&[]), map(&[])]).expect("it begins");
+        self.send(0x3F, &[map(&[])]);
+    }
+
+    /// Reads the end of the last answer, and an empty chunk.
+    pub(crate) fn await_keep_alive(&mut self) {
+        let mut bytes = [1; 4];
+        self.0.read_exact(&mut bytes).expect("a keep-alive");
+        assert_eq!(bytes, [0; 4]);
+    }
+
+    pub(crate) fn ask(&mut self, tag: u8, fields: &[Vec<u8>]) -> Told {
+        self.send(tag, fields);
+        self.answer()
+    }
+
+    pub(crate) fn send(&mut self, tag: u8, fields: &[Vec<u8>]) {
         let message = [vec![0xB0 + fields.len() as u8, tag], fields.concat()].concat();
         self.0
             .write_all(&[&(message.len() as u16).to_be_bytes(), &message[..], &[0, 0]].concat())
             .expect("it reads");
+    }
+
+    pub(crate) fn answer(&mut self) -> Told {
         let mut told = String::new();
         loop {
             let mut length = [0; 2];
@@ -63,11 +84,11 @@ impl Driver {
     }
 }
 
-fn text(text: &str) -> Vec<u8> {
+pub(crate) fn text(text: &str) -> Vec<u8> {
     [&[0xD1][..], &u16::try_from(text.len()).expect("a short text").to_be_bytes(), text.as_bytes()].concat()
 }
 
-fn map(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {
+pub(crate) fn map(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {
     let bytes = entries.iter().flat_map(|(name, value)| [text(name), value.clone()].concat());
     std::iter::once(0xA0 + entries.len() as u8).chain(bytes).collect()
 }
@@ -104,21 +125,24 @@ async fn results_stream_and_terms_and_bounds_are_kept() {
         assert!(refused.contains(code), "{code}: {refused}");
         driver.ask(RESET, &[]).unwrap();
     }
-    for (expression, words) in [
-        ("reduce(s = 'x', i IN range(1, 27) | s + s)", "+ would make"),
-        ("reduce(s = 'xxxxxxxxxx', i IN range(1, 3) | replace(s, 'x', s))", "replace() would make"),
-        ("[i IN list WHERE any(j IN list WHERE true)]", "items of lists"),
-    ] {
-        let refused =
-            driver.run(&format!("WITH range(1, 5000) AS list RETURN size({expression})"), &[]).unwrap_err();
-        assert!(refused.contains(words), "{refused}");
-        driver.ask(RESET, &[]).unwrap();
-    }
-    let in_rows = "WITH range(1, 5000) AS list UNWIND list AS i RETURN count(any(j IN list WHERE true))";
-    driver.run(in_rows, &[]).expect("each row has a bound of its own");
     let counted =
         driver.run("MATCH (a:A) RETURN 'nodes: ' + toString(count(a))", &[after(bookmark)]).unwrap();
     assert!(counted.contains("nodes: 3"), "{counted}");
+
+    driver
+        .run("CREATE (:Mill)-[:FEEDS]->()", &[])
+        .and(driver.run("CREATE INDEX i FOR (a:A) ON (a.x)", &[]))
+        .unwrap();
+    for (statement, code) in [
+        ("MATCH (m:Mill) DELETE m", "ConstraintValidationFailed"),
+        ("MATCH (m:Mill) CALL (m) { DELETE m } IN TRANSACTIONS", "ConstraintValidationFailed"),
+        ("CREATE INDEX i FOR (a:A) ON (a.x)", "EquivalentSchemaRuleAlreadyExists"),
+        ("CREATE INDEX i FOR (a:A) ON (a.y)", "IndexWithNameAlreadyExists"),
+    ] {
+        let refused = driver.run(statement, &[]).unwrap_err();
+        assert!(refused.contains(code), "{refused}");
+        driver.ask(RESET, &[]).unwrap();
+    }
 
     // A transaction that met another one is repeated only where all that its client was told stays true.
     let mut rival = Driver::log_on(address, "", "").unwrap();

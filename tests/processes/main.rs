@@ -26,6 +26,7 @@ mod http;
 mod identity;
 mod kill_leader;
 mod load;
+mod long_statements;
 mod many_connections;
 mod members;
 mod metrics;

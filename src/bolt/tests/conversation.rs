@@ -411,3 +411,33 @@ fn goodbye_ends_it() {
     connection.receive(&message(tag::RESET, &NONE)).unwrap();
     assert_eq!(connection.poll_request(), None);
 }
+
+#[test]
+fn telemetry_needs_a_known_api_and_no_open_transaction() {
+    let mut connection = ready();
+    send(&mut connection, &[(tag::TELEMETRY, &[Value::Integer(4)])]);
+    assert_eq!(connection.poll_request(), None);
+    assert!(sent(&mut connection)[0].contains("from 0 to 3"));
+    let mut connection = ready();
+    send(
+        &mut connection,
+        &[(tag::BEGIN, &[Value::Map(std::sync::Arc::default())]), (tag::TELEMETRY, &[Value::Integer(1)])],
+    );
+    assert!(connection.poll_request().is_some());
+    connection.success(Success::Done);
+    assert_eq!(connection.poll_request(), None);
+    assert!(sent(&mut connection)[1].contains("TELEMETRY cannot come now"));
+}
+
+#[test]
+fn a_refused_message_is_skipped_and_the_connection_lives_on() {
+    let (mut connection, bytes) = (ready(), message(tag::TELEMETRY, &[Value::Integer(1)]));
+    connection.receive(&bytes[..4]).unwrap();
+    assert_eq!((connection.input_bytes(), connection.waiting_bytes()), (2, 0));
+    connection.refuse_message(crate::query::Failure { code: "code", message: "no memory".into() });
+    connection.receive(&bytes[4..]).unwrap();
+    assert_eq!((connection.input_bytes(), connection.poll_request()), (0, None));
+    assert_eq!(sent(&mut connection), ["FAILURE {code: code, message: no memory}"]);
+    send(&mut connection, &[(tag::RESET, &NONE)]);
+    assert_eq!(connection.poll_request(), Some(Request::Reset));
+}

@@ -8,7 +8,7 @@ use std::sync::{
 use super::*;
 use crate::{
     graph::{
-        look::{Filter, Look, Question, Until, brief, look},
+        look::{Filter, Look, Question, Quota, Until, brief, look},
         transaction::{Entry, Place, Write, entry_bytes},
     },
     storage::graph_store::{Batch, KeyRange, Order, ReadView, StoreError, Visitor},
@@ -145,10 +145,10 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         lock(&mut bench, other, 0..1);
         let store = Counting(bench.store, Arc::default());
         let watched = crate::graph::watch::Watched::new(store.clone());
-        assert_eq!(watched.look(GROUP, &seek(&[]).borrowed()).unwrap().met.len(), 2);
+        assert_eq!(watched.look(GROUP, &seek(&[]).borrowed(), Quota::UNLIMITED).unwrap().met.len(), 2);
         store.take_count();
         let validation = Look { ignored: vec![WRITER.attempt], ..seek(&[]) };
-        assert_eq!(watched.look(GROUP, &validation.borrowed()).unwrap().met, [other]);
+        assert_eq!(watched.look(GROUP, &validation.borrowed(), Quota::UNLIMITED).unwrap().met, [other]);
         store.take_count()
     });
     assert_eq!(small, large);

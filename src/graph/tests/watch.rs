@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     graph::{
-        look::{Ends, Filter, Found, Look, Looked, Question, brief, look},
+        look::{Ends, Filter, Found, Look, Looked, Question, Quota, brief, look},
         transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
         watch::{Topic, Watched},
     },
@@ -157,7 +157,7 @@ proptest! {
                     {
                         prop_assert!(plain.met.is_empty() && plain.found.iter().all(|found| nodes.contains(&found.identity)));
                     }
-                    prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed()).unwrap(), plain);
+                    prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
                 }
                 let names = |told: &Vec<Topic>| topics.iter().any(|topic| told.contains(topic));
                 let now = history.plain(question, number + 1);
@@ -175,7 +175,7 @@ proptest! {
 fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     let mut history = History::new();
     let lacks = |history: &History| [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x)));
-    history.store.look(GROUP, &history.asking(&having(0), 1).borrowed()).unwrap();
+    history.store.look(GROUP, &history.asking(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
     assert_eq!(lacks(&history), [true, true]);
     (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
     assert_eq!(lacks(&history), [false, true]);
@@ -183,7 +183,7 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     history.store.end_group(GROUP).unwrap();
     assert!(history.store.left(GROUP).is_err());
     assert_eq!(lacks(&history), [false, false]);
-    assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed()).is_err());
+    assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed(), Quota::UNLIMITED).is_err());
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn a_value_names_its_node_until_another_one_has_it_or_a_row_is_locked() {
     };
     (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
     assert_eq!(named(&history, 1), None);
-    history.store.look(GROUP, &history.asking(&having(0), 3).borrowed()).unwrap();
+    history.store.look(GROUP, &history.asking(&having(0), 3).borrowed(), Quota::UNLIMITED).unwrap();
     assert_eq!(
         [1, 2].map(|x| named(&history, x)),
         [Some(vec![*Cid::of(&first(0)).digest()]), Some(Vec::new())]

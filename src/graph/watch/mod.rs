@@ -23,7 +23,7 @@ pub(crate) use self::news::{News, Topic};
 use self::{census::Census, news::Journal, sieves::Sieves};
 use super::{
     Applied, applied,
-    look::{Filter, Hints, Identity, Look, Looked, Question, Until, look_with},
+    look::{Filter, Hints, Identity, Look, Looked, Question, Quota, Until, look_with},
     rows::{self, APPLIED, CLOCK, HELD, IMPORTING, INTENT, RECORD},
     transaction::{Concern, Left, clock_of, holders_of, left_of, split_held_key},
 };
@@ -108,7 +108,12 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// Answers a reader who was let in, like [`look`](super::look::look).
-    pub(crate) fn look(&self, group: GroupId, look: &Look<&Question>) -> Result<Looked, StoreError> {
+    pub(crate) fn look(
+        &self,
+        group: GroupId,
+        look: &Look<&Question>,
+        quota: Quota<'_>,
+    ) -> Result<Looked, StoreError> {
         let post = self.post(group);
         let mut held = lock(&post);
         let view = self.store.group_view(group);
@@ -117,7 +122,7 @@ impl<S: GraphStore> Watched<S> {
         let Some(watch) = &mut held.watch else {
             drop(held);
             applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
-            return look_with(&view, group, look, &Hints::default());
+            return look_with(&view, group, look, &Hints::default(), quota);
         };
         let wants_names = matches!(look.question, Question::Names { .. });
         if is_still {
@@ -166,7 +171,7 @@ impl<S: GraphStore> Watched<S> {
                 }
             }
         }
-        look_with(&view, group, look, &hints)
+        look_with(&view, group, look, &hints, quota)
     }
 
     /// What has changed behind an entry, or is about to, for a reader who was let in. `None`: that cannot be told now.

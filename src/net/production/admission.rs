@@ -140,13 +140,8 @@ impl Admission {
 
     fn receive(&self, stream: Accepted, from: SocketAddr, silence: Silence) -> Guest {
         self.0.open.inc();
-        let is_from_loopback = from.ip().to_canonical().is_loopback();
-        let visitor = Visitor {
-            is_from_loopback,
-            admission: self.clone(),
-            place: Arc::default(),
-            shown: Arc::default(),
-        };
+        let visitor =
+            Visitor { address: from, admission: self.clone(), place: Arc::default(), shown: Arc::default() };
         let end = if visitor.takes_place() { None } else { Some(self.wait(&visitor)) };
         let among_few = Arc::clone(&self.0.few).try_acquire_owned().ok();
         Guest { stream, silence, among_few, visitor, end }
@@ -185,7 +180,7 @@ impl Admission {
 /// What each request knows of its connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Visitor {
-    pub(super) is_from_loopback: bool,
+    pub(super) address: SocketAddr,
     admission: Admission,
     place: Arc<OnceLock<Place>>,
     shown: Arc<Shown>,

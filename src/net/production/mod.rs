@@ -114,7 +114,12 @@ async fn answer(
 
 /// Whether a request's connection comes from a loopback address.
 pub(crate) fn is_from_loopback(request: &tonic::Extensions) -> bool {
-    request.get::<Visitor>().is_some_and(|visitor| visitor.is_from_loopback)
+    client_address(request).is_some_and(|address| address.ip().to_canonical().is_loopback())
+}
+
+/// Where a request comes from.
+pub(crate) fn client_address(request: &tonic::Extensions) -> Option<std::net::SocketAddr> {
+    request.get::<Visitor>().map(|visitor| visitor.address)
 }
 
 fn busy() -> Result<tonic::codegen::http::Response<String>, Infallible> {

@@ -322,3 +322,8 @@ pub(crate) fn connection_state<T: Default>(_request: &tonic::Extensions) -> std:
 pub(crate) fn is_from_loopback(_request: &tonic::Extensions) -> bool {
     false
 }
+
+/// Simulated requests do not tell where they come from.
+pub(crate) fn client_address(_request: &tonic::Extensions) -> Option<std::net::SocketAddr> {
+    None
+}

@@ -38,11 +38,8 @@ use std::{
 use kotoba_db_cluster_proto::{
     DESCRIPTORS,
     v1::{
-        self,
-        cluster_service_server::ClusterService,
-        read_service_server::ReadService,
-        transaction_service_server::{TransactionService, TransactionServiceServer},
-        user_service_server::UserServiceServer,
+        self, cluster_service_server::ClusterService, read_service_server::ReadService,
+        transaction_service_server::TransactionService, user_service_server::UserServiceServer,
     },
 };
 use tokio::sync::Notify;
@@ -233,11 +230,7 @@ impl Services {
                     .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
                     .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
             )
-            .add_service(
-                TransactionServiceServer::new(self.clone())
-                    .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
-                    .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
-            );
+            .add_service(transact::TransactionRoutes::new(self.clone()));
         Ok(())
     }
 }
@@ -470,10 +463,9 @@ impl TransactionService for Services {
 
     async fn transact(
         &self,
-        request: Request<Streaming<v1::TransactRequest>>,
+        _: Request<Streaming<v1::TransactRequest>>,
     ) -> Result<Response<Self::TransactStream>, Status> {
-        let pass = Pass::of(&request);
-        answer(self.do_transact(request.into_inner()).map(|answers| self.while_admitted(pass, answers)))
+        unreachable!("`TransactionRoutes` serves this call")
     }
 
     async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {

@@ -23,6 +23,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
         partition_count: Some(1),
         replication_factor: None,
         tuning: Tuning::default(),
+        limits: ResourceLimits::default(),
         tls: None,
         zone: String::new(),
         tie_breaker: false,

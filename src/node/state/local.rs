@@ -11,7 +11,7 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid, Kind, Marks, Properties, Value,
-        look::{Filter, Identity, Look, Looked, Question},
+        look::{Filter, Identity, Look, Looked, Question, Quota},
         read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
         watch::News,
@@ -70,7 +70,12 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         limit: usize,
     ) -> Result<LocalPage, ClusterError>;
     /// What a transaction sees.
-    fn look(&self, partition: PartitionId, look: &Look<&Question>) -> Result<Looked, ClusterError>;
+    fn look(
+        &self,
+        partition: PartitionId,
+        look: &Look<&Question>,
+        quota: Quota<'_>,
+    ) -> Result<Looked, ClusterError>;
     /// Whether it is known from memory that a look would find nothing, and meet nobody.
     fn finds_nothing(&self, _partition: PartitionId, _question: &Question) -> bool {
         false

@@ -11,7 +11,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         self, Cid, Downgrade, DowngradeError, Kind,
-        look::{Filter, Identity, Look, Looked, Question},
+        look::{Filter, Identity, Look, Looked, Question, Quota},
         read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left},
@@ -164,8 +164,13 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         })
     }
 
-    fn look(&self, partition: PartitionId, look: &Look<&Question>) -> Result<Looked, ClusterError> {
-        self.0.look(partition.group(), look).map_err(failed(partition))
+    fn look(
+        &self,
+        partition: PartitionId,
+        look: &Look<&Question>,
+        quota: Quota<'_>,
+    ) -> Result<Looked, ClusterError> {
+        self.0.look(partition.group(), look, quota).map_err(failed(partition))
     }
 
     fn finds_nothing(&self, partition: PartitionId, question: &Question) -> bool {

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use super::{
     Transaction,
     changes::Base,
+    commit::{CommitError, write_bytes},
     random_bytes,
+    reservation::Reservation,
     values::{self, to_properties},
 };
 use crate::{
@@ -24,6 +26,9 @@ use crate::{
     placement::PartitionId,
     query::{Map, Node, NodeId, Relationship, RelationshipId},
 };
+
+/// Copies of a write that exist while it commits: in the coordinator, its log entry, the log and the messages to replicas.
+const COMMIT_COPIES: usize = 6;
 
 impl Transaction {
     pub(super) fn new_node(
@@ -95,10 +100,10 @@ impl Transaction {
     }
 
     /// What the commit writes, by partition.
-    pub(super) async fn writes(&mut self) -> Result<BTreeMap<PartitionId, Vec<Write>>, ClusterError> {
-        if self.changes.is_empty() {
-            return Ok(BTreeMap::new());
-        }
+    pub(super) async fn writes(
+        &mut self,
+        memory: &mut Reservation,
+    ) -> Result<BTreeMap<PartitionId, Vec<Write>>, CommitError> {
         self.settle().await?;
         self.read_bases().await?;
         let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
@@ -107,6 +112,7 @@ impl Transaction {
             let now = changed.now.as_ref().map(|node| (&node.properties, Some(&node.labels)));
             let write = self.write(cid, &Place::node(cid), changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
+                memory.add(COMMIT_COPIES * write_bytes(&write))?;
                 writes.entry(self.shell.home_of(&cid)).or_default().push(write);
             }
         }
@@ -117,6 +123,7 @@ impl Transaction {
             let place = Place::edge(source, label, cid);
             let write = self.write(cid, &place, changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
+                memory.add(COMMIT_COPIES * write_bytes(&write))?;
                 writes.entry(self.shell.home_of(&source)).or_default().push(write);
             }
         }

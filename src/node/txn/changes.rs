@@ -12,7 +12,6 @@ use super::values::{self, node_bytes, relationship_bytes};
 use crate::{
     graph::look::{Found, Identity},
     hashed::{Fixed, HashMap},
-    limits::TRANSACTION_MEMORY_BYTES_MAX,
     query::{
         Direction, Error, Failure, Node, NodeFilter, NodeId, Pool, Relationship, RelationshipId, Same, Share,
         Value,
@@ -21,6 +20,8 @@ use crate::{
 
 /// Entities whose versions are remembered in case that they are needed. Others are read again when they are.
 const BASES_MAX: usize = 200_000;
+/// Bytes of such a version in its hash table.
+const BASE_BYTES: usize = 192;
 /// Bytes of a change beside its entity, with the version that it follows.
 const CHANGE_BYTES: usize = 384;
 
@@ -60,26 +61,77 @@ pub(super) struct Changes {
     touching: BTreeMap<Identity, BTreeSet<Identity>>,
     /// Living nodes of the above by the hashes of their values, for the properties that nodes were sought by.
     by_value: BTreeMap<Arc<str>, BTreeSet<(u64, Identity)>>,
+    /// The same by label, for the labels that were scanned.
+    by_label: BTreeMap<Arc<str>, BTreeSet<Identity>>,
     bases: HashMap<Identity, Base>,
+    bases_max: usize,
     /// Where edges lie that were read.
     places: HashMap<Identity, (Identity, Arc<str>)>,
     memory: Share,
     /// Bytes that the share does not count yet.
     grown: usize,
+    /// Nodes that were deleted while they had relationships, which the transaction has yet to delete.
+    pub(super) pending_deletes: BTreeSet<NodeId>,
+    savepoint: Option<Savepoint>,
+}
+
+/// The undo log since a savepoint: the entries that were replaced, oldest first.
+#[derive(Debug, Default)]
+struct Savepoint {
+    nodes: Vec<(NodeId, Option<Changed<Node>>)>,
+    edges: Vec<(RelationshipId, Option<Changed<Relationship>>)>,
+    /// Copied when a statement first asks for the set.
+    pending_deletes: Option<BTreeSet<NodeId>>,
 }
 
 impl Changes {
-    pub(super) fn new(pool: Pool) -> Self {
+    pub(super) fn new(pool: Pool, bytes_max: usize) -> Self {
         Self {
             nodes: BTreeMap::new(),
             edges: BTreeMap::new(),
             touching: BTreeMap::new(),
             by_value: BTreeMap::new(),
+            by_label: BTreeMap::new(),
             bases: HashMap::default(),
             places: HashMap::default(),
-            memory: Share::new(pool, "a transaction", TRANSACTION_MEMORY_BYTES_MAX),
+            memory: Share::new(pool, "a transaction", bytes_max),
             grown: 0,
+            pending_deletes: BTreeSet::new(),
+            savepoint: None,
+            bases_max: BASES_MAX.min(bytes_max / 4 / BASE_BYTES),
         }
+    }
+
+    pub(super) fn set_savepoint(&mut self) {
+        self.savepoint = Some(Savepoint::default());
+    }
+
+    pub(super) fn release_savepoint(&mut self) {
+        self.savepoint = None;
+    }
+
+    pub(super) fn roll_back_to_savepoint(&mut self) {
+        let Savepoint { nodes, edges, pending_deletes } = self.savepoint.take().unwrap_or_default();
+        for (id, old) in nodes.into_iter().rev() {
+            self.put_node(id, old.as_ref().and_then(|old| old.now.clone()));
+            self.nodes.remove(&id.0);
+            self.nodes.extend(old.map(|old| (id.0, old)));
+        }
+        for (id, old) in edges.into_iter().rev() {
+            self.put_edge(id, old.as_ref().and_then(|old| old.now.clone()));
+            self.edges.remove(&id.0);
+            self.edges.extend(old.map(|old| (id.0, old)));
+        }
+        if let Some(old) = pending_deletes {
+            self.pending_deletes = old;
+        }
+    }
+
+    pub(super) fn pending_deletes_mut(&mut self) -> &mut BTreeSet<NodeId> {
+        if let Some(savepoint) = &mut self.savepoint {
+            savepoint.pending_deletes.get_or_insert_with(|| self.pending_deletes.clone());
+        }
+        &mut self.pending_deletes
     }
 
     /// Refuses what a clause has just changed, where there is no room for it.
@@ -94,8 +146,12 @@ impl Changes {
 
     /// Remembers a version that was read, while there is room.
     pub(super) fn read(&mut self, found: &Found) {
-        if self.bases.len() < BASES_MAX {
+        let before = self.bases.len();
+        if before < self.bases_max {
             self.rest_on(found);
+            if self.memory.hold((self.bases.len() - before) * BASE_BYTES).is_err() {
+                self.bases_max = 0;
+            }
         }
     }
 
@@ -123,6 +179,20 @@ impl Changes {
 
     /// Nodes that the transaction has created or changed, and that pass a filter.
     pub(super) fn nodes_like(&mut self, filter: &NodeFilter) -> Vec<Arc<Node>> {
+        if let ([], [label, ..]) = (&filter.equal[..], &filter.labels[..])
+            && !self.nodes.is_empty()
+        {
+            if !self.by_label.contains_key(label) {
+                let index = self
+                    .living_nodes()
+                    .filter(|node| node.labels.contains(label))
+                    .map(|node| node.id.0)
+                    .collect();
+                self.by_label.insert(Arc::clone(label), index);
+            }
+            let nodes = self.by_label[label].iter().filter_map(|node| self.nodes.get(node)?.now.clone());
+            return nodes.filter(|node| values::passes(node, filter)).collect();
+        }
         if filter.equal.is_empty() || self.nodes.is_empty() {
             return self.living_nodes().filter(|node| values::passes(node, filter)).cloned().collect();
         }
@@ -150,7 +220,7 @@ impl Changes {
 
     /// Whether nothing was changed.
     pub(super) fn is_empty(&self) -> bool {
-        self.nodes.is_empty() && self.edges.is_empty()
+        self.nodes.is_empty() && self.edges.is_empty() && self.pending_deletes.is_empty()
     }
 
     /// A node that was read, as the transaction has left it.
@@ -221,6 +291,9 @@ impl Changes {
     }
 
     fn put_node(&mut self, id: NodeId, now: Option<Arc<Node>>) -> &mut Changed<Node> {
+        if let Some(savepoint) = &mut self.savepoint {
+            savepoint.nodes.push((id, self.nodes.get(&id.0).cloned()));
+        }
         let bytes = |node: &Option<Arc<Node>>| CHANGE_BYTES + node.as_deref().map_or(0, node_bytes);
         self.memory.release(self.nodes.get(&id.0).map_or(0, |changed| bytes(&changed.now)));
         self.grown += bytes(&now);
@@ -230,6 +303,13 @@ impl Changes {
             now: None,
             place: None,
         });
+        for (label, index) in &mut self.by_label {
+            if now.as_ref().is_some_and(|node| node.labels.contains(label)) {
+                index.insert(id.0);
+            } else {
+                index.remove(&id.0);
+            }
+        }
         for (name, index) in &mut self.by_value {
             if let Some(old) = changed.now.as_ref().and_then(|node| entry_of(node, name)) {
                 index.remove(&old);
@@ -241,6 +321,9 @@ impl Changes {
     }
 
     fn put_edge(&mut self, id: RelationshipId, now: Option<Arc<Relationship>>) -> &mut Changed<Relationship> {
+        if let Some(savepoint) = &mut self.savepoint {
+            savepoint.edges.push((id, self.edges.get(&id.0).cloned()));
+        }
         let bytes =
             |edge: &Option<Arc<Relationship>>| CHANGE_BYTES + edge.as_deref().map_or(0, relationship_bytes);
         self.memory.release(self.edges.get(&id.0).map_or(0, |changed| bytes(&changed.now)));
@@ -259,7 +342,7 @@ fn entry_of(node: &Node, name: &str) -> Option<(u64, Identity)> {
 }
 
 /// The same for values that are equal.
-fn hash_of(value: &Value) -> u64 {
+pub(super) fn hash_of(value: &Value) -> u64 {
     let mut hasher = Fixed::default();
     Same(value.clone()).hash(&mut hasher);
     hasher.finish()
@@ -283,7 +366,7 @@ mod tests {
 
     #[test]
     fn what_a_change_rests_on_is_remembered_however_much_was_read() {
-        let mut changes = Changes::new(Pool::new(usize::MAX));
+        let mut changes = Changes::new(Pool::new(usize::MAX), usize::MAX);
         let found = |number| Found {
             of: 0,
             identity: identity(number),
@@ -305,7 +388,7 @@ mod tests {
 
     #[test]
     fn changed_nodes_are_found_by_the_values_that_they_have_now() {
-        let mut changes = Changes::new(Pool::new(usize::MAX));
+        let mut changes = Changes::new(Pool::new(usize::MAX), usize::MAX);
         let equal = vec![("all".into(), Value::Integer(0)), ("x".into(), Value::Float(1.0))];
         let filter = NodeFilter { labels: Vec::new(), equal };
         [node(1, 1), node(2, 1), node(3, 2)].into_iter().for_each(|node| changes.set_node(node));
@@ -317,8 +400,27 @@ mod tests {
     }
 
     #[test]
+    fn a_rollback_to_the_savepoint_restores_nodes_and_their_indexes() {
+        let mut changes = Changes::new(Pool::new(usize::MAX), usize::MAX);
+        let labelled = |number| Node { labels: ["L".into()].into(), ..node(number, 1) };
+        let by_label = NodeFilter { labels: vec!["L".into()], equal: Vec::new() };
+        let by_value = NodeFilter { labels: Vec::new(), equal: vec![("x".into(), Value::Integer(1))] };
+        let found = |changes: &mut Changes| [&by_label, &by_value].map(|filter| changes.nodes_like(filter));
+        changes.set_node(labelled(1));
+        let before = found(&mut changes);
+        changes.set_savepoint();
+        [node(1, 2), node(1, 3), labelled(2)].into_iter().for_each(|node| changes.set_node(node));
+        changes.delete_edge(RelationshipId(identity(3)));
+        changes.pending_deletes_mut().insert(NodeId(identity(1)));
+        assert_eq!(found(&mut changes), [[Arc::new(labelled(2))], [Arc::new(labelled(2))]]);
+        changes.roll_back_to_savepoint();
+        assert_eq!(found(&mut changes), before);
+        assert_eq!((changes.nodes.len(), changes.edges.len(), changes.pending_deletes.len()), (1, 0, 0));
+    }
+
+    #[test]
     fn changes_are_refused_by_what_they_hold_and_not_by_their_number() {
-        let mut changes = Changes::new(Pool::new(1 << 20));
+        let mut changes = Changes::new(Pool::new(1 << 20), usize::MAX);
         let mut set = |number| {
             changes.set_node(node(number, 1));
             changes.check("SET")

@@ -1,24 +1,84 @@
 //! Committing: does what the coordinator of a transaction wants, until nothing of it is left.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{Transaction, Transactions, conflict, encounters::partition_of, enter::in_session, reads::Asked};
+use super::{
+    Transaction, Transactions, conflict,
+    encounters::partition_of,
+    enter::in_session,
+    graph::failure,
+    reads::Asked,
+    reservation::{LARGE_ENCODED_BYTES, Purpose, Reservation},
+};
 use crate::{
-    error::{ClusterError, Effect, ErrorCode},
+    error::{ClusterError, Effect, ErrorCode, of_statement},
     graph::{
+        Cid,
         guard::Terms,
         transaction::{Seen, Write},
     },
     limits::TRANSACTION_BYTES_MAX,
     placement::PartitionId,
+    query::{Error, Failure, Monitor as _},
     txn::{Coordinator, Decision, Entry, Output, Plan, Reach, Request},
 };
 
 /// What the transaction has come to.
 type Answer = oneshot::Sender<Result<Decision, ClusterError>>;
+
+/// Why a transaction did not commit.
+#[derive(Debug)]
+pub(super) enum CommitError {
+    /// It was refused before the commit began.
+    Refused(Failure),
+    Cluster(ClusterError),
+}
+
+impl From<Failure> for CommitError {
+    fn from(failure: Failure) -> Self {
+        Self::Refused(failure)
+    }
+}
+
+impl From<ClusterError> for CommitError {
+    fn from(error: ClusterError) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+impl From<CommitError> for Failure {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Refused(failure) => failure,
+            CommitError::Cluster(error) => failure(error),
+        }
+    }
+}
+
+impl From<CommitError> for Error {
+    fn from(error: CommitError) -> Self {
+        Failure::from(error).into()
+    }
+}
+
+impl From<CommitError> for ClusterError {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Refused(failure) => of_statement(failure.code, &failure.message),
+            CommitError::Cluster(error) => error,
+        }
+    }
+}
+
+/// A write set that is checked and encoded.
+struct Prepared {
+    writes: BTreeMap<PartitionId, Vec<Write>>,
+    terms: Terms,
+    _memory: Reservation,
+}
 
 impl Transaction {
     /// Makes all changes, or none.
@@ -26,17 +86,47 @@ impl Transaction {
     /// # Errors
     /// [`ErrorCode::Conflict`] where another transaction was in the way: nothing has changed, and it can be run again. See
     /// [`ClusterError`] for others.
-    pub(crate) async fn commit(mut self) -> Result<(), ClusterError> {
+    pub(super) async fn commit(mut self) -> Result<(), CommitError> {
+        let activity = Arc::clone(&self.activity);
+        let Some(prepared) = activity.within(pin!(self.prepare())).await? else { return Ok(()) };
+        activity.begin_commit()?;
+        let committed = self.commit_writes(prepared.writes, prepared.terms).await;
+        if committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict) {
+            activity.reopen();
+        }
+        Ok(committed?)
+    }
+
+    /// Commits one batch of a statement, which can still be aborted.
+    pub(super) async fn commit_as_batch(mut self) -> Result<(), CommitError> {
+        let Some(prepared) = self.prepare().await? else { return Ok(()) };
+        Ok(self.commit_writes(prepared.writes, prepared.terms).await?)
+    }
+
+    /// The part of a commit that has no effect yet. `None`: there is nothing to write.
+    async fn prepare(&mut self) -> Result<Option<Prepared>, CommitError> {
+        if let Some(node) = self.changes.pending_deletes.first() {
+            let message = format!(
+                "Cannot delete node {}, because it still has relationships: delete them before the commit, or use DETACH DELETE",
+                Cid::from_digest(node.0)
+            );
+            return Err(Failure { code: Error::CONSTRAINT, message }.into());
+        }
         if self.changes.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let catalogue = self.shell.catalogue()?;
         self.check(&catalogue).await?;
-        let writes = self.writes().await?;
-        self.commit_writes(writes, Terms { version: catalogue.version, operations: Vec::new() }).await
+        let mut memory = Reservation::new(&self.activity, Purpose::Commit);
+        let writes = self.writes(&mut memory).await?;
+        memory.before_use()?;
+        self.activity.authorize();
+        self.activity.check()?;
+        let terms = Terms { version: catalogue.version, operations: Vec::new() };
+        Ok(Some(Prepared { writes, terms, _memory: memory }))
     }
 
-    /// The same for writes that were checked against the constraints.
+    /// Commits writes that were checked against the constraints.
     pub(super) async fn commit_writes(
         mut self,
         writes: BTreeMap<PartitionId, Vec<Write>>,
@@ -46,8 +136,7 @@ impl Transaction {
             return Ok(());
         }
         for (partition, writes) in &writes {
-            let size = |write: &Write| write.block.len() + write.then.as_ref().map_or(0, Vec::len) + 128;
-            let bytes: usize = writes.iter().map(size).sum();
+            let bytes: usize = writes.iter().map(write_bytes).sum();
             if bytes > TRANSACTION_BYTES_MAX {
                 let what = format!(
                     "the transaction writes {bytes} bytes in partition {}, {TRANSACTION_BYTES_MAX} are possible",
@@ -91,6 +180,11 @@ impl Transaction {
     }
 }
 
+/// The size of a write in a log entry, about.
+pub(super) fn write_bytes(write: &Write) -> usize {
+    write.block.len() + write.then.as_ref().map_or(0, Vec::len) + 128
+}
+
 async fn carry_out(
     shell: Arc<Transactions>,
     plan: Plan<Write, Seen>,
@@ -101,6 +195,7 @@ async fn carry_out(
 ) {
     let (attempt, mut answer) = (plan.attempt, Some(answer));
     let until = Instant::now() + shell.coordinator.deadline;
+    let is_large = plan.writes.values().flatten().map(write_bytes).sum::<usize>() > LARGE_ENCODED_BYTES;
     let mut commit = Coordinator::new(plan);
     // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
     let (mut met, mut under_way) = (BTreeMap::new(), FuturesUnordered::new());
@@ -118,12 +213,14 @@ async fn carry_out(
                             Some(turn) => turn,
                             None => shell.turn(until).await?,
                         };
-                        let bytes = in_session(&turn.session(), &entry);
-                        let bytes = match entry {
-                            Entry::Commit { .. } | Entry::Transact { .. } => terms.before(bytes),
-                            _ => Terms { version: terms.version, operations: Vec::new() }.before(bytes),
-                        };
                         let changes = if entry.ends_another(attempt) { Reach::All } else { changes };
+                        let terms = match entry {
+                            Entry::Commit { .. } | Entry::Transact { .. } => terms.clone(),
+                            _ => Terms { version: terms.version, operations: Vec::new() },
+                        };
+                        let session = turn.session();
+                        let bytes =
+                            shell.step(is_large, move || terms.before(in_session(&session, &entry))).await?;
                         Ok((number, shell.enter(partition_of(to)?, bytes, changes, until).await?, turn))
                     });
                 }

@@ -8,13 +8,21 @@ use std::{
     sync::Arc,
 };
 
-use super::{Transaction, values};
+use super::{
+    Transaction,
+    changes::hash_of,
+    reservation::{Cost, cluster_error},
+    values,
+};
 use crate::{
-    error::{ClusterError, ErrorCode, of_statement},
+    error::{ClusterError, ErrorCode},
     graph::Cid,
     query::{Graph as _, Index, Key, Node, NodeFilter, NodeId, Value, show},
     types::catalogue::Catalogue,
 };
+
+/// Passes over the nodes of a new constraint.
+const PASSES_MAX: u64 = 4096;
 
 impl Transaction {
     /// Checks what the transaction has changed.
@@ -26,9 +34,9 @@ impl Transaction {
                 // Who keeps its values asks one partition for that, not all of them for others.
                 let is_old = |node: &&Arc<Node>| self.changes.nodes[&node.id.0].first.is_none();
                 let old: BTreeSet<_> = nodes.iter().filter(is_old).map(|node| node.id.0).collect();
-                let mut before = BTreeMap::new();
+                let (mut before, mut memory) = (BTreeMap::new(), self.page_memory());
                 for found in self.living(old).await? {
-                    before.insert(found.identity, values::node(&found)?);
+                    before.insert(found.identity, memory.node(&found)?);
                 }
                 nodes.retain(|node| {
                     let before = before.get(&node.id.0).and_then(|before| constraint.values_of(before));
@@ -90,17 +98,45 @@ impl Transaction {
         Ok(breaches)
     }
 
-    /// Reads all nodes that a constraint is about.
+    /// Reads all nodes that a constraint is about. Where their values do not fit in memory it makes several passes, each for a
+    /// part of the hashes.
     pub(super) async fn first_breach(
         &mut self,
         constraint: &Index,
     ) -> Result<Option<ClusterError>, ClusterError> {
-        let (mut seen, mut after) = (BTreeMap::new(), None);
+        let mut passes = vec![(1, 0)];
+        while let Some((modulus, remainder)) = passes.pop() {
+            match self.first_breach_among(constraint, &|hash| hash % modulus == remainder).await {
+                Ok(None) => {}
+                Err(error) if error.code() == ErrorCode::TooLarge && modulus < PASSES_MAX => {
+                    passes.extend((0..4).map(|part| (4 * modulus, remainder + part * modulus)));
+                }
+                found => return found,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn first_breach_among(
+        &mut self,
+        constraint: &Index,
+        is_in_pass: &(dyn Fn(u64) -> bool + Sync),
+    ) -> Result<Option<ClusterError>, ClusterError> {
+        let (mut seen, mut after, mut memory) = (BTreeMap::new(), None, self.page_memory());
         loop {
             let page = self.scan_nodes(&labelled(constraint), after.as_deref()).await;
-            let page = page.map_err(|failure| of_statement(failure.code, &failure.message))?;
+            let page = page.map_err(cluster_error)?;
             for node in &page.items {
-                let other = unique(constraint, node).and_then(|values| seen.insert(values, node.id));
+                let hash = |values: &Key| {
+                    values.0.iter().fold(0, |hash: u64, value| hash.rotate_left(7) ^ hash_of(value))
+                };
+                let values = unique(constraint, node).filter(|values| is_in_pass(hash(values)));
+                if let Some(Key(values)) = &values {
+                    memory
+                        .add_values(&values[..], Cost { per_value: 160, per_byte: 1 })
+                        .map_err(cluster_error)?;
+                }
+                let other = values.and_then(|values| seen.insert(values, node.id));
                 let breach = lacking(constraint, node).or_else(|| Some(shared(constraint, node, other?)));
                 if breach.is_some() {
                     return Ok(breach);

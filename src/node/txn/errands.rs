@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     Transaction, Transactions,
     looks::ADMISSION,
+    planning::reserve_plan,
     reads::View,
+    reservation::{Cost, Purpose, Reservation, cluster_error, fits},
     scans::{Part, Scan},
     sent::Sent,
     statements::{context, to_cluster_error},
@@ -23,7 +25,6 @@ use crate::{
     placement::PartitionId,
     query::{Fragment, Value},
     raft::{GroupMap, Index, PeerId},
-    runtime::tasks,
     txn::Timestamp,
     wire::errors,
 };
@@ -34,6 +35,10 @@ pub(super) enum Errand {
     News { number: Timestamp, partitions: Vec<Since> },
     /// Answered with [`Applied`].
     Apply(Apply),
+    /// Answered with a list of [`Listing`](super::registry::Listing). Earlier versions refuse this and the next as unreadable.
+    List,
+    /// Answered with [`Terminations`](super::registry::Terminations).
+    Terminate(Vec<u64>),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -83,7 +88,12 @@ impl Transaction {
     /// Gets the news of all partitions, once.
     pub(super) async fn inform(&mut self) {
         if self.is_informed.is_none() && !self.may_write() {
-            let mut view = View { number: self.number, committing: None, admitted: &mut self.admitted };
+            let mut view = View {
+                activity: &self.activity,
+                number: self.number,
+                committing: None,
+                admitted: &mut self.admitted,
+            };
             self.is_informed = Some(self.shell.inform(self.shell.partitions().collect(), &mut view).await);
         }
     }
@@ -148,6 +158,9 @@ impl Transactions {
         parts: Vec<(Part, Index)>,
         fragment: &Fragment,
     ) -> Option<Outcome> {
+        if !fits(fragment.parameters(), self.budget.page_bytes()) {
+            return None;
+        }
         let (count, parameters) =
             (parts.len(), Sent::of(&[Value::Map(Arc::new(fragment.parameters().clone()))])?);
         let apply = Apply { number, scan: scan.clone(), parts, text: fragment.text().to_owned(), parameters };
@@ -165,22 +178,31 @@ impl Transactions {
         else {
             return Err(unreadable());
         };
+        let activity = self.internal_activity();
+        let _plan_memory = reserve_plan(&activity, &text).map_err(to_cluster_error)?;
+        let mut memory = Reservation::new(&activity, Purpose::Page);
         let fragment = Fragment::parse(&text, Arc::unwrap_or_clone(parameters)).map_err(to_cluster_error)?;
         let mut admitted = GroupMap::default();
         for (part, index) in &parts {
             admitted.insert(self.coordinator.checked_partition(part.partition)?.group(), *index);
         }
         let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
-        let view = View { number, committing: None, admitted: &mut admitted };
+        let view = View { activity: &activity, number, committing: None, admitted: &mut admitted };
         let (mut nodes, mut ends) = (Vec::new(), Vec::new());
-        for (part, page) in parts.iter().zip(self.pages(&scan, &parts, view, None).await?) {
+        for (part, page) in parts.iter().zip(self.pages(&scan, &parts, view, None, &mut memory).await?) {
             nodes.extend(page.items);
             ends.push((admitted[&PartitionId(part.partition).group()], page.resume));
         }
-        let (context, pool) = (context().map_err(to_cluster_error)?, self.pool.clone());
-        let rows = tasks::blocking(move || fragment.apply(nodes, context, pool)).await;
-        let rows = rows.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))?;
-        let rows: Option<_> = rows.map_err(to_cluster_error)?.iter().map(|row| Sent::of(row)).collect();
+        let context = context(&activity).map_err(to_cluster_error)?;
+        let rows = fragment
+            .apply_monitored(nodes, context, activity.pool.clone(), Some(activity.clone()))
+            .map_err(to_cluster_error)?;
+        let before = memory.bytes();
+        memory.add_values(rows.iter().flatten(), Cost::CONVERSION).map_err(cluster_error)?;
+        if memory.bytes() - before > 8 * self.budget.page_bytes() {
+            return Err(ClusterError::new(ErrorCode::TooLarge, "the rows of a fragment exceed a page"));
+        }
+        let rows: Option<_> = rows.iter().map(|row| Sent::of(row)).collect();
         Ok(Applied { rows: rows.ok_or_else(|| errors::malformed("a row cannot be sent"))?, parts: ends })
     }
 
@@ -188,6 +210,16 @@ impl Transactions {
         if !self.has_errands() {
             return None;
         }
+        self.send_at_any_level(peer, errand, within).await
+    }
+
+    /// `None`: the node is down, or does not know the errand.
+    pub(super) async fn send_at_any_level<T: DeserializeOwned>(
+        &self,
+        peer: PeerId,
+        errand: &Errand,
+        within: Duration,
+    ) -> Option<T> {
         let request = v1::LookRequest { errand: encoded(errand).into(), ..v1::LookRequest::default() };
         let answers = self.request(peer, request, self.calm.get(), within).await;
         let answers =
@@ -196,7 +228,7 @@ impl Transactions {
     }
 
     /// Does what another node asks.
-    pub(super) async fn run_errand(&self, errand: &[u8]) -> Result<Vec<u8>, ClusterError> {
+    pub(super) async fn run_errand(self: &Arc<Self>, errand: &[u8]) -> Result<Vec<u8>, ClusterError> {
         match postcard::from_bytes(errand).map_err(|_| unreadable())? {
             Errand::News { number, partitions } => {
                 for since in &partitions {
@@ -204,7 +236,13 @@ impl Transactions {
                 }
                 Ok(encoded(&self.news_here(number, &partitions).await))
             }
-            Errand::Apply(apply) => Ok(encoded(&self.apply_here(apply).await?)),
+            Errand::Apply(apply) => {
+                // The job is cancelled with the request: when its statement ends, or its coordinator dies.
+                let shell = Arc::clone(self);
+                self.job(Box::pin(async move { Ok(encoded(&shell.apply_here(apply).await?)) })).await?
+            }
+            Errand::List => Ok(encoded(&self.registry.list())),
+            Errand::Terminate(ids) => Ok(encoded(&self.registry.terminate(&ids))),
         }
     }
 }

@@ -9,16 +9,16 @@ use super::{
     Transaction,
     reads::{Ask, NAMED_MAX, Owed},
     remembered::{Living, warm},
+    reservation::cluster_error,
     values,
 };
 use crate::{
-    error::{ClusterError, ErrorCode},
+    error::ClusterError,
     graph::{
         Cid,
         look::{Found, Identity, Looked, Question},
     },
     hashed::HashMap,
-    limits::STATEMENT_MEMORY_BYTES_MAX,
     placement::PartitionId,
     query::{Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema},
 };
@@ -61,10 +61,12 @@ impl Transaction {
         }
         let mut read: HashMap<Identity, Option<Living>> =
             missed.iter().map(|place| (ids[*place], None)).collect();
-        for found in self.living(read.keys().copied().collect()).await? {
+        let (stored, mut page) = (self.living(read.keys().copied().collect()).await?, self.page_memory());
+        page.add_found(&stored)?;
+        for found in stored {
             read.insert(
                 found.identity,
-                Some(Living { node: values::node(&found)?, generation: found.generation }),
+                Some(Living { node: page.node(&found)?, generation: found.generation }),
             );
         }
         missed.into_iter().for_each(|place| nodes[place].clone_from(&read[&ids[place]]));
@@ -86,9 +88,10 @@ impl Transaction {
 
     /// Edges by identity. Nothing tells where they are, so every partition is asked.
     pub(super) async fn edges(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
-        let mut found = Vec::new();
+        let (mut found, mut memory) = (Vec::new(), self.page_memory());
         for named in Vec::from_iter(ids).chunks(NAMED_MAX) {
             let answers = self.ask(self.everywhere(Question::Edges(named.to_vec()))).await?;
+            memory.add_answers(&answers)?;
             found.extend(self.with_living_targets(answers).await?);
         }
         Ok(found)
@@ -128,34 +131,27 @@ impl Transaction {
         {
             return Ok(vec![found]);
         }
-        let (mut found, mut bytes) = (vec![Vec::new(); filters.len()], 0);
+        let (mut found, mut memory) = (vec![Vec::new(); filters.len()], self.page_memory());
         for (filters, found) in filters.chunks(2 * NAMED_MAX).zip(found.chunks_mut(2 * NAMED_MAX)) {
             let asks = self.everywhere(Question::NodesLike(filters.iter().map(values::filter).collect()));
             let mut asks: Vec<_> = asks.into_iter().map(|ask| Ask { limit: FOUND_MAX, ..ask }).collect();
             while !asks.is_empty() {
                 let answers = self.ask(asks.clone()).await?;
                 for stored in answers.iter().flat_map(|answer| &answer.found) {
-                    let (node, of) = (values::node(stored)?, stored.of as usize);
+                    let (node, of) = (memory.node(stored)?, stored.of as usize);
                     if !self.changes.nodes.contains_key(&stored.identity)
                         && values::passes(&node, &filters[of])
                     {
-                        bytes += size_of::<Found>() + stored.block.len();
                         found[of].push(node);
                     }
-                }
-                if bytes > STATEMENT_MEMORY_BYTES_MAX {
-                    let max = STATEMENT_MEMORY_BYTES_MAX >> 20;
-                    let what =
-                        format!("NodeValueSeek finds more than the {max} MiB that a statement may take");
-                    return Err(ClusterError::new(ErrorCode::TooLarge, what));
                 }
                 asks = rest_of(asks, answers);
             }
         }
-        found
-            .iter_mut()
-            .zip(filters)
-            .for_each(|(found, filter)| found.extend(self.changes.nodes_like(filter)));
+        for (found, filter) in found.iter_mut().zip(filters) {
+            found.extend(self.changes.nodes_like(filter));
+            memory.add(size_of_val(&found[..])).map_err(cluster_error)?;
+        }
         Ok(found)
     }
 
@@ -209,9 +205,9 @@ impl Transaction {
     ) -> Result<Vec<Option<Arc<Relationship>>>, ClusterError> {
         let unknown: BTreeSet<Identity> =
             ids.iter().filter(|id| !self.changes.edges.contains_key(&id.0)).map(|id| id.0).collect();
-        let mut read = BTreeMap::new();
+        let (mut read, mut memory) = (BTreeMap::new(), self.page_memory());
         for found in self.edges(unknown).await? {
-            read.insert(found.identity, values::relationship(&found)?);
+            read.insert(found.identity, memory.relationship(&found)?);
         }
         let edge = |id: &RelationshipId| match self.changes.edges.get(&id.0) {
             Some(changed) => changed.now.clone(),

@@ -2,12 +2,19 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Transaction, blocks::check_names, values::to_properties};
+use super::{
+    Transaction,
+    blocks::check_names,
+    commit::CommitError,
+    reservation::{Cost, Purpose, Reservation},
+    values::to_properties,
+};
 use crate::{
     error::{ClusterError, ErrorCode, statement_code},
     query::{
-        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Node, NodeFilter, NodeId, Page, Pool,
-        Relationship, RelationshipId, Scanned, Schema, SchemaChange,
+        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId,
+        Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination,
+        TransactionInfo, Value,
     },
 };
 
@@ -17,13 +24,48 @@ pub(crate) fn failure(error: ClusterError) -> Failure {
     Failure { code: statement_code(&error), message: error.to_string() }
 }
 
+/// The failure of a read, where only memory can be exceeded.
+fn read_failure(error: ClusterError) -> Failure {
+    match error.code() {
+        ErrorCode::TooLarge => Failure { code: Error::MEMORY, message: error.what().to_string() },
+        _ => failure(error),
+    }
+}
+
+impl Transaction {
+    /// Makes pages smaller if one did not fit in memory, so that the read can be repeated. Passes other errors on.
+    fn shrink_pages(&mut self, error: ClusterError) -> Result<(), Failure> {
+        if error.code() != ErrorCode::TooLarge || self.page_shift >= 12 {
+            return Err(read_failure(error));
+        }
+        self.page_shift += 3;
+        Ok(())
+    }
+
+    /// Reserves memory for converting values to their stored form.
+    fn conversion_memory<'a>(
+        &self,
+        values: impl IntoIterator<Item = &'a Value>,
+    ) -> Result<Reservation, Failure> {
+        let mut memory = Reservation::new(&self.activity, Purpose::Property);
+        memory.add_values(values, Cost::CONVERSION)?;
+        memory.before_use().map(|()| memory)
+    }
+}
+
 impl Graph for Transaction {
     async fn scan_nodes(
         &mut self,
         filter: &NodeFilter,
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Node>>, Failure> {
-        self.nodes_like(filter, after).await.map_err(failure)
+        let _memory = self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        loop {
+            match self.nodes_like(filter, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
     }
 
     fn is_spread(&self) -> bool {
@@ -39,15 +81,38 @@ impl Graph for Transaction {
         fragment: &Fragment,
         after: Option<&[u8]>,
     ) -> Result<Scanned, Failure> {
-        self.nodes_through(labels, fragment, after).await.map_err(failure)
+        loop {
+            match self.nodes_through(labels, fragment, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
     }
 
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        // The planner has no checkpoints of its own. A failure comes again at the next one.
+        let _ = self.activity.check();
         self.shell.estimate(counted)
     }
 
     fn pool(&self) -> Pool {
-        self.shell.pool.clone()
+        self.activity.pool.clone()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.activity.clone())
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        Some(self.changes.pending_deletes_mut())
+    }
+
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        Ok(self.shell.list().await)
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        Ok(self.shell.terminate(ids, &self.activity.client.username).await)
     }
 
     fn expect_changes(&mut self) {
@@ -58,32 +123,31 @@ impl Graph for Transaction {
         if !self.is_of_one_statement {
             return Err(Failure::no_batches());
         }
-        // Something has to stand in its place meanwhile, and only what begins after the commit sees it.
-        let (age, empty) = (self.age(), self.shell.begin().await.map_err(failure)?);
-        let is_committed = match Box::pin(std::mem::replace(self, empty).commit()).await {
+        let age = self.age();
+        let is_committed = match Box::pin(self.take().commit_as_batch()).await {
             Ok(()) => true,
-            Err(error) if error.code() == ErrorCode::Conflict => false,
-            Err(error) => return Err(failure(error)),
+            Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => false,
+            Err(error) => return Err(error.into()),
         };
-        *self =
-            self.shell.begin_again((!is_committed).then_some(age)).await.map_err(
-                |error| match is_committed {
-                    true => Failure {
-                        code: Error::DATABASE,
-                        message: format!("The last batch is committed, and no other can begin: {error}"),
-                    },
-                    false => failure(error),
+        *self = self.shell.begin_again(&self.activity, (!is_committed).then_some(age)).await.map_err(
+            |error| match is_committed {
+                true => Failure {
+                    code: Error::DATABASE,
+                    message: format!("The last batch is committed, and no other can begin: {error}"),
                 },
-            )?;
+                false => failure(error),
+            },
+        )?;
         (self.is_of_one_statement, self.expects_changes) = (true, true);
         Ok(is_committed)
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
-        self.nodes_like_each(filters).await.map_err(|error| match error.code() {
-            ErrorCode::TooLarge => Failure { code: Error::MEMORY, message: error.to_string() },
-            _ => failure(error),
-        })
+        for filter in filters {
+            // Filters are converted one at a time.
+            self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        }
+        self.nodes_like_each(filters).await.map_err(read_failure)
     }
 
     async fn scan_relationships(
@@ -91,22 +155,32 @@ impl Graph for Transaction {
         kinds: &[Arc<str>],
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Relationship>>, Failure> {
-        self.find_edges(kinds, after).await.map_err(failure)
+        loop {
+            match self.find_edges(kinds, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
     }
 
     async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Failure> {
-        self.nodes_named(ids).await.map_err(failure)
+        self.nodes_named(ids).await.map_err(read_failure)
     }
 
     async fn relationships(
         &mut self,
         ids: &[RelationshipId],
     ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
-        self.edges_named(ids).await.map_err(failure)
+        self.edges_named(ids).await.map_err(read_failure)
     }
 
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
-        self.hops(expansion, after).await.map_err(failure)
+        loop {
+            match self.hops(expansion, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
     }
 
     async fn create_node(
@@ -114,6 +188,7 @@ impl Graph for Transaction {
         labels: BTreeSet<Arc<str>>,
         properties: Map,
     ) -> Result<Arc<Node>, Failure> {
+        let _memory = self.conversion_memory(properties.values())?;
         let node = self.new_node(labels, properties).map_err(failure)?;
         self.changes.check("CREATE").map(|()| node)
     }
@@ -125,17 +200,20 @@ impl Graph for Transaction {
         end: NodeId,
         properties: Map,
     ) -> Result<Arc<Relationship>, Failure> {
+        let _memory = self.conversion_memory(properties.values())?;
         let edge = self.new_edge(kind, start, end, properties).await.map_err(failure)?;
         self.changes.check("CREATE").map(|()| edge)
     }
 
     async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
+        let _memory = self.conversion_memory(node.properties.values())?;
         to_properties(&node.properties).and_then(|_| check_names(node.labels.iter())).map_err(failure)?;
         self.changes.set_node(node);
         self.changes.check("SET")
     }
 
     async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
+        let _memory = self.conversion_memory(relationship.properties.values())?;
         to_properties(&relationship.properties).map_err(failure)?;
         self.changes.set_edge(relationship);
         self.changes.check("SET")
@@ -162,6 +240,8 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        // This also ends an inline attempt before anything is changed.
+        self.activity.check_before_long_step()?;
         Box::pin(self.shell.change_schema(change)).await
     }
 }

@@ -8,6 +8,7 @@ use super::{
     Transaction,
     reads::{Ask, Owed},
     remembered::{Link, LinksOf, Living, warm},
+    reservation::{Reservation, cluster_error},
     scans::{Part, resumed},
     values,
 };
@@ -75,8 +76,9 @@ impl Transaction {
         }
         let mut steps =
             if rest.parts() == 0 { self.recall_steps(expansion, &kinds, &mut rest) } else { Vec::new() };
+        let mut memory = self.page_memory();
         if rest.parts() > 0 {
-            steps.extend(self.ask_steps(&expansion.from, &kinds, &mut rest).await?);
+            steps.extend(self.ask_steps(&expansion.from, &kinds, &mut rest, &mut memory).await?);
         }
         let mut items = self.follow(expansion, steps).await?;
         let is_last = rest.parts() == 0 && rest.next >= expansion.from.len();
@@ -96,7 +98,8 @@ impl Transaction {
 
     /// The steps of the next nodes that are remembered. Notes which partitions have the others.
     fn recall_steps(&self, expansion: &Expansion, kinds: &Arc<[String]>, rest: &mut Rest) -> Vec<Step> {
-        let memory = self.recalls().then(|| self.shell.remembered.read());
+        // A node's cached relationships come all at once, which is too many for small pages.
+        let memory = (self.recalls() && self.page_shift == 0).then(|| self.shell.remembered.read());
         let sides: &[bool] = match expansion.direction {
             Direction::Out => &[false],
             Direction::In => &[true],
@@ -104,7 +107,9 @@ impl Transaction {
         };
         let (mut steps, mut leaving) = (Vec::new(), BTreeMap::<PartitionId, Vec<usize>>::new());
         rest.entered.clear();
-        while let Some(&NodeId(node)) = expansion.from.get(rest.next).filter(|_| steps.len() < PAGE) {
+        while let Some(&NodeId(node)) =
+            expansion.from.get(rest.next).filter(|_| steps.len() < PAGE >> self.page_shift)
+        {
             let from = rest.next;
             rest.next += 1;
             for &is_incoming in sides.iter().filter(|_| !self.changes.has_created(&node)) {
@@ -135,8 +140,10 @@ impl Transaction {
         from: &[NodeId],
         kinds: &Arc<[String]>,
         rest: &mut Rest,
+        memory: &mut Reservation,
     ) -> Result<Vec<Step>, ClusterError> {
-        let limit = u32::try_from((PAGE / rest.parts()).max(PART_MIN)).unwrap_or(u32::MAX);
+        let limit =
+            u32::try_from((PAGE / rest.parts()).max(PART_MIN) >> self.page_shift).unwrap_or(u32::MAX).max(1);
         let ends = |places: &[usize]| Ends {
             nodes: places.iter().map(|place| from[*place].0).collect(),
             labels: kinds.to_vec(),
@@ -146,7 +153,9 @@ impl Transaction {
             rest.leaving.iter().map(|(part, places)| part.ask(&Arc::new(Question::Out(ends(places)))));
         let asks = leaving.chain(rest.entering.iter().map(|part| part.ask(&entering)));
         let asks = asks.map(|ask| Ask { limit, ..ask }).collect();
-        let mut answers = self.ask(asks).await?.into_iter();
+        let answers = self.ask(asks).await?;
+        memory.add_answers(&answers)?;
+        let mut answers = answers.into_iter();
         let leaving =
             rest.leaving.iter_mut().map(|(part, places)| (std::slice::from_mut(part), &*places, false));
         let mut steps = Vec::new();
@@ -159,7 +168,7 @@ impl Transaction {
                 for found in &answer.found {
                     if let (Some(links), Some(edge)) = (links.get_mut(found.of as usize), &found.edge) {
                         links.push(Link {
-                            relationship: values::relationship(found)?,
+                            relationship: memory.relationship(found)?,
                             far: if is_incoming { edge.source } else { edge.target },
                             target_generation: edge.target_generation,
                         });
@@ -210,11 +219,12 @@ impl Transaction {
 
     /// Steps along edges that the transaction has created.
     async fn new_hops(&mut self, expansion: &Expansion) -> Result<Vec<Hop>, ClusterError> {
-        let mut steps = Vec::new();
+        let (mut steps, mut memory) = (Vec::new(), self.page_memory());
         for (from, node) in expansion.from.iter().enumerate() {
             for edge in self.changes.new_edges_of(*node, expansion.direction) {
                 if expansion.kinds.is_empty() || expansion.kinds.contains(&edge.kind) {
                     let far = if edge.start == *node { edge.end } else { edge.start };
+                    memory.add(8 * size_of::<Hop>()).map_err(cluster_error)?;
                     steps.push((from, edge, far));
                 }
             }

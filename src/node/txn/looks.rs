@@ -1,17 +1,22 @@
 //! Brings questions to the nodes that lead their partitions, one request a node, and answers them there.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    cell::{Cell, OnceCell},
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use kotoba_db_cluster_proto::v1;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 
-use super::{Transactions, calm, reads::Ask};
+use super::{Transactions, activity::Activity, calm, reads::Ask, reservation::LARGE_ENCODED_BYTES};
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::look::{Look, Looked, Question},
-    limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
+    graph::look::{Look, Looked, Question, Quota},
+    limits::{ANSWER_BYTES_MAX, ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
     net,
     node::{
         handle::{Admission, RequestError, of_request},
@@ -19,8 +24,9 @@ use crate::{
         state::local::LocalReads,
     },
     placement::PartitionId,
+    query::Share,
     raft::{Index, PeerId},
-    runtime::{left, tasks},
+    runtime::left,
     txn::{Attempt, Calm, Timestamp},
     wire::errors,
 };
@@ -29,6 +35,8 @@ use crate::{
 pub(super) const ADMISSION: Duration = Duration::from_secs(1);
 /// Rows that are read without going to another thread, about.
 const ROWS_IN_PLACE: usize = 128;
+/// Bytes that are read without going to another thread.
+const BYTES_IN_PLACE: usize = 1 << 20;
 /// What a short range counts for among them.
 const RANGE_ROWS: usize = 16;
 /// Threads that one request keeps busy.
@@ -42,6 +50,32 @@ pub(super) struct Reading {
     pub(super) wants_blocks: bool,
     /// `None` for who has to find all that was acknowledged until now, not only what is below the number.
     pub(super) calm: Option<Calm>,
+}
+
+/// The memory of the answers to one request, which several threads fill.
+#[derive(Clone)]
+pub(super) struct AnswerMemory(Arc<Mutex<Share>>);
+
+impl AnswerMemory {
+    /// Bytes that are charged at a time.
+    const QUANTUM: usize = 16 << 10;
+
+    pub(super) fn new(activity: &Activity) -> Self {
+        Self(Arc::new(Mutex::new(Share::new(
+            activity.pool.clone(),
+            "a statement",
+            activity.statement_bytes_max,
+        ))))
+    }
+
+    fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
+        self.0.lock().expect("no holder of this lock panics").try_hold(bytes).map_err(|more| {
+            ClusterError::new(
+                ErrorCode::TooLarge,
+                format!("Reading from the graph needs {more}: read less at a time"),
+            )
+        })
+    }
 }
 
 /// A question, and what the reader knows of its partition.
@@ -108,15 +142,28 @@ impl Visit {
         }
     }
 
-    fn answer(self, reads: &dyn LocalReads, reading: Reading) -> Answer {
+    fn answer(
+        self,
+        reads: &dyn LocalReads,
+        reading: Reading,
+        page_bytes: usize,
+        reserve: &dyn Fn(usize) -> Result<(), ClusterError>,
+    ) -> Answer {
         let Self { ask: Ask { partition, question, after, until, limit }, admitted, ignored } = self;
         let look =
             Look { number: reading.number, admitted, question: &*question, after, until, limit, ignored };
-        let mut looked = reads.look(partition, &look)?;
-        if !reading.wants_blocks {
-            looked.found.iter_mut().for_each(|found| found.block = Vec::new());
-        }
-        Ok((admitted, looked))
+        let (uncharged, refusal) = (Cell::new(0), OnceCell::new());
+        let reserve = &|bytes| {
+            uncharged.set(uncharged.get() + bytes);
+            uncharged.get() < AnswerMemory::QUANTUM
+                || reserve(uncharged.take()).map_err(|error| refusal.set(error)).is_ok()
+        };
+        let looked = reads.look(
+            partition,
+            &look,
+            Quota { page_bytes, wants_blocks: reading.wants_blocks, reserve },
+        )?;
+        refusal.into_inner().map_or(Ok((admitted, looked)), Err)
     }
 }
 
@@ -135,11 +182,17 @@ impl Transactions {
     }
 
     /// Looks at partitions, each at the node that leads it.
-    pub(super) async fn look_all(&self, visits: Vec<Visit>, reading: Reading, attempt: u32) -> Vec<Answer> {
+    pub(super) async fn look_all(
+        &self,
+        visits: Vec<Visit>,
+        reading: Reading,
+        memory: &AnswerMemory,
+        attempt: u32,
+    ) -> Vec<Answer> {
         let leaders: Vec<_> =
             visits.iter().map(|visit| self.leader_of(visit.ask.partition, attempt)).collect();
         if leaders.iter().all(|leader| *leader == Some(self.peer())) {
-            return self.look_here(visits, reading).await;
+            return self.look_here(visits, reading, memory).await;
         }
         let mut routes: BTreeMap<PeerId, Vec<Visit>> = BTreeMap::new();
         for (visit, leader) in visits.into_iter().zip(&leaders) {
@@ -149,8 +202,8 @@ impl Transactions {
         }
         let asking = routes.into_iter().map(|(peer, visits)| async move {
             let answers = match peer == self.peer() {
-                true => self.look_here(visits, reading).await,
-                false => self.look_at(peer, visits, reading).await,
+                true => self.look_here(visits, reading, memory).await,
+                false => self.look_at(peer, visits, reading, memory).await,
             };
             (Some(peer), answers.into_iter())
         });
@@ -213,7 +266,7 @@ impl Transactions {
     }
 
     /// Looks at partitions that this node leads.
-    async fn look_here(&self, visits: Vec<Visit>, reading: Reading) -> Vec<Answer> {
+    async fn look_here(&self, visits: Vec<Visit>, reading: Reading, memory: &AnswerMemory) -> Vec<Answer> {
         let reads = &self.coordinator.reads;
         let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
         let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
@@ -228,27 +281,52 @@ impl Transactions {
                 Err(ClusterError::NoLeader)
             }));
         }
+        let page_bytes =
+            (self.budget.page_bytes() / open.len().max(1)).clamp(AnswerMemory::QUANTUM, ANSWER_BYTES_MAX);
         if open.iter().map(|(_, visit)| visit.rows()).sum::<usize>() <= ROWS_IN_PLACE {
-            open.into_iter().for_each(|(place, visit)| answers[place] = visit.answer(&**reads, reading));
+            // Few rows can still be large: then the rest is read on other threads.
+            let bytes = Cell::new(0);
+            let reserve = |more| {
+                bytes.set(bytes.get() + more);
+                if bytes.get() > BYTES_IN_PLACE { Err(ClusterError::NoLeader) } else { memory.hold(more) }
+            };
+            open.retain(|(place, visit)| {
+                if bytes.get() <= BYTES_IN_PLACE {
+                    answers[*place] = visit.clone().answer(&**reads, reading, page_bytes, &reserve);
+                }
+                bytes.get() > BYTES_IN_PLACE
+            });
+        }
+        if open.is_empty() {
             return answers;
         }
         let shares = open.chunks(open.len().div_ceil(THREADS).max(8));
         let working = shares.clone().map(|share| {
-            let (share, reads) = (share.to_vec(), Arc::clone(reads));
-            tasks::blocking(move || {
-                share.into_iter().map(|(_, visit)| visit.answer(&*reads, reading)).collect()
+            let (share, reads, memory) = (share.to_vec(), Arc::clone(reads), memory.clone());
+            self.scheduler.blocking(move || {
+                let reserve = |bytes| memory.hold(bytes);
+                share
+                    .into_iter()
+                    .map(|(_, visit)| visit.answer(&*reads, reading, page_bytes, &reserve))
+                    .collect()
             })
         });
         for (share, looked) in shares.zip(join_all(working).await) {
             let looked: Vec<Answer> = looked.unwrap_or_else(|panicked| {
-                vec![Err(ClusterError::new(ErrorCode::Internal, panicked.to_string())); share.len()]
+                vec![Err(ClusterError::new(ErrorCode::Internal, panicked)); share.len()]
             });
             share.iter().zip(looked).for_each(|((place, _), answer)| answers[*place] = answer);
         }
         answers
     }
 
-    async fn look_at(&self, peer: PeerId, visits: Vec<Visit>, reading: Reading) -> Vec<Answer> {
+    async fn look_at(
+        &self,
+        peer: PeerId,
+        visits: Vec<Visit>,
+        reading: Reading,
+        memory: &AnswerMemory,
+    ) -> Vec<Answer> {
         let (mut looked, mut visits) = (Vec::with_capacity(visits.len()), visits.into_iter());
         let mut codec = Codec::default();
         while visits.len() > 0 {
@@ -265,7 +343,15 @@ impl Transactions {
             }
             let count = request.looks.len();
             match self.request(peer, request, reading.calm, self.coordinator.deadline).await {
-                Ok(answers) if answers.len() == count => looked.extend(answers.iter().map(read_answer)),
+                Ok(answers) if answers.len() == count => {
+                    let bytes: usize = answers.iter().map(|answer| answer.looked.len()).sum();
+                    let decode = move || answers.iter().map(read_answer).collect();
+                    let decoded = async {
+                        memory.hold(2 * bytes)?;
+                        self.step(bytes > 4 * LARGE_ENCODED_BYTES, decode).await
+                    };
+                    looked.extend(decoded.await.unwrap_or_else(|error| vec![Err(error); count]));
+                }
                 Ok(_) => {
                     looked.extend(vec![
                         Err(ClusterError::new(ErrorCode::Internal, "a node left out answers"));
@@ -299,7 +385,7 @@ impl Transactions {
 
     /// Answers another node.
     pub(crate) async fn answer(
-        &self,
+        self: &Arc<Self>,
         request: Request<v1::LookRequest>,
     ) -> Result<v1::LookResponse, ClusterError> {
         let (calm, request) = (calm::read(request.metadata()), request.into_inner());
@@ -323,8 +409,14 @@ impl Transactions {
             wants_blocks: !request.without_blocks,
             calm,
         };
+        let memory = AnswerMemory::new(&self.internal_activity());
+        let answers = self.look_here(visits, reading, &memory).await;
+        let found = answers.iter().flatten().flat_map(|(_, looked)| &looked.found);
+        let size: usize = found.map(|found| size_of_val(found) + found.block.len()).sum();
+        // The encoded answers, and the message that they are copied into.
+        memory.hold(2 * size.min(ANSWER_MESSAGE_BYTES_MAX / 2))?;
         let mut bytes = 0;
-        let answers = self.look_here(visits, reading).await.into_iter().map(|looked| {
+        let answers = answers.into_iter().map(move |looked| {
             // What does not fit is asked for again.
             let answer = write_answer(match bytes < ANSWER_MESSAGE_BYTES_MAX / 2 {
                 true => looked,
@@ -336,7 +428,7 @@ impl Transactions {
             bytes += answer.looked.len();
             answer
         });
-        Ok(v1::LookResponse { answers: answers.collect() })
+        Ok(v1::LookResponse { answers: self.step(size > LARGE_ENCODED_BYTES, || answers.collect()).await? })
     }
 }
 

@@ -4,9 +4,11 @@
 //! a transaction changes until the commit, and enters the commit's steps into the partitions' logs. `docs/transactions.md` has
 //! the protocol.
 
+pub(crate) mod activity;
 mod at_once;
 mod backup;
 mod blocks;
+pub(crate) mod budget;
 mod calm;
 mod catalogue;
 mod changes;
@@ -14,6 +16,7 @@ mod clocks;
 mod commit;
 mod constraints;
 mod contended;
+mod embedded;
 mod encounters;
 mod enter;
 mod errands;
@@ -27,7 +30,10 @@ mod numbers;
 mod planning;
 mod reads;
 mod registers;
+mod registry;
 mod remembered;
+pub(crate) mod reservation;
+pub(crate) mod results;
 mod scans;
 mod sent;
 pub(crate) mod session;
@@ -50,17 +56,26 @@ use std::{
 use tokio::{sync::mpsc, time::Instant};
 
 use self::{
-    changes::Changes, contended::Contended, numbers::Asker, planning::Planning, reads::Asked,
-    remembered::Remembered, standing::Standing,
+    activity::{Activity, Client},
+    budget::Budget,
+    changes::Changes,
+    contended::Contended,
+    embedded::LongStatements,
+    numbers::Asker,
+    planning::Planning,
+    reads::Asked,
+    registry::Registry,
+    remembered::Remembered,
+    reservation::{Purpose, Reservation},
+    standing::Standing,
 };
 use super::{routing::Coordinator, writes::OwnSession};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    limits::NODE_MEMORY_BYTES_MAX,
     query::Pool,
     raft::{GroupId, GroupMap, Index, Term},
-    runtime::random,
+    runtime::{random, scheduler::Scheduler},
     txn::{Attempt, Growth, Timestamp},
 };
 
@@ -87,6 +102,12 @@ pub(crate) struct Transactions {
     standing: Standing,
     /// The memory of all statements and transactions.
     pool: Pool,
+    budget: Budget,
+    pub(crate) scheduler: Arc<Scheduler>,
+    registry: Registry,
+    /// The client of embedded and internal transactions.
+    application: Arc<Client>,
+    long_statements: LongStatements,
 }
 
 impl Transactions {
@@ -97,21 +118,29 @@ impl Transactions {
     pub(crate) fn start(
         coordinator: Arc<Coordinator>,
         numbers_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
+        budget: Budget,
+        scheduler: Arc<Scheduler>,
     ) -> Result<Arc<Self>, ClusterError> {
         let (numbers, asked) = mpsc::unbounded_channel();
         tokio::spawn(numbers::give_out(coordinator.handle.clone(), asked));
+        let own = u64::from_le_bytes(random_bytes()?);
         let transactions = Arc::new(Self {
+            registry: Registry::new(coordinator.handle.shared.peer, own),
             coordinator,
             session: OwnSession::default(),
             numbers,
-            own: u64::from_le_bytes(random_bytes()?),
+            own,
             next: AtomicU64::new(0),
             calm: calm::Latest::default(),
             contended: Contended::default(),
             planning: Planning::default(),
-            remembered: Remembered::default(),
+            remembered: Remembered::new(budget.cache_bytes),
             standing: Standing::default(),
-            pool: Pool::new(NODE_MEMORY_BYTES_MAX),
+            pool: Pool::new(budget.query_bytes),
+            budget,
+            scheduler,
+            application: Arc::default(),
+            long_statements: LongStatements::default(),
         });
         tokio::spawn(numbers::provide(Arc::downgrade(&transactions), numbers_wanted));
         let (errands, asked) = mpsc::unbounded_channel();
@@ -120,42 +149,51 @@ impl Transactions {
         tokio::spawn(catalogue::keep(Arc::downgrade(&transactions)));
         tokio::spawn(clocks::keep_level(Arc::downgrade(&transactions)));
         tokio::spawn(tidy::keep(Arc::downgrade(&transactions)));
+        tokio::spawn(registry::watch_users(Arc::downgrade(&transactions)));
         Ok(transactions)
     }
 
-    /// Begins a transaction, which sees everything that was acknowledged before.
+    /// Begins a transaction of the node's own, which sees everything that was acknowledged before.
     ///
     /// # Errors
     /// Where the cluster cannot give a number now, or has members that know no transactions.
     pub(crate) async fn begin(self: &Arc<Self>) -> Result<Transaction, ClusterError> {
-        self.begin_again(None).await
+        self.begin_again(&self.internal_activity(), None).await
     }
 
     /// Begins a transaction anew that others have aborted. It keeps its age, so that it wins in the end.
     ///
     /// # Errors
     /// Like [`Transactions::begin`].
-    pub(crate) async fn begin_again(
+    async fn begin_again(
         self: &Arc<Self>,
+        activity: &Arc<Activity>,
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
         let until = Instant::now() + self.coordinator.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
         let since = Some(*self.coordinator.handle.shared.growth());
-        Ok(Transaction { since, ..self.at(self.draw(until).await?, age) })
+        Ok(Transaction { since, ..self.at(activity, self.draw(until).await?, age) })
     }
 
-    fn at(self: &Arc<Self>, number: Timestamp, age: Option<Timestamp>) -> Transaction {
+    fn at(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        number: Timestamp,
+        age: Option<Timestamp>,
+    ) -> Transaction {
         let (age, coordinator) = (age.unwrap_or(number), self.own);
         let attempt = Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) };
         Transaction {
             shell: Arc::clone(self),
+            activity: Arc::clone(activity),
+            page_shift: 0,
             attempt,
             number,
             since: None,
             admitted: GroupMap::default(),
-            asked: Asked::new(self.pool.clone()),
-            changes: Changes::new(self.pool.clone()),
+            asked: Asked::new(activity.pool.clone(), self.budget.transaction_bytes),
+            changes: Changes::new(activity.pool.clone(), self.budget.transaction_bytes),
             is_read_only: false,
             expects_changes: false,
             is_of_one_statement: false,
@@ -163,6 +201,25 @@ impl Transactions {
             is_alone: false,
             is_in_all: false,
         }
+    }
+
+    /// Memory for a request that no transaction has taken over yet.
+    pub(crate) fn request_memory(&self) -> Reservation {
+        Reservation::new(&self.internal_activity(), Purpose::Request)
+    }
+
+    /// Runs a bounded step that has no checkpoints: on another thread if it is large, else inline.
+    pub(crate) async fn step<T: Send + 'static>(
+        &self,
+        is_large: bool,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ClusterError> {
+        if !is_large {
+            return Ok(step());
+        }
+        Box::pin(self.scheduler.blocking(step))
+            .await
+            .map_err(|why| ClusterError::new(ErrorCode::Internal, why))
     }
 
     /// Whether the cluster has no other node.
@@ -191,6 +248,9 @@ impl Transactions {
 #[derive(Debug)]
 pub(crate) struct Transaction {
     shell: Arc<Transactions>,
+    activity: Arc<Activity>,
+    /// How often the size of its pages was halved because one did not fit in memory.
+    page_shift: u32,
     attempt: Attempt,
     /// It sees what is below.
     number: Timestamp,
@@ -216,6 +276,16 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
+    /// Moves the transaction out, and leaves an empty one with the same snapshot and activity.
+    fn take(&mut self) -> Self {
+        let empty = self.shell.at(&self.activity, self.number, None);
+        std::mem::replace(self, empty)
+    }
+
+    fn page_memory(&self) -> Reservation {
+        Reservation::new(&self.activity, Purpose::Page)
+    }
+
     /// Says that nothing will be changed.
     pub(crate) fn only_reads(&mut self) {
         self.is_read_only = true;

@@ -9,19 +9,25 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::Transactions;
+use super::{
+    Transactions,
+    activity::Activity,
+    reservation::{Purpose, Reservation},
+};
 use crate::{
     error::ClusterError,
     graph::Kind,
     hashed::HashMap,
-    limits::LABEL_BYTES_MAX,
-    query::{Counted, Error, Index, Statement},
+    limits::{LABEL_BYTES_MAX, STATEMENT_BYTES_MAX},
+    query::{Counted, Error, Index, Monitor as _, Share, Statement},
 };
 
 /// Statements that are kept, and estimates.
 const KEPT_MAX: usize = 512;
 /// A longer text has its data in it, and does not come again.
 const TEXT_BYTES_MAX: usize = 4096;
+/// Memory that a token takes on its way to a plan.
+const TOKEN_BYTES: usize = 320;
 /// How long an estimate is used.
 const ESTIMATE_AGE: Duration = Duration::from_secs(10);
 /// Partitions that an estimate is made from. Entities are spread by their hashes, so any will do.
@@ -33,6 +39,7 @@ pub(super) struct Planning(Mutex<Kept>);
 #[derive(Debug, Default)]
 struct Kept {
     statements: HashMap<String, Arc<Statement>>,
+    statement_bytes: usize,
     /// With a version of the registers that they are no older than.
     indexes: Option<(u64, Vec<Index>)>,
     /// Of nodes, and of edges.
@@ -40,21 +47,29 @@ struct Kept {
 }
 
 impl Transactions {
-    /// Reads a statement, unless that was done before.
-    pub(crate) fn parse(&self, text: &str) -> Result<Arc<Statement>, Error> {
+    /// Makes a statement the activity's current one, and parses it unless it is cached. Also returns the memory of its plan.
+    pub(super) fn prepare(
+        &self,
+        activity: &Arc<Activity>,
+        text: &str,
+    ) -> Result<(Arc<Statement>, Option<Share>), Error> {
+        activity.begin_statement(text);
         if text.len() > TEXT_BYTES_MAX {
-            return Statement::parse(text).map(Arc::new);
+            let memory = reserve_plan(activity, text)?;
+            return Ok((Arc::new(Statement::parse(text)?), memory));
         }
         if let Some(statement) = self.kept().statements.get(text) {
-            return Ok(Arc::clone(statement));
+            return Ok((Arc::clone(statement), None));
         }
         let statement = Arc::new(Statement::parse(text)?);
-        let statements = &mut self.kept().statements;
-        if statements.len() >= KEPT_MAX {
-            statements.clear();
+        let mut kept = self.kept();
+        if kept.statements.len() >= KEPT_MAX || kept.statement_bytes >= self.budget.query_bytes / 16 {
+            kept.statements.clear();
+            kept.statement_bytes = 0;
         }
-        statements.insert(text.to_owned(), Arc::clone(&statement));
-        Ok(statement)
+        kept.statement_bytes += plan_bytes(text);
+        kept.statements.insert(text.to_owned(), Arc::clone(&statement));
+        Ok((statement, None))
     }
 
     /// The indexes and constraints of the catalogue.
@@ -98,4 +113,25 @@ impl Transactions {
     fn kept(&self) -> MutexGuard<'_, Kept> {
         self.planning.0.lock().expect("no holder of this lock panics")
     }
+}
+
+/// Reserves memory for parsing and planning a text, and a thread if that takes long.
+pub(super) fn reserve_plan(activity: &Arc<Activity>, text: &str) -> Result<Option<Share>, Error> {
+    let mut memory = Reservation::new(activity, Purpose::Request);
+    // The parser refuses a longer text unread.
+    if text.len() <= STATEMENT_BYTES_MAX {
+        memory.add(plan_bytes(text))?;
+    }
+    if memory.bytes() > TEXT_BYTES_MAX * TOKEN_BYTES / 2 {
+        activity.check_before_long_step()?;
+    }
+    Ok(memory.into_share())
+}
+
+/// An estimate of the memory for a text's tokens, syntax tree and plans.
+fn plan_bytes(text: &str) -> usize {
+    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || !byte.is_ascii();
+    let starts_token =
+        |pair: &&[u8]| !(pair[1].is_ascii_whitespace() || is_word(pair[0]) && is_word(pair[1]));
+    8 * text.len() + TOKEN_BYTES * text.as_bytes().windows(2).filter(starts_token).count()
 }

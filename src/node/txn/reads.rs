@@ -6,8 +6,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     PAUSE, Transaction, Transactions,
+    activity::Activity,
     encounters::Encounters,
-    looks::{Reading, Visit},
+    looks::{AnswerMemory, Reading, Visit},
 };
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -16,7 +17,6 @@ use crate::{
         look::{Filter, Identity, Looked, Question, Until},
         transaction::{Place, Seen},
     },
-    limits::TRANSACTION_MEMORY_BYTES_MAX,
     placement::PartitionId,
     query::{Expansion, Pool, Share},
     raft::{GroupMap, Index},
@@ -76,8 +76,8 @@ pub(super) struct Asked {
 }
 
 impl Asked {
-    pub(super) fn new(pool: Pool) -> Self {
-        let memory = Share::new(pool, "a transaction", TRANSACTION_MEMORY_BYTES_MAX);
+    pub(super) fn new(pool: Pool, bytes_max: usize) -> Self {
+        let memory = Share::new(pool, "a transaction", bytes_max);
         Self {
             nodes: BTreeMap::new(),
             others: Vec::new(),
@@ -201,6 +201,8 @@ impl Asked {
 /// How a partition is read.
 #[derive(Debug)]
 pub(super) struct View<'a> {
+    /// Whom the answers are charged to.
+    pub(super) activity: &'a Arc<Activity>,
     pub(super) number: Timestamp,
     /// Who looks whether its reads still hold.
     pub(super) committing: Option<Attempt>,
@@ -211,7 +213,12 @@ pub(super) struct View<'a> {
 impl Transaction {
     /// Asks partitions, all at once, and remembers what they answered.
     pub(super) async fn ask(&mut self, asks: Vec<Ask>) -> Result<Vec<Looked>, ClusterError> {
-        let view = View { number: self.number, committing: None, admitted: &mut self.admitted };
+        let view = View {
+            activity: &self.activity,
+            number: self.number,
+            committing: None,
+            admitted: &mut self.admitted,
+        };
         let answers = self.shell.ask(&asks, view).await?;
         if self.is_read_only || self.asked.lost.is_some() {
             return Ok(answers);
@@ -269,8 +276,10 @@ impl Transaction {
             "a transaction that writes has asked for all that it has read"
         );
         let ((asks, digests), mut admitted) = (asked.again(), GroupMap::default());
+        let activity = shell.internal_activity();
         for (asks, digests) in asks.chunks(REPEATED_MAX).zip(digests.chunks(REPEATED_MAX)) {
-            let view = View { number, committing: Some(attempt), admitted: &mut admitted };
+            let view =
+                View { activity: &activity, number, committing: Some(attempt), admitted: &mut admitted };
             let answers = match shell.ask(asks, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 answers => answers?,
@@ -305,7 +314,7 @@ impl Transactions {
         );
         let mut pending: Vec<_> =
             (0..asks.len()).map(|place| Pending { place, encounters: encounters.clone() }).collect();
-        let mut attempt = 0;
+        let (mut attempt, memory) = (0, AnswerMemory::new(view.activity));
         while !pending.is_empty() {
             let visits = pending.iter().map(|Pending { place, encounters }| {
                 let ask = asks[*place].clone();
@@ -316,7 +325,7 @@ impl Transactions {
                     ignored: encounters.ignored.clone(),
                 }
             });
-            let looked = self.look_all(visits.collect(), reading, attempt).await;
+            let looked = self.look_all(visits.collect(), reading, &memory, attempt).await;
             // A second look at a locked row must not be at a deposed leader.
             reading.calm = None;
             let mut failure = None;
@@ -365,8 +374,9 @@ impl Transactions {
     ) -> Result<Looked, ClusterError> {
         let visit = Visit { ask: Ask::new(partition, question), admitted: Index::ZERO, ignored: Vec::new() };
         let reading = Reading { number: Timestamp::ZERO, wants_blocks: true, calm: None };
+        let memory = AnswerMemory::new(&self.internal_activity());
         for attempt in 0.. {
-            match self.look_all(vec![visit.clone()], reading, attempt).await.pop() {
+            match self.look_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {
                 Some(Ok((_, looked))) => return Ok(looked),
                 Some(Err(error)) if !errors::is_passing(&error) || Instant::now() >= until => {
                     return Err(error);

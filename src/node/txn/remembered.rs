@@ -18,7 +18,6 @@ use crate::{
         watch::{News, Topic},
     },
     hashed::HashMap,
-    limits::REMEMBERED_BYTES_MAX,
     placement::PartitionId,
     query::{Node, Relationship},
     raft::{GroupMap, Index},
@@ -66,7 +65,6 @@ pub(super) struct PageOf {
 
 pub(super) type NodePage = crate::query::Page<Arc<Node>>;
 
-#[derive(Default)]
 pub(super) struct Remembered(RwLock<Memory>);
 
 impl fmt::Debug for Remembered {
@@ -76,6 +74,10 @@ impl fmt::Debug for Remembered {
 }
 
 impl Remembered {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self(RwLock::new(Memory::new(bytes_max)))
+    }
+
     pub(super) fn read(&self) -> RwLockReadGuard<'_, Memory> {
         self.0.read().expect("no holder of this lock panics")
     }
@@ -113,8 +115,8 @@ struct Entry<T> {
     value: T,
 }
 
-impl Default for Memory {
-    fn default() -> Self {
+impl Memory {
+    fn new(bytes_max: usize) -> Self {
         Self {
             heard: GroupMap::default(),
             stamps: vec![0; STAMPS],
@@ -123,12 +125,10 @@ impl Default for Memory {
             shelves: std::iter::repeat_with(Shelf::default).take(SHELVES).collect(),
             cleared: 0,
             bytes: 0,
-            bytes_max: REMEMBERED_BYTES_MAX,
+            bytes_max,
         }
     }
-}
 
-impl Memory {
     /// Behind which entry a partition's news begin.
     pub(super) fn heard(&self, partition: PartitionId) -> Index {
         self.heard.get(&partition.group()).copied().unwrap_or(Index::ZERO)
@@ -253,7 +253,7 @@ mod tests {
             (4, None, vec![], true),
             (5, None, vec![], false),
         ] {
-            let mut memory = Memory::default();
+            let mut memory = Memory::new(1 << 20);
             memory.keep_node(node, None, Timestamp(5));
             let news = News { index: 1, clock: Timestamp(clock), changed, locked };
             memory.hear(PartitionId(0), &news, Timestamp(7));
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn no_more_is_kept_than_there_is_room_for() {
-        let mut memory = Memory { bytes_max: 100 * ENTRY_BYTES, ..Memory::default() };
+        let mut memory = Memory::new(100 * ENTRY_BYTES);
         (0..=u8::MAX).for_each(|byte| memory.keep_node([byte; 32], None, Timestamp(1)));
         assert_eq!((0..=u8::MAX).filter_map(|byte| memory.node(&[byte; 32], Timestamp(1))).count(), 100);
     }

@@ -9,6 +9,7 @@ use super::{
     Transaction, Transactions,
     reads::{Ask, Owed, View},
     remembered::{NodePage, PageOf, warm},
+    reservation::{Cost, Reservation, cluster_error},
     values,
 };
 use crate::{
@@ -78,13 +79,13 @@ type Read = (Part, Option<Vec<u8>>);
 
 impl Rest {
     /// The parts of the next round.
-    fn take(&mut self, first_round: u32) -> Vec<Part> {
+    fn take(&mut self, first_round: u32, page_shift: u32) -> Vec<Part> {
         let (most, mut asked) = (if self.rounds == 0 { first_round } else { ROUND }, 0);
         let fits = |part: &&Part| {
             asked += part.limit();
-            asked <= most
+            asked <= most >> page_shift
         };
-        let count = self.parts.iter().take_while(fits).count();
+        let count = self.parts.iter().take_while(fits).count().max(1).min(self.parts.len());
         self.rounds = self.rounds.saturating_add(1);
         self.parts.drain(..count).collect()
     }
@@ -106,9 +107,9 @@ pub(super) fn resumed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClusterErr
         .map_err(|_| ClusterError::new(ErrorCode::Internal, "a page's end is malformed"))
 }
 
-fn page_of(answer: Looked) -> Result<NodePage, ClusterError> {
+fn page_of(answer: Looked, memory: &mut Reservation) -> Result<NodePage, ClusterError> {
     Ok(Page {
-        items: answer.found.iter().map(values::node).collect::<Result<_, _>>()?,
+        items: answer.found.iter().map(|found| memory.node(found)).collect::<Result<_, _>>()?,
         resume: answer.resume,
     })
 }
@@ -144,12 +145,19 @@ impl Transaction {
         let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
         // An index answers at once, wherever the nodes are.
         let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
-        let mut parts = rest.take(if is_indexed { u32::MAX } else { FIRST_ROUND });
+        let mut parts = rest
+            .take(if is_indexed && self.page_shift == 0 { u32::MAX } else { FIRST_ROUND }, self.page_shift);
+        let mut memory = self.page_memory();
         let (mut items, read) = if asked.equal.is_empty() && !self.may_write() {
             self.inform().await;
             let scan = rest.scan(&filter.labels);
-            let view = View { number: self.number, committing: None, admitted: &mut self.admitted };
-            let pages = self.shell.pages(&scan, &parts, view, self.is_informed).await?;
+            let view = View {
+                activity: &self.activity,
+                number: self.number,
+                committing: None,
+                admitted: &mut self.admitted,
+            };
+            let pages = self.shell.pages(&scan, &parts, view, self.is_informed, &mut memory).await?;
             let (nodes, read) = together(parts, pages);
             self.owe_pages(&scan, &read);
             (nodes, read)
@@ -157,7 +165,11 @@ impl Transaction {
             let question = Arc::new(Question::NodesLike(vec![asked]));
             parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
             let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
-            together(parts, answers.into_iter().map(page_of).collect::<Result<_, _>>()?)
+            memory.add_answers(&answers)?;
+            together(
+                parts,
+                answers.into_iter().map(|answer| page_of(answer, &mut memory)).collect::<Result<_, _>>()?,
+            )
         };
         // The partitions have looked at the labels.
         items.retain(|node| {
@@ -186,7 +198,7 @@ impl Transaction {
         let mut rest = self.rest(after)?;
         let (shell, number) = (&*self.shell, self.number);
         let (mut own, mut routes) = (Vec::new(), BTreeMap::<PeerId, Vec<(Part, Index)>>::new());
-        for part in rest.take(if fragment.may_end_early() { FIRST_ROUND } else { ROUND }) {
+        for part in rest.take(if fragment.may_end_early() { FIRST_ROUND } else { ROUND }, self.page_shift) {
             let partition = PartitionId(part.partition);
             match shell.leader_of(partition, 0).filter(|leader| *leader != shell.peer()) {
                 Some(leader) => routes
@@ -196,11 +208,12 @@ impl Transaction {
                 None => own.push(part),
             }
         }
-        let scan = rest.scan(labels);
+        let (scan, mut memory) = (rest.scan(labels), self.page_memory());
         let there =
             routes.iter().map(|(peer, parts)| shell.apply_at(*peer, number, &scan, parts.clone(), fragment));
-        let view = View { number, committing: None, admitted: &mut self.admitted };
-        let (outcomes, pages) = join(join_all(there), shell.pages(&scan, &own, view, self.is_informed)).await;
+        let view = View { activity: &self.activity, number, committing: None, admitted: &mut self.admitted };
+        let (outcomes, pages) =
+            join(join_all(there), shell.pages(&scan, &own, view, self.is_informed, &mut memory)).await;
         let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
         for (parts, outcome) in routes.into_values().zip(outcomes) {
             let parts = parts.into_iter().map(|(part, _)| part);
@@ -208,14 +221,15 @@ impl Transaction {
                 own.extend(parts);
                 continue;
             };
+            memory.add_values(outcome.rows.iter().flatten(), Cost::VALUES).map_err(cluster_error)?;
             rows.extend(outcome.rows);
             for (part, (admitted, resume)) in parts.zip(outcome.parts) {
                 self.admitted.insert(PartitionId(part.partition).group(), admitted);
                 applied.push((part, resume));
             }
         }
-        let view = View { number, committing: None, admitted: &mut self.admitted };
-        pages.extend(shell.pages(&scan, &own[pages.len()..], view, Some(false)).await?);
+        let view = View { activity: &self.activity, number, committing: None, admitted: &mut self.admitted };
+        pages.extend(shell.pages(&scan, &own[pages.len()..], view, Some(false), &mut memory).await?);
         let (nodes, mut read) = together(own, pages);
         read.extend(applied);
         self.owe_pages(&scan, &read);
@@ -240,14 +254,15 @@ impl Transaction {
     ) -> Result<Page<Arc<Relationship>>, ClusterError> {
         self.inform().await;
         let mut rest = self.rest(after)?;
-        let parts = rest.take(FIRST_ROUND);
+        let parts = rest.take(FIRST_ROUND, self.page_shift);
         let question = Arc::new(Question::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
         let mut answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
         let resume =
             rest.into_resume(parts.into_iter().zip(answers.iter_mut().map(|answer| answer.resume.take())));
-        let mut items = Vec::new();
+        let (mut items, mut memory) = (Vec::new(), self.page_memory());
+        memory.add_answers(&answers)?;
         for found in self.with_living_targets(answers).await? {
-            items.extend(self.changes.edge(values::relationship(&found)?));
+            items.extend(self.changes.edge(memory.relationship(&found)?));
         }
         if resume.is_none() {
             let is_wanted = |edge: &&Arc<Relationship>| kinds.is_empty() || kinds.contains(&edge.kind);
@@ -265,6 +280,7 @@ impl Transactions {
         parts: &[Part],
         mut view: View<'_>,
         is_informed: Option<bool>,
+        memory: &mut Reservation,
     ) -> Result<Vec<NodePage>, ClusterError> {
         let recalls = scan.is_kept
             && match is_informed {
@@ -288,8 +304,10 @@ impl Transactions {
         let mut pages: Vec<_> = parts.iter().map(recall).collect();
         let missed: Vec<usize> = (0..parts.len()).filter(|place| pages[*place].is_none()).collect();
         let asks: Vec<_> = missed.iter().map(|place| parts[*place].ask(&question)).collect();
-        for (place, answer) in missed.into_iter().zip(self.ask(&asks, view).await?) {
-            let page = page_of(answer)?;
+        let answers = self.ask(&asks, view).await?;
+        memory.add_answers(&answers)?;
+        for (place, answer) in missed.into_iter().zip(answers) {
+            let page = page_of(answer, memory)?;
             if recalls {
                 self.remembered.write().keep_page(name(&parts[place]), page.clone(), number);
             }

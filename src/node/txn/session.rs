@@ -3,37 +3,56 @@
 //! The latest statement runs only as far as its rows are taken, and has the transaction meanwhile. The next one must see all
 //! that it does, and it nothing of the next one: so before that begins it runs to its end, and its rows wait.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc};
+use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 
 use super::{
     Transaction, Transactions,
-    graph::failure,
-    statements::{Running, context, hold},
+    activity::{Activity, Client},
+    reservation::LARGE_BYTES,
+    results::{Batch, Buffer, Rows, Stream},
+    statements::{context, reserve_parameters},
     terms::Terms,
 };
 use crate::{
     error::CONFLICT,
-    query::{Error, Failure, Kind, Map, Summary, Value},
+    query::{Error, Failure, Kind, Map, Monitor as _, Share, Summary},
     txn::Timestamp,
 };
 
 /// One client's statements. After an error it is to be [rolled back](Self::roll_back).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Session {
+    transactions: Arc<Transactions>,
+    client: Arc<Client>,
     is_in_transaction: bool,
-    /// That transaction, while no result has it.
-    idle: Option<Transaction>,
-    terms: Terms,
-    /// By the names that the client has for them, with the bytes of their rows that wait.
-    results: BTreeMap<u64, (Running, usize)>,
-    has_statements: bool,
-    /// The transaction's statement and parameters, while it has only one.
-    sole: Option<(String, Map)>,
-    /// The number of its latest transaction.
+    open: Open,
+    /// Why the transaction was aborted while its client was silent.
+    failure: Option<Failure>,
+    /// The timestamp of its latest transaction.
     pub(crate) number: Option<Timestamp>,
 }
 
+/// What a rollback drops.
+#[derive(Debug, Default)]
+struct Open {
+    /// Present while there is something to abort.
+    activity: Option<Arc<Activity>>,
+    /// The explicit transaction, while no result has it.
+    idle: Option<Transaction>,
+    terms: Terms,
+    /// By the names that the client has for them.
+    results: BTreeMap<u64, Rows>,
+    has_statements: bool,
+    /// The transaction's statement, its parameters and their memory, while it has only one and that one writes.
+    sole: Option<(String, Map, Option<Share>)>,
+}
+
 impl Session {
+    pub(crate) fn new(transactions: Arc<Transactions>, client: Client) -> Self {
+        let (client, open) = (Arc::new(client), Open::default());
+        Self { transactions, client, is_in_transaction: false, open, failure: None, number: None }
+    }
+
     pub(crate) fn is_in_transaction(&self) -> bool {
         self.is_in_transaction
     }
@@ -41,40 +60,38 @@ impl Session {
     /// Whether the statement of a result has not run to its end.
     #[cfg(not(madsim))]
     pub(crate) fn is_under_way(&self, result: u64) -> bool {
-        matches!(self.results.get(&result), Some((Running::Reading(_), _)))
+        matches!(self.open.results.get(&result), Some(Rows::Streaming(_)))
     }
 
     /// Begins a transaction.
-    pub(crate) async fn begin(
-        &mut self,
-        transactions: &Arc<Transactions>,
-        terms: Terms,
-    ) -> Result<(), Error> {
+    pub(crate) async fn begin(&mut self, terms: Terms, metadata: Map) -> Result<(), Error> {
         if self.is_in_transaction {
             return Err(invalid(
                 "A transaction was open already, and is rolled back: end one before the next begins.",
             ));
         }
-        let transaction = transactions.begin_on(terms, None).await?;
-        let number = Some(transaction.number);
-        *self = Self { is_in_transaction: true, idle: Some(transaction), terms, number, ..Self::default() };
+        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let transaction = self.transactions.begin_on(&activity, terms, None).await?;
+        (self.is_in_transaction, self.number) = (true, Some(transaction.number));
+        self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
         Ok(())
     }
 
     /// Runs a statement as a transaction of its own. Returns the names of its columns.
     pub(crate) async fn run_alone(
         &mut self,
-        transactions: &Arc<Transactions>,
         terms: Terms,
+        metadata: Map,
         result: u64,
         text: &str,
         parameters: Map,
     ) -> Result<Vec<Arc<str>>, Error> {
-        let (running, number) = transactions.run_on(terms, text, parameters).await?;
+        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let (rows, number) = self.transactions.run_on(&activity, terms, text, parameters).await?;
         // What is committed cannot be given up any more.
-        self.terms = if matches!(running, Running::Done { .. }) { Terms::default() } else { terms };
+        self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
         self.number = Some(number);
-        Ok(self.keep(result, running))
+        Ok(self.keep(result, rows))
     }
 
     /// The same as a part of the transaction.
@@ -84,41 +101,54 @@ impl Session {
         text: &str,
         parameters: Map,
     ) -> Result<Vec<Arc<str>>, Error> {
-        let terms = self.terms;
-        let transaction = terms.within(pin!(self.take_transaction())).await?;
-        let statement = transaction.shell.parse(text)?;
-        terms.allow(&statement)?;
-        self.sole = (!self.has_statements).then(|| (text.to_owned(), parameters.clone()));
-        self.has_statements = true;
-        let cursor = terms.within(pin!(statement.run(transaction, parameters, context()?))).await?;
-        Ok(self.keep(result, Running::Reading(Box::new(cursor))))
+        let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
+        let memory = reserve_parameters(&activity, &parameters)?;
+        let transaction = activity.within(pin!(self.take_transaction())).await?;
+        let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
+        self.open.terms.allow(&statement)?;
+        let may_repeat = !self.open.has_statements && !statement.is_read_only();
+        self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
+        self.open.has_statements = true;
+        let cursor =
+            activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
+        Ok(self
+            .keep(result, Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory }))))
     }
 
     /// The next rows of a result, at most so many. With a summary they are the last ones, and the result is closed.
-    pub(crate) async fn next(
-        &mut self,
-        result: u64,
-        most: usize,
-    ) -> Result<(Vec<Vec<Value>>, Option<Summary>), Error> {
-        let (running, _) = self.results.get_mut(&result).ok_or_else(not_open)?;
-        let rows = self.terms.within(pin!(running.next(most))).await?;
-        let summary = if running.is_complete() { Some(self.close(result).await?) } else { None };
-        Ok((rows, summary))
+    pub(crate) async fn next(&mut self, result: u64, most: usize) -> Result<(Batch, Option<Summary>), Error> {
+        let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
+        let batch = rows.next(most).await?;
+        let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
+        Ok((batch, summary))
     }
 
     /// Ends a result. What its statement writes is written, even where its rows are not wanted.
     pub(crate) async fn close(&mut self, result: u64) -> Result<Summary, Error> {
-        match self.results.remove(&result).ok_or_else(not_open)? {
-            (Running::Done { summary, .. }, _) => Ok(summary),
-            (Running::Reading(cursor), _) => {
-                let (summary, transaction) = self.terms.within(pin!(cursor.finish())).await?;
-                // Of this kind there are no rows.
-                self.terms.told =
-                    (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
-                self.idle = self.is_in_transaction.then_some(transaction);
-                Ok(summary)
+        let stream = match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
+            Rows::Buffered(buffer) if buffer.bytes <= LARGE_BYTES => return Ok(buffer.summary),
+            Rows::Buffered(buffer) => {
+                let summary = buffer.summary.clone();
+                self.transactions.scheduler.discard(buffer);
+                return Ok(summary);
             }
+            Rows::Streaming(stream) => stream,
+        };
+        if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
+            // Finishing frees all of it.
+            stream.activity.check_before_long_step()?;
         }
+        let (summary, transaction) = stream.activity.within(pin!(stream.cursor.finish())).await?;
+        if self.is_in_transaction {
+            stream.activity.end_statement();
+            // Of this kind there are no rows.
+            self.open.terms.told =
+                (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
+            self.open.idle = Some(transaction);
+        } else {
+            self.open.activity = None;
+        }
+        Ok(summary)
     }
 
     /// Commits the transaction. Its results end with it.
@@ -126,59 +156,89 @@ impl Session {
     /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
     /// that the client has seen is how much was changed, the statement is repeated here: it cannot tell the runs apart.
     pub(crate) async fn commit(&mut self) -> Result<(), Error> {
-        let open: Vec<u64> = self.results.keys().copied().collect();
+        let open: Vec<u64> = self.open.results.keys().copied().collect();
         for result in open {
             self.close(result).await?;
         }
-        self.terms.check_time()?;
         self.is_in_transaction = false;
-        let transaction = self.idle.take().ok_or_else(not_open)?;
-        let can_repeat = self.terms.told.is_some() && !transaction.changes.is_empty();
-        let Some((text, parameters)) = self.sole.take().filter(|_| can_repeat) else {
-            return Ok(transaction.commit().await.map_err(failure)?);
+        let Open { activity: Some(activity), idle: Some(transaction), terms, sole, .. } =
+            take(&mut self.open)
+        else {
+            return Err(not_open(self.failure.as_ref()));
         };
-        let transactions = Arc::clone(&transaction.shell);
-        let queue = transactions.contended.queue(&text);
+        let can_repeat = terms.told.is_some() && !transaction.changes.is_empty();
+        let Some((text, parameters, memory)) = sole.filter(|_| can_repeat) else {
+            return Ok(transaction.commit().await?);
+        };
+        let queue = self.transactions.contended.queue(&text);
         if queue.is_crowded(&text, &parameters) {
             drop(transaction);
         } else {
-            match transaction.commit().await.map_err(failure) {
-                Err(failure) if failure.code == CONFLICT => queue.note(&text, &parameters),
-                done => return Ok(done?),
+            match transaction.commit().await.map_err(Error::from) {
+                Err(error) if error.code == CONFLICT => queue.note(&text, &parameters),
+                done => return done,
             }
         }
-        self.number = Some(transactions.run_on(self.terms, &text, parameters).await?.1);
+        drop(memory);
+        self.number = Some(self.transactions.run_on(&activity, terms, &text, parameters).await?.1);
         Ok(())
     }
 
     /// Gives up all that is open.
     pub(crate) fn roll_back(&mut self) {
-        *self = Self::default();
+        self.release();
+        (self.is_in_transaction, self.failure, self.number) = (false, None, None);
     }
 
-    fn keep(&mut self, result: u64, running: Running) -> Vec<Arc<str>> {
-        let columns = running.columns().to_vec();
-        self.results.insert(result, (running, 0));
+    /// Poll this while waiting for the client: it frees the transaction as soon as that is aborted. The client's next request
+    /// then fails with the reason.
+    pub(crate) async fn watch(&mut self) -> std::convert::Infallible {
+        if let Some(activity) = &self.open.activity {
+            self.failure = Some(activity.aborted().await);
+            self.release();
+        }
+        std::future::pending().await
+    }
+
+    fn release(&mut self) {
+        let open = take(&mut self.open);
+        let is_large = |rows: &Rows| matches!(rows, Rows::Buffered(buffer) if buffer.bytes > LARGE_BYTES);
+        if open.activity.as_ref().is_some_and(|activity| activity.pool.held_bytes() > LARGE_BYTES)
+            || open.results.values().any(is_large)
+        {
+            self.transactions.scheduler.discard(open);
+        }
+    }
+
+    fn keep(&mut self, result: u64, rows: Rows) -> Vec<Arc<str>> {
+        let columns = rows.columns().to_vec();
+        self.open.results.insert(result, rows);
         columns
     }
 
     async fn take_transaction(&mut self) -> Result<Transaction, Error> {
-        if let Some(transaction) = self.idle.take() {
+        if let Some(transaction) = self.open.idle.take() {
             return Ok(transaction);
         }
-        let Some((result, (Running::Reading(cursor), _))) = self.results.pop_last() else {
-            return Err(not_open());
+        let Some((result, Rows::Streaming(stream))) = self.open.results.pop_last() else {
+            return Err(not_open(self.failure.as_ref()));
         };
-        let before: usize = self.results.values().map(|(_, bytes)| bytes).sum();
-        let mut bytes = before;
-        let (done, transaction) = Box::pin(hold(*cursor, &mut bytes)).await?;
-        self.results.insert(result, (done, bytes - before));
+        let (buffer, transaction) = Box::pin(Buffer::fill(stream.cursor, &stream.activity)).await?;
+        self.open.results.insert(result, Rows::Buffered(buffer));
         Ok(transaction)
     }
 }
 
-fn not_open() -> Error {
-    invalid("No such transaction or result is open: begin one first.")
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+fn not_open(reason: Option<&Failure>) -> Error {
+    reason
+        .cloned()
+        .map_or_else(|| invalid("No such transaction or result is open: begin one first."), Error::from)
 }
 
 fn invalid(message: &str) -> Error {

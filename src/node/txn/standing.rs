@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, atomic::Ordering::Acquire};
 
-use super::{Transaction, Transactions};
+use super::{Transaction, Transactions, activity::Activity};
 use crate::{
     error::ClusterError,
     graph::look::Question,
@@ -30,6 +30,7 @@ impl Transactions {
     /// Begins a transaction that only reads. `after` is the number of one that its client has had.
     pub(super) async fn begin_reading(
         self: &Arc<Self>,
+        activity: &Arc<Activity>,
         after: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
         let handle = &self.coordinator.handle;
@@ -39,7 +40,7 @@ impl Transactions {
             let is_second = std::mem::replace(&mut still.since, since) == since;
             still.snapshot.take_if(|(number, _)| !is_second || after > Some(*number));
             if let Some((number, admitted)) = still.snapshot.clone() {
-                let reader = self.at(number, None);
+                let reader = self.at(activity, number, None);
                 return Ok(Transaction {
                     admitted,
                     is_read_only: true,
@@ -50,7 +51,7 @@ impl Transactions {
             }
             (since, is_second)
         };
-        let mut reader = Box::pin(self.begin()).await?;
+        let mut reader = Box::pin(self.begin_again(activity, None)).await?;
         reader.only_reads();
         // A reader between two writes would enter all partitions for nobody else.
         if is_second && self.is_alone() && Box::pin(reader.enter_alone()).await {

@@ -1,25 +1,21 @@
 //! What a client asks of a transaction, beside its statements.
 
-use std::pin::Pin;
-
-use tokio::time::{Instant, timeout};
+use std::time::Duration;
 
 use super::Transaction;
 use crate::{
-    query::{Counters, Error, Failure, Statement},
-    runtime::left,
+    query::{Counters, Failure, Statement},
     txn::Timestamp,
 };
 
 /// A bookmark is not one that this cluster has given out.
 pub(crate) const INVALID_BOOKMARK: &str = "Neo.ClientError.Transaction.InvalidBookmark";
-const TIMED_OUT: &str = "Neo.ClientError.Transaction.TransactionTimedOut";
 
 /// The terms of one transaction. By default there are none.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Terms {
-    /// When it is given up, unless its commit has begun.
-    pub(crate) until: Option<Instant>,
+    /// How long it may take until its commit begins. `None`: the node's default. Zero: no limit.
+    pub(crate) timeout: Option<Duration>,
     /// It may change nothing.
     pub(crate) only_reads: bool,
     /// The number of a transaction that came before it.
@@ -47,38 +43,4 @@ impl Terms {
         }
         Ok(())
     }
-
-    /// Refuses to go on when the time is up.
-    pub(super) fn check_time(&self) -> Result<(), Error> {
-        if self.until.is_some_and(|until| Instant::now() >= until) { Err(timed_out()) } else { Ok(()) }
-    }
-
-    /// Does something that can be given up at any moment. Taken by value it would be here three times, and be copied.
-    pub(super) async fn within<T>(
-        &self,
-        work: Pin<&mut impl Future<Output = Result<T, Error>>>,
-    ) -> Result<T, Error> {
-        let Some(until) = self.until else { return work.await };
-        self.check_time()?;
-        timeout(left(until), work).await.map_err(|_| timed_out())?
-    }
-
-    /// The same for what commits on its way.
-    pub(super) async fn within_batches<T>(
-        &self,
-        work: Pin<&mut impl Future<Output = Result<T, Error>>>,
-    ) -> Result<T, Error> {
-        let message = "The statement took longer than its time-out. Batches that were committed stay, and the last one may follow: \
-                       allow it more time, and leave out what is done.";
-        let late = |error: Error| match error.code {
-            TIMED_OUT => Failure { code: TIMED_OUT, message: message.into() }.into(),
-            _ => error,
-        };
-        self.within(work).await.map_err(late)
-    }
-}
-
-fn timed_out() -> Error {
-    let message = "The transaction took longer than its time-out, and is rolled back: allow it more time, or do less in it.";
-    Failure { code: TIMED_OUT, message: message.into() }.into()
 }

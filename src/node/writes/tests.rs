@@ -18,7 +18,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         Cid, Command as GraphCommand, Generation, GraphOperation, Receipt,
-        look::{Look, Looked, Question},
+        look::{Look, Looked, Question, Quota},
         read::{Page, PageOf},
         transaction::Left,
     },
@@ -113,7 +113,7 @@ impl LocalReads for Living {
     ) -> Result<LocalPage, ClusterError> {
         Ok(LocalPage { entities: Vec::new(), marks: BTreeMap::new(), resume: None })
     }
-    fn look(&self, _: PartitionId, _: &Look<&Question>) -> Result<Looked, ClusterError> {
+    fn look(&self, _: PartitionId, _: &Look<&Question>, _: Quota<'_>) -> Result<Looked, ClusterError> {
         Ok(Looked::default())
     }
 

@@ -8,7 +8,7 @@ use super::{
         plan::{Expr, Slot},
         procedures::Procedure,
     },
-    BATCH, Output, Session, Stage,
+    Output, Session, Stage,
 };
 
 impl Stage {
@@ -20,18 +20,27 @@ impl Stage {
         is_void: bool,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.inbox.take(BATCH) else { return Ok(self.inbox.wait()) };
+        if self.inbox.rows.is_empty() {
+            return Ok(self.inbox.wait());
+        }
         // What the statement has written may have brought new labels.
         if procedure.lists_names() {
             session.run.schema = session.graph.contents().await?;
         }
         let mut found = Vec::new();
-        for row in &mut rows {
-            let env = session.run.env();
-            let arguments = all(arguments, &mut row.values, &env)?;
-            let answers = procedure.call(&arguments, &session.run.schema, &env);
+        while found.len() < session.run.batch
+            && let Some(mut row) = self.inbox.take(1).and_then(|mut rows| rows.pop())
+        {
+            let arguments = all(arguments, &mut row.values, &session.run.env())?;
+            let answers = Box::pin(procedure.call(
+                &arguments,
+                &session.run.schema,
+                &session.run.context,
+                &mut session.graph,
+            ))
+            .await?;
             if is_void {
-                found.push(row.clone());
+                found.push(row);
                 continue;
             }
             for answer in answers {

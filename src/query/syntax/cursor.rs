@@ -63,6 +63,7 @@ impl Cursor<'_> {
         };
         let body = match self.schema_command()? {
             Some(command) => Body::Schema(command),
+            None if self.is_transaction_command() => Body::Query(self.transaction_commands()?),
             None if self.is_word("SHOW") => Body::Query(self.show()?),
             None => Body::Query(self.query()?),
         };

@@ -11,6 +11,7 @@ mod lexer;
 mod patterns;
 mod primary;
 mod schema;
+mod transactions;
 
 pub(crate) use self::cursor::parse;
 #[cfg(feature = "node")]

@@ -45,7 +45,7 @@ impl Cursor<'_> {
             () if self.eat_word("INDEXES") || self.eat_word("INDEX") => "db.indexes",
             () if self.eat_word("CONSTRAINTS") || self.eat_word("CONSTRAINT") => "db.constraints",
             () if self.eat_word("DATABASES") => "dbms.databases",
-            () => return Err(self.unexpected("INDEXES, CONSTRAINTS or DATABASES")),
+            () => return Err(self.unexpected("INDEXES, CONSTRAINTS, DATABASES or TRANSACTIONS")),
         };
         let yields = if self.eat_word("YIELD") { self.yields()? } else { Yields::All };
         let call = ProcedureCall {

@@ -51,6 +51,11 @@ pub(crate) fn time_of_day() -> Duration {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
 }
 
+/// The CPU time that the calling thread has used.
+pub(super) fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
 /// When the runtime reaches a time of the node's clock.
 pub(crate) fn wake_at(time: Instant) -> Instant {
     Instant::now() + time.saturating_duration_since(now())

@@ -5,9 +5,13 @@ mod claim;
 pub(crate) mod clock;
 pub(crate) mod fs;
 #[cfg(feature = "node")]
+mod memory;
+#[cfg(feature = "node")]
 pub(crate) mod process;
 #[cfg(feature = "node")]
 pub(crate) mod random;
+#[cfg(feature = "node")]
+pub(crate) mod scheduler;
 #[cfg(feature = "node")]
 pub(crate) mod tasks;
 #[cfg(feature = "node")]

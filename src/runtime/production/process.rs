@@ -2,7 +2,7 @@
 
 use std::fs;
 
-pub(crate) use super::fs::open_files_max;
+pub(crate) use super::{fs::open_files_max, memory::memory_limit};
 
 /// Files that are open, connections among them.
 pub(crate) fn open_files() -> Option<usize> {

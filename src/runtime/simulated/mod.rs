@@ -8,5 +8,6 @@ pub(crate) mod fs;
 pub(crate) mod host;
 pub(crate) mod process;
 pub(crate) mod random;
+pub(crate) mod scheduler;
 pub(crate) mod tasks;
 pub(crate) mod thread;

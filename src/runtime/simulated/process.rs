@@ -15,3 +15,7 @@ pub(crate) fn resident_bytes() -> Option<usize> {
 pub(crate) fn cpu_time() -> Option<std::time::Duration> {
     None
 }
+
+pub(crate) fn memory_limit() -> Option<(u64, &'static str)> {
+    None
+}

@@ -60,6 +60,9 @@ pub(crate) struct BoltListener {
 pub(super) struct Guest {
     pub(super) services: Services,
     pub(super) number: u64,
+    pub(super) address: Option<SocketAddr>,
+    /// Held while a large message is decoded, whose values are charged only afterwards.
+    pub(super) decoding: Arc<tokio::sync::Mutex<()>>,
     /// The number of the one that began the node's latest statement.
     latest: Arc<AtomicU64>,
     /// It is served while there are no users.
@@ -69,6 +72,10 @@ pub(super) struct Guest {
 }
 
 impl Guest {
+    pub(super) fn connection_id(&self) -> String {
+        format!("bolt-{}", self.number)
+    }
+
     /// It begins a statement. Returns whether nobody else has since its last one.
     pub(super) fn runs_alone(&self) -> bool {
         self.latest.swap(self.number, Ordering::Relaxed) == self.number
@@ -136,6 +143,7 @@ impl BoltListener {
         let places = Arc::new(Semaphore::new(places_max));
         let mut incoming = select_all(self.listeners.into_iter().map(TcpListenerStream::new));
         let (mut connections, mut number, latest) = (JoinSet::new(), 0, Arc::default());
+        let decoding = Arc::default();
         let mut strangers = VecDeque::<(Weak<Guest>, AbortHandle)>::new();
         loop {
             open.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
@@ -165,11 +173,14 @@ impl BoltListener {
                 // Its file is closed before another one is opened.
                 tokio::task::yield_now().await;
             }
-            let is_local = stream.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
+            let address = stream.peer_addr().ok();
+            let is_local = address.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
             number += 1;
             let guest = Arc::new(Guest {
                 services: services.clone(),
                 number,
+                address,
+                decoding: Arc::clone(&decoding),
                 latest: Arc::clone(&latest),
                 is_trusted: is_local && self.trusts_machine,
                 places: Arc::clone(&places),

@@ -19,12 +19,14 @@ use crate::{
             users::Pass,
         },
         txn::{
+            activity::{Client, Protocol},
             graph::failure,
+            results::Batch,
             session::Session,
             terms::{INVALID_BOOKMARK, Terms},
         },
     },
-    query::{Error, Failure, Summary, Value},
+    query::{Error, Failure, Summary},
     txn::Timestamp,
 };
 
@@ -47,7 +49,7 @@ pub(super) enum Done {
         took: Duration,
         is_under_way: bool,
     },
-    Rows(Vec<Vec<Value>>, Rest),
+    Rows(Batch, Rest),
     Committed {
         bookmark: Option<String>,
     },
@@ -70,23 +72,27 @@ pub(super) enum Rest {
 /// One client's requests, from a reset to the next.
 pub(super) struct Requests {
     guest: Arc<Guest>,
-    session: Session,
+    pub(super) session: Session,
     database: &'static str,
     bookmark_prefix: OnceLock<String>,
-    /// When the latest statement began.
-    began: Instant,
+    /// When the latest result became available.
+    opened: Instant,
     /// From the first request on.
     clock: Option<StatementClock>,
 }
 
 impl Requests {
-    pub(super) fn new(guest: Arc<Guest>) -> Self {
+    pub(super) fn new(guest: Arc<Guest>, serving: &Serving, pass: Pass) -> Self {
+        let client = Client {
+            connection_id: guest.connection_id(),
+            ..guest.services.client(Protocol::Bolt, pass, guest.address)
+        };
         Self {
             guest,
-            session: Session::default(),
+            session: Session::new(Arc::clone(&serving.transactions), client),
             database: DATABASE,
             bookmark_prefix: OnceLock::new(),
-            began: Instant::now(),
+            opened: Instant::now(),
             clock: None,
         }
     }
@@ -117,7 +123,7 @@ impl Requests {
             }
             Request::Begin(options) => {
                 let terms = self.terms(serving, &options)?;
-                self.session.begin(&serving.transactions, terms).await?;
+                self.session.begin(terms, options.metadata).await?;
                 Done::Nothing
             }
             Request::Run(run) => self.run(serving, run).await?,
@@ -127,10 +133,10 @@ impl Requests {
             }
             Request::Discard(Fetch { result, rows_max: None }) => {
                 let summary = self.session.close(result.0).await?;
-                Done::Rows(Vec::new(), self.end(serving, summary))
+                Done::Rows(Batch::default(), self.end(serving, summary))
             }
             Request::Discard(fetch) => {
-                Done::Rows(Vec::new(), self.fetch(serving, fetch, Request::Discard).await?.1)
+                Done::Rows(Batch::default(), self.fetch(serving, fetch, Request::Discard).await?.1)
             }
             Request::Commit => {
                 let stopwatch = Stopwatch::start(&serving.coordinator.handle.shared, Call::BoltCommit);
@@ -152,17 +158,18 @@ impl Requests {
 
     async fn run(&mut self, serving: &Serving, run: Run) -> Result<Done, Error> {
         let Run { result, statement, parameters, auto_commit } = run;
-        self.began = Instant::now();
+        let began = Instant::now();
         let columns = match auto_commit {
             None => Box::pin(self.session.run(result.0, &statement, parameters)).await?,
             Some(options) => {
                 let terms = self.terms(serving, &options)?;
-                self.session.run_alone(&serving.transactions, terms, result.0, &statement, parameters).await?
+                self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await?
             }
         };
+        self.opened = Instant::now();
         Ok(Done::Open {
             columns,
-            took: self.began.elapsed(),
+            took: self.opened - began,
             is_under_way: self.session.is_under_way(result.0),
         })
     }
@@ -172,19 +179,19 @@ impl Requests {
         serving: &Serving,
         Fetch { result, rows_max }: Fetch,
         again: fn(Fetch) -> Request,
-    ) -> Result<(Vec<Vec<Value>>, Rest), Error> {
+    ) -> Result<(Batch, Rest), Error> {
         let wanted = rows_max.map_or(ROWS, |most| usize::try_from(most).unwrap_or(ROWS).min(ROWS));
-        let (rows, summary) = self.session.next(result.0, wanted).await?;
-        let rest = match (summary, rows_max.map(|most| most.saturating_sub(rows.len() as u64))) {
+        let (batch, summary) = self.session.next(result.0, wanted).await?;
+        let rest = match (summary, rows_max.map(|most| most.saturating_sub(batch.rows.len() as u64))) {
             (Some(summary), _) => self.end(serving, summary),
             (None, Some(0)) => Rest::Waits,
             (None, rows_max) => Rest::Wanted(again(Fetch { result, rows_max })),
         };
-        Ok((rows, rest))
+        Ok((batch, rest))
     }
 
     fn end(&self, serving: &Serving, summary: Summary) -> Rest {
-        let (took, bookmark) = (self.began.elapsed(), self.bookmark(serving));
+        let (took, bookmark) = (self.opened.elapsed(), self.bookmark(serving));
         Rest::None { summary: Box::new(summary), took, database: self.database, bookmark }
     }
 
@@ -199,9 +206,8 @@ impl Requests {
                 || format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it.");
             after = after.max(Some(Timestamp(number.ok_or_else(|| refusal(INVALID_BOOKMARK, foreign()))?)));
         }
-        let timeout = options.timeout.filter(|timeout| !timeout.is_zero());
         Ok(Terms {
-            until: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
+            timeout: options.timeout,
             only_reads: options.access == Access::Read || self.database == SYSTEM,
             after,
             told: None,

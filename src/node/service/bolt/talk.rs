@@ -1,12 +1,25 @@
 //! The bytes of one connection, and how long they may take.
+//!
+//! The connection's task polls its own requests, so a short statement costs no task switch. When the scheduler detaches such a
+//! poll, a second task takes the connection over until the poll returns: it sends keep-alives, and cancels on RESET or hang-up.
 
-use std::{fmt::Write as _, io, sync::Arc, time::Duration};
+use std::{
+    fmt::Write as _,
+    future::{pending, poll_fn},
+    io,
+    mem::replace,
+    sync::{Arc, Mutex, Weak},
+    task::Poll,
+    time::Duration,
+};
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
+    sync::oneshot,
+    task::JoinSet,
     time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
 use tokio_rustls::TlsAcceptor;
@@ -20,8 +33,16 @@ use crate::{
     graph::Cid,
     limits::{BOLT_LOG_ON_MAX, BOLT_STALL_MAX},
     net::Socket,
-    node::service::users::Pass,
+    node::{
+        service::users::Pass,
+        txn::{
+            graph::failure,
+            reservation::{LARGE_ENCODED_BYTES, Reservation},
+            results::Batch,
+        },
+    },
     query::Error,
+    runtime::scheduler::Runner,
 };
 
 /// Java's driver talks to nobody else.
@@ -33,6 +54,8 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const TICK: Duration = Duration::from_secs(2);
 /// After so much silence drivers give a node up, and the system asks whether a client's machine is still there.
 const SILENCE: Duration = Duration::from_secs(20);
+/// Bytes that are read at a time.
+const INPUT_BYTES: usize = 16 << 10;
 /// Rows are sent when they are so many bytes.
 const OUTPUT_BYTES: usize = 64 << 10;
 
@@ -50,18 +73,63 @@ pub(super) async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, guest: Ar
     };
     // A driver that watches the time pays for it at each read. That is for nothing where it has no other node to turn to.
     let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.is_alone());
-    let connection = Connection::new(Settings {
+    let custody = Arc::default();
+    let talk = Talk {
+        socket,
+        connection: connection(&guest, (!is_alone).then_some(SILENCE)),
+        guest,
+        pass: Pass::Nobody,
+        idle: None,
+        work: None,
+        runner: None,
+        custody: Arc::downgrade(&custody),
+        input_memory: None,
+        lacks_tls,
+        log_on_by,
+        heard: Instant::now(),
+    };
+    Box::new(talk).run(&custody).await
+}
+
+fn connection(guest: &Guest, silence_max: Option<Duration>) -> Connection {
+    Connection::new(Settings {
         server: SERVER.into(),
-        connection_id: format!("bolt-{}", guest.number).into(),
-        silence_max: (!is_alone).then_some(SILENCE),
+        connection_id: guest.connection_id().into(),
+        silence_max,
         element_id: |digest, text| {
             // Writing to a text does not fail.
             let _ = write!(text, "{}", Cid::from_digest(*digest));
         },
         limits: Limits::default(),
-    });
-    let (pass, heard) = (Pass::Nobody, Instant::now());
-    Talk { socket, connection, guest, pass, idle: None, work: None, lacks_tls, log_on_by, heard }.run().await
+    })
+}
+
+/// Who has the connection while its work is polled.
+#[derive(Default)]
+struct Custody(Mutex<Option<Holder>>);
+
+enum Holder {
+    Parked(Box<Talk>),
+    /// A task that gives it back when the sender is dropped, unless the connection has ended.
+    Task(oneshot::Sender<()>, JoinSet<io::Result<Box<Talk>>>),
+}
+
+impl Custody {
+    fn replace(&self, holder: Option<Holder>) -> Option<Holder> {
+        replace(&mut self.0.lock().expect("no holder of this lock panics"), holder)
+    }
+
+    fn hand_over(&self) {
+        let holder = match self.replace(None) {
+            Some(Holder::Parked(talk)) => {
+                let ((recall, recalled), mut task) = (oneshot::channel(), JoinSet::new());
+                task.spawn(talk.attend(recalled));
+                Some(Holder::Task(recall, task))
+            }
+            other => other,
+        };
+        self.replace(holder);
+    }
 }
 
 /// What came of a request, and what is open after it.
@@ -76,6 +144,11 @@ struct Talk {
     /// What the client has open, while `work` does not have it. It is lost with a failure, as drivers expect.
     idle: Option<Box<Requests>>,
     work: Option<BoxFuture<'static, Outcome>>,
+    /// Runs `work`. Dropped, it cancels that.
+    runner: Option<Runner>,
+    custody: Weak<Custody>,
+    /// The memory of large messages that wait to be decoded.
+    input_memory: Option<Reservation>,
     /// The client is only listened to until it can be told so.
     lacks_tls: bool,
     log_on_by: Instant,
@@ -84,25 +157,30 @@ struct Talk {
 }
 
 impl Talk {
-    async fn run(mut self) -> io::Result<()> {
-        let mut buffer = vec![0; 16 << 10];
+    async fn run(mut self: Box<Self>, custody: &Custody) -> io::Result<()> {
+        let mut buffer = vec![0; INPUT_BYTES];
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The work is pending, and nothing since has consumed a wake-up of this task.
+        let mut is_waiting = false;
         loop {
-            self.take_requests();
+            self.take_requests().await?;
             // Answers that are there at once leave in one write.
-            if (1..OUTPUT_BYTES).contains(&self.connection.output_bytes())
-                && let Some(outcome) = self.work.as_mut().and_then(|work| work.now_or_never())
+            if self.work.is_some()
+                && !is_waiting
+                && (1..OUTPUT_BYTES).contains(&self.connection.output_bytes())
             {
-                self.tell(outcome).await?;
+                (self, is_waiting) = self.advance(custody).await?;
                 continue;
             }
+            let mut is_due = !replace(&mut is_waiting, false) || self.connection.output_bytes() > 0;
             self.send().await?;
             if self.connection.is_closed() {
                 return self.close().await;
             }
             let is_timed =
                 self.work.is_some() || !self.connection.is_logged_on() || self.connection.is_within_message();
+            let woken = poll_fn(|_| if replace(&mut is_due, true) { Poll::Ready(()) } else { Poll::Pending });
             tokio::select! {
                 biased;
                 // The client before its work, which may never have to wait.
@@ -111,12 +189,82 @@ impl Talk {
                     0 => return Ok(()),
                     bytes => self.receive(&buffer[..bytes]),
                 },
-                outcome = async { self.work.as_mut().expect("it was looked at").await }, if self.work.is_some() => {
-                    self.tell(outcome).await?;
-                }
+                () = woken, if self.work.is_some() => (self, is_waiting) = self.advance(custody).await?,
+                never = watch(&mut self.idle) => match never {},
             }
             if !is_timed {
                 ticks.reset();
+            }
+        }
+    }
+
+    /// Polls the work once. Also returns whether to wait for a wake-up before the next poll.
+    async fn advance(mut self: Box<Self>, custody: &Custody) -> io::Result<(Box<Self>, bool)> {
+        let mut work = self.work.take().expect("there is work");
+        custody.replace(Some(Holder::Parked(self)));
+        let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
+        let (mut talk, is_waiting) = match custody.replace(None).expect("it was parked") {
+            Holder::Parked(talk) => (talk, polled.is_pending()),
+            Holder::Task(recall, mut task) => {
+                drop(recall);
+                (task.join_next().await.expect("it was spawned")??, false)
+            }
+        };
+        match polled {
+            // A RESET has answered the request meanwhile.
+            _ if talk.runner.is_none() => {}
+            Poll::Ready(outcome) => talk.tell(outcome).await?,
+            Poll::Pending => talk.work = Some(work),
+        }
+        Ok((talk, is_waiting))
+    }
+
+    /// Serves the client while the connection's own task computes.
+    async fn attend(mut self: Box<Self>, mut recalled: oneshot::Receiver<()>) -> io::Result<Box<Self>> {
+        let mut buffer = vec![0; INPUT_BYTES];
+        let mut ticks = interval_at(Instant::now() + TICK, TICK);
+        loop {
+            // While a request is open only RESET can come.
+            if self.runner.is_some() && self.connection.poll_request().is_some() {
+                self.reset();
+            }
+            self.send().await?;
+            tokio::select! {
+                biased;
+                _ = &mut recalled => return Ok(self),
+                _ = ticks.tick() => self.connection.keep_alive(),
+                read = self.socket.read(&mut buffer), if self.connection.has_room() => match read? {
+                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    bytes => self.receive(&buffer[..bytes]),
+                },
+            }
+        }
+    }
+
+    /// Decodes or encodes on another thread.
+    async fn offload<T: Send + 'static>(
+        &mut self,
+        step: impl FnOnce(&mut Connection) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let scheduler = &self.guest.services.serving().map_err(io::Error::other)?.transactions.scheduler;
+        let mut moved = Box::new(replace(&mut self.connection, connection(&self.guest, None)));
+        let (output, moved) =
+            scheduler.blocking(move || (step(&mut moved), moved)).await.map_err(io::Error::other)?;
+        self.connection = *moved;
+        Ok(output)
+    }
+
+    /// Charges what the connection has buffered, and skips a message for which there is no memory.
+    fn charge_input(&mut self) {
+        // The buffer grows by doubling.
+        let bytes = 2 * self.connection.input_bytes();
+        self.input_memory.take_if(|memory| memory.bytes() > bytes);
+        if bytes > LARGE_ENCODED_BYTES
+            && let Ok(serving) = self.guest.services.serving()
+        {
+            let memory = self.input_memory.get_or_insert_with(|| serving.transactions.request_memory());
+            if let Err(failure) = memory.add(bytes - memory.bytes()) {
+                self.connection.refuse_message(failure);
             }
         }
     }
@@ -126,34 +274,61 @@ impl Talk {
         if let Err(error) = self.connection.receive(bytes) {
             tracing::debug!("a connection to the port for Bolt ends: {error}");
         }
+        self.charge_input();
         if self.lacks_tls && self.connection.version().is_some() {
             self.dismiss(
                 "Neo.ClientError.Security.Forbidden",
-                "This node speaks TLS only: connect with neo4j+s://.",
+                "This node speaks TLS only: turn encryption on and trust the cluster's ca.pem (docs/drivers.md). \
+                 neo4j+s:// works only with a certificate that the system trusts.",
             );
         }
     }
 
-    fn take_requests(&mut self) {
+    async fn take_requests(&mut self) -> io::Result<()> {
         if self.connection.is_logged_on() {
             // For one who logs off now.
             self.log_on_by = Instant::now() + BOLT_LOG_ON_MAX;
         }
-        while let Some(request) = self.connection.poll_request() {
+        loop {
+            let request = if self.work.is_none() && self.connection.waiting_bytes() > LARGE_ENCODED_BYTES {
+                let _turn = Arc::clone(&self.guest.decoding).lock_owned().await;
+                self.offload(Connection::poll_request).await?
+            } else {
+                self.connection.poll_request()
+            };
+            let Some(request) = request else { break };
             self.begin(request);
         }
+        self.charge_input();
+        Ok(())
+    }
+
+    fn reset(&mut self) {
+        (self.runner, self.idle, self.work) = (None, None, None);
+        self.connection.success(Success::Done);
     }
 
     fn begin(&mut self, request: Request) {
         if matches!(request, Request::Reset) {
-            (self.idle, self.work) = (None, None);
-            return self.connection.success(Success::Done);
+            return self.reset();
         }
-        let mut requests =
-            self.idle.take().unwrap_or_else(|| Box::new(Requests::new(Arc::clone(&self.guest))));
+        let serving = match self.guest.services.serving().map_err(failure) {
+            Ok(serving) => serving,
+            Err(failure) => return self.connection.failure(failure.code, &failure.message),
+        };
         let pass = self.pass.clone();
-        self.work =
-            Some(Box::pin(async move { requests.answer(&pass, request).await.map(|done| (requests, done)) }));
+        let mut requests = self
+            .idle
+            .take()
+            .unwrap_or_else(|| Box::new(Requests::new(Arc::clone(&self.guest), serving, pass.clone())));
+        let runner = self.runner.get_or_insert_with(|| {
+            let custody = self.custody.clone();
+            let on_detach = move || custody.upgrade().iter().for_each(|custody| custody.hand_over());
+            serving.transactions.scheduler.runner(Some(Box::new(on_detach)))
+        });
+        let work =
+            Box::pin(async move { requests.answer(&pass, request).await.map(|done| (requests, done)) });
+        self.work = Some(Box::pin(runner.handle().run(work)));
     }
 
     fn tick(&mut self) {
@@ -179,13 +354,12 @@ impl Talk {
     }
 
     fn dismiss(&mut self, code: &'static str, message: &str) {
-        (self.idle, self.work) = (None, None);
+        (self.runner, self.idle, self.work) = (None, None, None);
         self.connection.dismiss(code, message);
     }
 
     /// Tells the client what came of its request.
     async fn tell(&mut self, outcome: Outcome) -> io::Result<()> {
-        self.work = None;
         let (idle, done) = match outcome {
             Ok(outcome) => outcome,
             Err(error) => {
@@ -197,7 +371,7 @@ impl Talk {
         match done {
             Done::Nothing => self.connection.success(Success::Done),
             Done::LoggedOn(pass) => {
-                self.pass = pass;
+                (self.pass, self.idle) = (pass, None);
                 self.connection.success(Success::Done);
             }
             Done::Route(table) => self.connection.success(Success::Route(&table)),
@@ -211,7 +385,13 @@ impl Talk {
             Done::Committed { bookmark } => {
                 self.connection.success(Success::Committed { bookmark: bookmark.as_deref() });
             }
-            Done::Rows(rows, rest) => {
+            Done::Rows(Batch { mut rows, is_large, memory: _memory }, rest) => {
+                if is_large {
+                    let rows = std::mem::take(&mut rows);
+                    self.offload(move |connection| rows.into_iter().for_each(|row| connection.record(&row)))
+                        .await?;
+                    self.send().await?;
+                }
                 for row in rows {
                     self.connection.record(&row);
                     if self.connection.output_bytes() >= OUTPUT_BYTES {
@@ -242,7 +422,11 @@ impl Talk {
         for part in self.connection.take_output().chunks(2 * OUTPUT_BYTES) {
             let began = Instant::now();
             let writing = async {
-                self.socket.write_all(part).await?;
+                tokio::select! {
+                    biased;
+                    written = self.socket.write_all(part) => written?,
+                    never = watch(&mut self.idle) => match never {},
+                }
                 self.socket.flush().await
             };
             timeout(BOLT_STALL_MAX, writing).await.inspect_err(|_| {
@@ -262,5 +446,13 @@ impl Talk {
             tokio::io::copy(&mut self.socket, &mut tokio::io::sink()).await.map(drop)
         };
         timeout(TICK, closing).await?
+    }
+}
+
+/// Frees an idle transaction as soon as it is aborted.
+async fn watch(idle: &mut Option<Box<Requests>>) -> std::convert::Infallible {
+    match idle {
+        Some(requests) => requests.session.watch().await,
+        None => pending().await,
     }
 }

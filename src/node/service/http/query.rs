@@ -1,5 +1,7 @@
 //! The page's query box: one statement, as a transaction of its own.
 
+use std::{sync::Arc, time::Duration};
+
 use axum::{
     body::{Body, to_bytes},
     http::{StatusCode, request::Parts},
@@ -15,10 +17,11 @@ use super::{
 };
 use crate::{
     limits::{PAGE_STATEMENT_MAX, STATEMENT_BYTES_MAX},
+    net,
     node::{
         handle::calls::{Call, Ending},
-        service::{Serving, fairness::taking_turns, timing::StatementClock, transact, users::nameless},
-        txn::{session::Session, terms::Terms},
+        service::{timing::StatementClock, transact, users::nameless},
+        txn::{activity::Protocol, session::Session, terms::Terms},
     },
     query::{Error, Map},
 };
@@ -48,10 +51,16 @@ impl Http {
         }
         let mut clock = StatementClock::new(serving, Call::PageRun);
         clock.begin(&question.statement);
+        let client = self.services.client(Protocol::Http, pass, net::client_address(&request.extensions));
+        let session = Session::new(Arc::clone(&serving.transactions), client);
+        let limit = serving
+            .transactions
+            .default_timeout()
+            .map_or(PAGE_STATEMENT_MAX, |limit| limit.min(PAGE_STATEMENT_MAX));
         // Where the browser leaves, this is dropped, and the statement ends wherever it is.
-        let result = taking_turns(Box::pin(run(serving, &question))).await;
+        let result = serving.transactions.job(Box::pin(run(session, question, limit))).await?;
         clock.end(Ending::done_if(result.is_ok()));
-        result.map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error)))
+        result.map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, limit)))
     }
 }
 
@@ -67,15 +76,13 @@ async fn read(body: Body) -> Result<Question, Refusal> {
     })
 }
 
-async fn run(serving: &Serving, question: &Question) -> Result<Json, Error> {
-    let (began, mut session, mut sheet) = (Instant::now(), Session::default(), Sheet::default());
-    let terms =
-        Terms { until: Some(began + PAGE_STATEMENT_MAX), only_reads: !question.writes, ..Terms::default() };
-    let columns =
-        session.run_alone(&serving.transactions, terms, RESULT, &question.statement, Map::new()).await?;
+async fn run(mut session: Session, question: Question, limit: Duration) -> Result<Json, Error> {
+    let (began, mut sheet) = (Instant::now(), Sheet::default());
+    let terms = Terms { timeout: Some(limit), only_reads: !question.writes, ..Terms::default() };
+    let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, Map::new()).await?;
     let (summary, is_cut) = loop {
-        let (rows, end) = session.next(RESULT, ROWS).await?;
-        let is_cut = rows.iter().any(|row| sheet.add(row).is_err());
+        let (batch, end) = session.next(RESULT, ROWS).await?;
+        let is_cut = batch.rows.iter().any(|row| sheet.add(row).is_err());
         match end {
             Some(summary) => break (summary, is_cut),
             None if is_cut => break (session.close(RESULT).await?, is_cut),
@@ -95,14 +102,14 @@ async fn run(serving: &Serving, question: &Question) -> Result<Json, Error> {
 }
 
 /// Where the page has set the terms, the advice for drivers does not help.
-fn explain(error: &Error) -> String {
+fn explain(error: &Error, limit: Duration) -> String {
     match error.code {
         "Neo.ClientError.Statement.AccessMode" => {
             "The statement writes: tick \"Allow writes\" to run it.".to_owned()
         }
         "Neo.ClientError.Transaction.TransactionTimedOut" => format!(
             "The statement was stopped after {} s; what IN TRANSACTIONS has committed stays. Run the rest with `kotoba-cluster query`.",
-            PAGE_STATEMENT_MAX.as_secs()
+            limit.as_secs_f64()
         ),
         code => format!("{}\n{code}", error.message),
     }

@@ -3,7 +3,10 @@
 //! Nodes have no passwords: they name their data directories, as on their streams. That keeps clients out, and not somebody
 //! who poses as a node, which only mutual TLS does. `docs/security.md` says so to operators.
 
-use std::task::{Context, Poll};
+use std::{
+    net::SocketAddr,
+    task::{Context, Poll},
+};
 
 use futures_util::{
     StreamExt as _,
@@ -21,7 +24,10 @@ use crate::{
         credentials::{AUTHORIZATION, Caller},
         is_certified_client,
     },
-    node::service::{Answers, Services},
+    node::{
+        service::{Answers, Services},
+        txn::activity::{Client, Protocol},
+    },
     placement::Incarnation,
     wire::errors,
 };
@@ -48,6 +54,25 @@ impl Services {
             .into_axum_router()
             .layer(layer_fn(move |inner| Gate { services: services.clone(), inner }))
             .into()
+    }
+
+    /// A client whose transactions are aborted when its pass expires.
+    pub(in crate::node::service) fn client(
+        &self,
+        protocol: Protocol,
+        pass: Pass,
+        address: Option<SocketAddr>,
+    ) -> Client {
+        let username = if let Pass::User(user) = &pass { user.0.clone() } else { String::new() };
+        let services = self.clone();
+        let is_authorized = move || services.serving().is_ok_and(|serving| serving.users.still_admit(&pass));
+        Client {
+            protocol,
+            username,
+            connection_id: String::new(),
+            address,
+            is_authorized: Some(Box::new(is_authorized)),
+        }
     }
 
     /// Ends a stream when its pass expires.

@@ -1,0 +1,93 @@
+//! CPU slots: bound how many long computations run at once.
+//!
+//! Waiters are served by virtual deadline: arrival time plus the CPU time already used. A statement of 20 ms overtakes endless
+//! ones, which take turns among themselves and never starve.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+    thread::{self, Thread},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+/// How far CPU time already used can move a waiter back.
+const PENALTY_MAX: Duration = Duration::from_millis(500);
+/// A holder that reaches no checkpoint for this long loses its slot, so that it cannot block all others.
+const LEASE: Duration = Duration::from_millis(250);
+/// How often a waiter checks for cancellation and expired leases.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+#[derive(Debug)]
+pub(super) struct Slots {
+    count: usize,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    next_ticket: u64,
+    /// When each holder got its slot, by ticket.
+    holders: BTreeMap<u64, Instant>,
+    waiters: BTreeMap<(Instant, u64), Thread>,
+}
+
+/// The right to compute, until dropped.
+#[derive(Debug)]
+pub(super) struct Slot {
+    slots: Arc<Slots>,
+    ticket: u64,
+    pub(super) since: Instant,
+}
+
+impl Slots {
+    pub(super) fn new(count: usize) -> Arc<Self> {
+        Arc::new(Self { count, queue: Mutex::default() })
+    }
+
+    /// Blocks until it is the caller's turn. `None`: `gives_up` said so first.
+    pub(super) fn acquire(self: &Arc<Self>, used: Duration, gives_up: &dyn Fn() -> bool) -> Option<Slot> {
+        let mut queue = self.lock();
+        let ticket = queue.next_ticket;
+        queue.next_ticket += 1;
+        let key = (Instant::now() + used.min(PENALTY_MAX), ticket);
+        queue.waiters.insert(key, thread::current());
+        let slot = loop {
+            let now = Instant::now();
+            queue.holders.retain(|_, since| now - *since < LEASE);
+            if queue.holders.len() < self.count && queue.waiters.keys().next() == Some(&key) {
+                queue.holders.insert(ticket, now);
+                break Some(Slot { slots: Arc::clone(self), ticket, since: now });
+            }
+            drop(queue);
+            thread::park_timeout(POLL_INTERVAL);
+            let is_over = gives_up();
+            queue = self.lock();
+            if is_over {
+                break None;
+            }
+        };
+        queue.waiters.remove(&key);
+        self.wake_next(&queue);
+        slot
+    }
+
+    fn wake_next(&self, queue: &Queue) {
+        if let Some(next) = queue.waiters.values().next().filter(|_| queue.holders.len() < self.count) {
+            next.unpark();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut queue = self.slots.lock();
+        queue.holders.remove(&self.ticket);
+        self.slots.wake_next(&queue);
+    }
+}

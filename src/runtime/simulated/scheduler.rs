@@ -1,0 +1,72 @@
+//! Jobs run inline: simulated computations take no time.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use tokio::task::JoinHandle;
+
+use super::tasks;
+use crate::runtime::{Interrupt, Step};
+
+pub(crate) const INLINE_MAX: Duration = Duration::MAX;
+
+#[derive(Debug)]
+pub(crate) struct Scheduler;
+
+#[derive(Clone)]
+pub(crate) struct RunnerHandle;
+
+/// A spawned job, cancelled when dropped.
+pub(crate) struct JobGuard(JoinHandle<()>);
+
+pub(crate) fn checkpoint(_step: Step, _gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
+    Ok(())
+}
+
+pub(crate) async fn attempt<T, E>(
+    work: Pin<&mut impl Future<Output = Result<T, E>>>,
+) -> Option<Result<T, E>> {
+    Some(work.await)
+}
+
+impl Scheduler {
+    pub(crate) fn new(_threads_max: usize, _spare_cpus: usize) -> Arc<Self> {
+        Arc::new(Self)
+    }
+
+    pub(crate) fn close(&self) {}
+
+    pub(crate) async fn spawn<T>(&self, work: BoxFuture<'static, T>) -> Option<T> {
+        Some(work.await)
+    }
+
+    pub(crate) fn spawn_client<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        body: impl FnOnce(RunnerHandle) -> F,
+    ) -> JobGuard {
+        JobGuard(tokio::spawn(body(RunnerHandle)))
+    }
+
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, String> {
+        tasks::blocking(step).await.map_err(|never| match never {})
+    }
+
+    pub(crate) fn discard(&self, value: impl Send + 'static) {
+        drop(value);
+    }
+}
+
+impl RunnerHandle {
+    pub(crate) async fn run<T>(self, future: BoxFuture<'static, T>) -> T {
+        future.await
+    }
+}
+
+impl Drop for JobGuard {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

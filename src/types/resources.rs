@@ -1,0 +1,49 @@
+//! Limits on the memory and time of statements.
+
+use std::time::Duration;
+
+use super::config::{ConfigError, in_bytes};
+
+/// What statements may use on one node. Sizes left at `None` follow `memory_bytes`; `docs/limits.md` has the formulas.
+///
+/// ```
+/// let mut limits = kotoba_db_cluster::ResourceLimits::default();
+/// limits.memory_bytes = Some(2 << 30);
+/// limits.transaction_timeout = Some(std::time::Duration::from_secs(60));
+/// assert!(limits.check().is_ok());
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ResourceLimits {
+    /// The memory that the node sizes itself for. `None`: the least of the machine's, the cgroup's and the process's limits.
+    pub memory_bytes: Option<u64>,
+    /// Memory of all statements and transactions together.
+    pub query_memory_bytes: Option<u64>,
+    /// Memory of one statement's values and rows.
+    pub statement_memory_bytes: Option<u64>,
+    /// Memory of one transaction's write set, and as much for its read set.
+    pub transaction_memory_bytes: Option<u64>,
+    /// Memory of the cache of decoded nodes and relationships.
+    pub read_cache_bytes: Option<u64>,
+    /// The timeout of transactions whose clients set none. `None` or zero: no timeout.
+    pub transaction_timeout: Option<Duration>,
+}
+
+impl ResourceLimits {
+    /// Whether these figures can work.
+    ///
+    /// # Errors
+    /// The first setting that cannot work.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        let sizes = [
+            ("memory", self.memory_bytes, 64 << 20),
+            ("query_memory", self.query_memory_bytes, 1 << 20),
+            ("statement_memory", self.statement_memory_bytes, 1 << 20),
+            ("transaction_memory", self.transaction_memory_bytes, 1 << 20),
+            ("read_cache", self.read_cache_bytes, 0),
+        ];
+        sizes
+            .into_iter()
+            .try_for_each(|(name, bytes, min)| in_bytes(name, bytes.unwrap_or(min), min, 1 << 50))
+    }
+}
