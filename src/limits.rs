@@ -41,7 +41,7 @@ pub const GROUPS_PER_NODE_MAX: usize = 65_536;
 pub const OPERATION_BYTES_MAX: usize = 1 << 20;
 /// Bytes that one transaction writes in one partition.
 pub const TRANSACTION_BYTES_MAX: usize = 8 << 20;
-/// Bytes of the rows that one statement holds.
+/// Unused: nodes go by `ResourceLimits::statement_memory_bytes`.
 pub const STATEMENT_MEMORY_BYTES_MAX: usize = 64 << 20;
 /// Unused: nodes go by `ResourceLimits::transaction_memory_bytes`.
 pub const TRANSACTION_MEMORY_BYTES_MAX: usize = 256 << 20;

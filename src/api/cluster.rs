@@ -518,7 +518,7 @@ impl KotobaCluster {
         ReplicationManager::new(Arc::clone(&self.shared))
     }
 
-    /// The specification's calls to other nodes.
+    /// The unary consensus RPCs to other nodes.
     #[must_use]
     pub fn network(&self) -> ClusterNetwork {
         self.network.clone()

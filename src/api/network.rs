@@ -1,7 +1,7 @@
-//! [`ClusterNetwork`]: talking to other nodes by hand, with the calls of the specification.
+//! [`ClusterNetwork`]: talking to other nodes by hand, with the unary consensus RPCs.
 //!
 //! The node's own traffic does not go through here: it has one stream to each peer. This is for
-//! tools that speak the specification's protocol themselves.
+//! tools that speak those RPCs themselves.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use crate::{
 
 pub use kotoba_db_cluster_proto::v1 as wire;
 
-/// A message of the specification's consensus calls.
+/// A message of the unary consensus RPCs.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum RaftMessage {

@@ -110,3 +110,12 @@ Feature: Regular expressions follow Java's String.matches
       | 'a' =~ 'a)(b'   | unmatched ) (at character 2) |
       | 'a' =~ '[a'     | missing ]                    |
       | 'a' =~ 'a{2,1}' | invalid repetition           |
+
+  Scenario: A named group may be written as release 0.2 took it
+    When executing query:
+      """
+      RETURN 'aa' =~ '(?P<n>a)\\k<n>' AS x
+      """
+    Then the result should be, in any order:
+      | x    |
+      | true |

@@ -21,7 +21,7 @@ use std::{
 
 use self::ledger::Ledger;
 #[cfg(feature = "node")]
-pub(crate) use self::size::{map_bytes, weight};
+pub(crate) use self::size::map_bytes;
 pub(crate) use self::{
     holding::{Holding, Reservation},
     size::{Size, VALUE_BYTES, container_address, node_bytes, relationship_bytes, shallow_bytes},

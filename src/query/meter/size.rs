@@ -351,27 +351,3 @@ pub(crate) fn map_bytes(map: &Map) -> usize {
     let entries = map.iter().map(|(name, value)| HEADER_BYTES + name.len() + bytes(value));
     tree_bytes::<(Arc<str>, Value)>(map.len()) + entries.sum::<usize>()
 }
-
-/// Bytes of a value outside a statement. A shared part is divided among its references.
-#[cfg(feature = "node")]
-pub(crate) fn weight(value: &Value) -> usize {
-    let node = |node: &Arc<Node>| Sharing::Divided.charge(node, || node_bytes(node));
-    let step = |step: &Arc<Relationship>| Sharing::Divided.charge(step, || relationship_bytes(step));
-    let own = HEADER_BYTES + shallow_bytes(value);
-    let part = |value: &Value| weight(value) - VALUE_BYTES;
-    VALUE_BYTES
-        + match value {
-            Value::String(text) => Sharing::Divided.charge(text, || own),
-            Value::Bytes(bytes) => Sharing::Divided.charge(bytes, || own),
-            Value::List(items) => {
-                Sharing::Divided.charge(items, || own + items.iter().map(part).sum::<usize>())
-            }
-            Value::Map(map) => Sharing::Divided.charge(map, || own + map.values().map(part).sum::<usize>()),
-            Value::Node(found) => node(found),
-            Value::Relationship(found) => step(found),
-            Value::Path(path) => {
-                own + path.nodes.iter().map(node).chain(path.relationships.iter().map(step)).sum::<usize>()
-            }
-            _ => 0,
-        }
-}

@@ -186,6 +186,14 @@ impl Parser {
         (self.eat('}') && max.is_none_or(|max| min <= max)).then_some((min, max))
     }
 
+    fn named_capture(&mut self) -> Result<Node, String> {
+        let name = self.group_name()?;
+        if self.names.insert(name, self.groups).is_some() {
+            return Err("two groups have this name".into());
+        }
+        self.capture()
+    }
+
     /// What follows `(`. None if it only sets flags, which then hold to the end of the enclosing group.
     fn group(&mut self) -> Result<Option<Node>, String> {
         let outer_flags = self.flags;
@@ -195,6 +203,10 @@ impl Parser {
             Node::Atomic(Atomic::Group, Box::new(self.alternation()?))
         } else if let Some(kind) = self.lookaround() {
             Node::Atomic(kind, Box::new(self.alternation()?))
+        } else if self.eat('P') {
+            // Java refuses this spelling, but release 0.2 took it.
+            self.expect('<')?;
+            self.named_capture()?
         } else if !self.eat('<') {
             self.set_flags();
             match self.next() {
@@ -205,11 +217,7 @@ impl Parser {
         } else if let Some(kind) = self.lookaround() {
             Node::Atomic(kind, Box::new(Node::Behind(Box::new(self.alternation()?))))
         } else {
-            let name = self.group_name()?;
-            if self.names.insert(name, self.groups).is_some() {
-                return Err("two groups have this name".into());
-            }
-            self.capture()?
+            self.named_capture()?
         };
         self.expect(')')?;
         self.flags = outer_flags;
