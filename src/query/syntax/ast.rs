@@ -374,7 +374,7 @@ macro_rules! equal_by {
     ($type:ty: $($field:ident),+) => {
         impl PartialEq for $type {
             fn eq(&self, other: &Self) -> bool {
-                $(self.$field == other.$field)&&+
+                ($(&self.$field,)+) == ($(&other.$field,)+)
             }
         }
     };
