@@ -190,7 +190,10 @@ pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request<'
         | Entry::Finish { .. }
         | Entry::Forget(_) => (&[], &[]),
     };
-    let is_sound = reads.iter().all(|read| read.place.is_sound(group))
+    // All writes are validated against the state before the entry, so a second write of one entity would corrupt its history.
+    let mut written = BTreeSet::new();
+    let is_sound = (writes.len() < 2 || writes.iter().all(|write| written.insert(&write.place)))
+        && reads.iter().all(|read| read.place.is_sound(group))
         && writes.iter().all(|write| write.place.is_sound(group) && is_of(write));
     let mut print = Fingerprint::default();
     print.copy_from_slice(&blake3::hash(body).as_bytes()[..16]);
