@@ -52,23 +52,25 @@ impl Text {
         let named = encoding
             .map(|name| Encoding::for_label(name.as_bytes()).ok_or_else(|| unknown(name)))
             .transpose()?;
-        let only_returns = head.contains(&b'\r') && !head.contains(&b'\n');
-        let encoding =
-            match Encoding::for_bom(&head).map(|(marked, _)| marked).or(named).or_else(|| told_by(&head)) {
-                Some(encoding) => encoding,
-                None => match saved.decode(UTF_8, false, &mut io::sink()) {
-                    Ok(()) if only_returns => UTF_8,
-                    Ok(()) => return Ok(saved),
-                    Err(error) if !saved.is_western()? => return Err(error),
-                    Err(_) => {
-                        output::message(&format!(
-                            "{} is read as windows-1252; --encoding names another one",
-                            path.display()
-                        ));
-                        WINDOWS_1252
-                    }
-                },
-            };
+        let known = Encoding::for_bom(&head).map(|(marked, _)| marked).or(named).or_else(|| told_by(&head));
+        // In UTF-16 the bytes of line ends also occur in other characters.
+        let (start, _) = known.unwrap_or(UTF_8).decode_without_bom_handling(&head);
+        let only_returns = start.contains('\r') && !start.contains('\n');
+        let encoding = match known {
+            Some(encoding) => encoding,
+            None => match saved.decode(UTF_8, false, &mut io::sink()) {
+                Ok(()) if only_returns => UTF_8,
+                Ok(()) => return Ok(saved),
+                Err(error) if !saved.is_western()? => return Err(error),
+                Err(_) => {
+                    output::message(&format!(
+                        "{} is read as windows-1252; --encoding names another one",
+                        path.display()
+                    ));
+                    WINDOWS_1252
+                }
+            },
+        };
         let mut file = tempfile::tempfile().map_err(no_room)?;
         saved.decode(encoding, only_returns, &mut file)?;
         Ok(Self(file))

@@ -189,11 +189,16 @@ impl Load {
         self.mention(place, &ends.from)?;
         self.mention(place, &ends.to)?;
         // Equal edges are told apart by their count, which is the same when the files come again.
-        let edge =
-            subject(&postcard::to_allocvec(&(&ends, &marks, &bytes[..])).expect("plain data always encodes"));
-        let count = self.equal.get(edge)?.unwrap_or(0) + 1;
-        self.equal.set(edge, count)?;
-        if count > 1 {
+        // A key made here is counted too, since an exported edge in the same files may have it.
+        loop {
+            let edge = subject(
+                &postcard::to_allocvec(&(&ends, &marks, &bytes[..])).expect("plain data always encodes"),
+            );
+            let count = self.equal.get(edge)?.unwrap_or(0) + 1;
+            self.equal.set(edge, count)?;
+            if count == 1 {
+                break;
+            }
             marks.edge_key = Some(format!("{}#{count}", marks.edge_key.unwrap_or_default()));
         }
         self.edges.push(&Record { place, name: ends, block: bytes.into(), marks })

@@ -158,6 +158,27 @@ fn edge_lists_bring_their_nodes_and_graphml_its_defaults() {
 }
 
 #[test]
+fn graphml_keeps_blank_strings() {
+    let keys = r#"<key id="s" attr.name="s" attr.type="string"/><key id="u" attr.name="u"/><key id="y"/>
+        <key id="n" attr.name="s" attr.type="int"/><key id="label" attr.type="string"/>
+        <key id="d" for="edge" attr.name="d"><default/></key>"#;
+    for (data, properties) in [
+        ("", ""),
+        (r#"<data key="s"/><data key="u"> </data>"#, r#","s":"","u":" ""#),
+        (r#"<data key="n"> </data><data key="y"/><data key="u"> <shape/> </data>"#, ""),
+        (r#"<data key="s"/><data key="n">1</data>"#, r#","s":1"#),
+    ] {
+        let edge = r#"<edge source="a" target="a"><data key="label"/></edge>"#;
+        let file = format!(r#"<graphml>{keys}<graph><node id="a">{data}</node>{edge}</graph></graphml>"#);
+        assert_eq!(
+            read("g", file),
+            format!(r#"a {{"id":"a"{properties}}} | a-RELATED_TO->a {{"d":""}}"#),
+            "{data}"
+        );
+    }
+}
+
+#[test]
 fn what_was_noted_long_ago_still_counts() {
     let lines: Vec<_> = (0..200).map(|line| format!("{} 0", line % 100)).collect();
     let graph = read("e.txt", lines.join("\n"));

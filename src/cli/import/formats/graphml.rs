@@ -1,6 +1,9 @@
 //! GraphML, one element at a time. Nested graphs become one, and what only says how it is drawn is left out.
 
-use std::{collections::BTreeMap, io::Read as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read as _,
+};
 
 use quick_xml::{
     Reader,
@@ -23,14 +26,21 @@ struct Element {
     name: String,
     attributes: BTreeMap<String, String>,
     text: String,
-    /// Its data by key.
-    data: BTreeMap<String, String>,
+    /// Its data by key, as [`Element::into_value`] returns it.
+    data: BTreeMap<String, Option<String>>,
+    has_children: bool,
+    /// The depth of the nearest node, edge, key or graph around it.
+    owner: Option<usize>,
+    /// A key's default value.
+    default: Option<String>,
 }
 
 struct Graph<'g> {
     options: &'g Options,
     load: &'g mut Load,
     keys: BTreeMap<String, Element>,
+    /// The keys that have a default value.
+    defaults: BTreeSet<String>,
     open: Vec<Element>,
     number: u64,
 }
@@ -41,7 +51,14 @@ fn no_xml(error: impl std::fmt::Display) -> ClusterError {
 
 pub(super) fn read(text: &Text, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
     load.counts("element");
-    let mut graph = Graph { options, load, keys: BTreeMap::new(), open: Vec::new(), number: 0 };
+    let mut graph = Graph {
+        options,
+        load,
+        keys: BTreeMap::new(),
+        defaults: BTreeSet::new(),
+        open: Vec::new(),
+        number: 0,
+    };
     let (mut reader, mut room) = (Reader::from_reader(text.reader()?), Vec::new());
     reader.config_mut().expand_empty_elements = true;
     let error = loop {
@@ -97,21 +114,32 @@ impl Graph<'_> {
             let value = unescape(&text_of(&*attribute.value)).map_err(no_xml)?.into_owned();
             element.attributes.insert(text_of(attribute.key.into_inner()), value);
         }
+        if let Some((depth, parent)) = self.open.iter_mut().enumerate().next_back() {
+            parent.has_children = true;
+            let is_owner = matches!(parent.name.as_str(), "node" | "edge" | "key" | "graph");
+            element.owner = if is_owner { Some(depth) } else { parent.owner };
+        }
         self.open.push(element);
         Ok(())
     }
 
     fn end(&mut self) -> Result<(), ClusterError> {
         let Some(element) = self.open.pop() else { return Ok(()) };
-        let owner =
-            self.open.iter_mut().rfind(|it| matches!(it.name.as_str(), "node" | "edge" | "key" | "graph"));
+        let owner = element.owner.map(|depth| &mut self.open[depth]);
         match (element.name.as_str(), owner) {
-            ("key", _) => _ = self.keys.insert(element.required("id")?.to_owned(), element),
-            ("default", Some(key)) => key.text = element.text,
-            ("data", Some(owner)) => _ = owner.data.insert(element.required("key")?.to_owned(), element.text),
+            ("key", _) => {
+                let id = element.required("id")?.to_owned();
+                self.defaults.extend(element.default.is_some().then(|| id.clone()));
+                self.keys.insert(id, element);
+            }
+            ("default", Some(key)) => key.default = element.into_value(),
+            ("data", Some(owner)) => {
+                _ = owner.data.insert(element.required("key")?.to_owned(), element.into_value())
+            }
             // What yEd shows is all that its nodes are called.
             ("NodeLabel" | "EdgeLabel", Some(owner)) => {
-                _ = owner.data.entry("label".to_owned()).or_insert(element.text.trim().to_owned());
+                let label = Some(element.text.trim().to_owned()).filter(|label| !label.is_empty());
+                owner.data.entry("label".to_owned()).or_insert(label);
             }
             ("node" | "edge", _) => self.entity(&element)?,
             ("hyperedge", _) => self.load.skip(self.number + 1, "an edge between more than two nodes"),
@@ -129,8 +157,11 @@ impl Graph<'_> {
             !element.data.contains_key(*id)
                 && key.attribute("for").is_none_or(|it| it == "all" || it == element.name)
         };
-        let defaults = self.keys.iter().filter(is_default).map(|(id, key)| (id, &key.text));
-        for (id, text) in element.data.iter().chain(defaults).filter(|(_, text)| !text.trim().is_empty()) {
+        let defaults = self.defaults.iter().map(|id| (id, &self.keys[id])).filter(is_default);
+        let mut blanks = Vec::new();
+        for (id, text) in element.data.iter().chain(defaults.map(|(id, key)| (id, &key.default))) {
+            let Some(text) = text else { continue };
+            let is_blank = text.trim().is_empty();
             let told = |name| self.keys.get(id).and_then(|key| key.attribute(name));
             let holds =
                 told("attr.list").map(|_| Type::Json(None)).or_else(|| Type::named(told("attr.type")?));
@@ -143,9 +174,20 @@ impl Graph<'_> {
                         .as_deref()
                         .map_or(matches!(name, "label" | "labelE"), |it| it == name) =>
                 {
-                    kind = Some(text);
+                    kind = if is_blank { kind } else { Some(text) };
+                }
+                (name, _) if is_blank => {
+                    // A named key without a type holds strings. For other types a blank means no value.
+                    let is_string = holds.map_or(told("attr.name").is_some(), |holds| holds == Type::Text);
+                    blanks.extend(is_string.then_some((name, text)));
                 }
                 (name, _) => holds.unwrap_or(Type::Text).put(name, text, Decimal::Point, &mut content)?,
+            }
+        }
+        // Several keys may have one name, and then a value wins over a blank.
+        for (name, text) in blanks {
+            if !content.properties.contains_key(name) {
+                Type::Text.put(name, text, Decimal::Point, &mut content)?;
             }
         }
         if is_node {
@@ -159,6 +201,11 @@ impl Graph<'_> {
 }
 
 impl Element {
+    /// The text, unless it is only the indentation of child elements.
+    fn into_value(self) -> Option<String> {
+        (!self.has_children || !self.text.trim().is_empty()).then_some(self.text)
+    }
+
     fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
