@@ -1,10 +1,13 @@
 //! Writes the checked-in seeds: `cargo run --example seeds [TARGET…]`. Inputs in `corpus/`, where a fuzzer left some,
-//! are candidates too, and so are the seeds that are there. Those with a name, not a number, failed once
-//! and are kept as they are.
+//! are candidates too, and so are the seeds that are there. Those with a name, not a number, are
+//! examples or regression cases, and are kept as they are.
 
 use std::{env, error::Error, fs, path::Path};
 
-use kotoba_fuzz::{TARGETS, seeds::choose};
+use kotoba_fuzz::{
+    TARGETS,
+    seeds::{choose, read},
+};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -24,7 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 fs::remove_file(file.path())?;
             }
         }
-        let seeds = choose(target, found);
+        let seeds = choose(target, &read(target)?, found);
         for (number, seed) in seeds.iter().enumerate() {
             fs::write(folder.join(format!("{number:02}")), seed)?;
         }

@@ -14,13 +14,26 @@
 //! | [`graph_ops`] | the graph's state machine, sessions, snapshots | a naive twin |
 //! | [`world`] | a cluster in the simulator's world | all of the simulator's checks |
 //! | [`bolt_talk`] | one `bolt::Connection` | one answer to each message; values come back as they were sent |
+//! | [`cypher_run`] | the parser, planner and executor | resource limits, counters, a second plan |
+//! | [`temporal_text`] | temporal parsers and arithmetic | round trips and algebraic laws |
+//! | [`import_read`] | the readers of `import` | `export`, other encodings, graphs with known contents |
+//! | [`txn_decode`] | transaction messages between nodes | encoding again, other page sizes, other replicas |
 
 #[cfg(feature = "bolt_talk")]
 pub mod bolt_talk;
+#[cfg(any(feature = "cypher_run", feature = "txn_decode"))]
+#[cfg_attr(not(feature = "cypher_run"), allow(dead_code, reason = "fragments need only the monitor"))]
+mod budget;
 #[cfg_attr(not(feature = "default"), allow(dead_code, reason = "each target uses only some methods"))]
 mod choices;
+#[cfg(feature = "cypher_run")]
+pub mod cypher_run;
 #[cfg(feature = "graph_ops")]
 pub mod graph_ops;
+#[cfg(any(feature = "cypher_run", feature = "import_read", feature = "txn_decode"))]
+mod heap;
+#[cfg(feature = "import_read")]
+pub mod import_read;
 #[cfg(test)]
 mod mutation;
 #[cfg(feature = "raft_step")]
@@ -28,6 +41,10 @@ pub mod raft_step;
 mod rng;
 pub mod seeds;
 mod situations;
+#[cfg(feature = "temporal_text")]
+pub mod temporal_text;
+#[cfg(feature = "txn_decode")]
+pub mod txn_decode;
 #[cfg(feature = "wal_recover")]
 pub mod wal_recover;
 #[cfg(feature = "wire_decode")]
@@ -90,6 +107,24 @@ pub const TARGETS: &[Target] = &[
     Target { name: "world", run: world::run, situations: world::SITUATIONS, bytes_max: 4096 },
     #[cfg(feature = "bolt_talk")]
     Target { name: "bolt_talk", run: bolt_talk::run, situations: bolt_talk::SITUATIONS, bytes_max: 4096 },
+    #[cfg(feature = "cypher_run")]
+    Target { name: "cypher_run", run: cypher_run::run, situations: cypher_run::SITUATIONS, bytes_max: 4096 },
+    #[cfg(feature = "temporal_text")]
+    Target {
+        name: "temporal_text",
+        run: temporal_text::run,
+        situations: temporal_text::SITUATIONS,
+        bytes_max: 4096,
+    },
+    #[cfg(feature = "import_read")]
+    Target {
+        name: "import_read",
+        run: import_read::run,
+        situations: import_read::SITUATIONS,
+        bytes_max: 4096,
+    },
+    #[cfg(feature = "txn_decode")]
+    Target { name: "txn_decode", run: txn_decode::run, situations: txn_decode::SITUATIONS, bytes_max: 4096 },
 ];
 
 #[cfg(test)]
@@ -121,9 +156,10 @@ mod tests {
         }
     }
 
-    /// `wire_decode` needs the generated protobuf code, whose crate also holds the gRPC services.
+    /// `wire_decode` needs the generated protobuf code, whose crate also holds the gRPC services. The other two fuzz
+    /// private parts of the node.
     #[test]
-    fn only_wire_decode_depends_on_tonic() {
+    fn only_targets_that_need_it_depend_on_tonic() {
         for target in TARGETS {
             let tree = Command::new(env!("CARGO"))
                 .args(["tree", "--frozen", "--edges=no-dev", "--prefix=none", "--no-default-features"])
@@ -133,7 +169,8 @@ mod tests {
             assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
             let crates = String::from_utf8_lossy(&tree.stdout);
             let has_tonic = crates.lines().any(|line| line.starts_with("tonic "));
-            assert_eq!(has_tonic, target.name == "wire_decode", "{} depends on:\n{crates}", target.name);
+            let needs_tonic = matches!(target.name, "wire_decode" | "import_read" | "txn_decode");
+            assert_eq!(has_tonic, needs_tonic, "{} depends on:\n{crates}", target.name);
         }
     }
 

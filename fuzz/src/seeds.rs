@@ -2,7 +2,7 @@
 //!
 //! Candidates are valid encodings, whatever a fuzzer has found, the shortest first, and pseudo-random bytes; of these
 //! those are kept that reach something no earlier one does. `cargo run --example seeds` writes them, and
-//! keeps those with a name: they failed once.
+//! keeps those with a name: examples and regression cases.
 
 use std::{fs, io, path::Path};
 
@@ -22,17 +22,19 @@ pub fn read(target: &Target) -> io::Result<Vec<Vec<u8>>> {
     paths.iter().map(fs::read).collect()
 }
 
-/// The seeds of a target, out of `found` and what can be made here.
+/// The seeds of a target, out of `found` and what can be made here, in addition to the `kept` ones.
 #[must_use]
-pub fn choose(target: &Target, found: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+pub fn choose(target: &Target, kept: &[Vec<u8>], found: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let made = match target.name {
         #[cfg(feature = "wire_decode")]
         "wire_decode" => crate::wire_decode::samples::encodings(),
+        #[cfg(feature = "txn_decode")]
+        "txn_decode" => crate::txn_decode::samples::encodings(),
         _ => Vec::<Vec<u8>>::new(),
     };
     // Every valid encoding is a seed; of the others, those that reach more.
     let mut reached = Situations::default();
-    made.iter().for_each(|input| reached.merge(&(target.run)(input)));
+    made.iter().chain(kept).for_each(|input| reached.merge(&(target.run)(input)));
     // What a fuzzer found reaches more than chance does, and is tried before it.
     let mut seeds = made;
     for input in shortest_first(found).into_iter().chain((0..RANDOM_INPUTS).map(random)) {
