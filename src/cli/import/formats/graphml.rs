@@ -134,7 +134,7 @@ impl Graph<'_> {
             }
             ("default", Some(key)) => key.default = element.into_value(),
             ("data", Some(owner)) => {
-                _ = owner.data.insert(element.required("key")?.to_owned(), element.into_value())
+                _ = owner.data.insert(element.required("key")?.to_owned(), element.into_value());
             }
             // What yEd shows is all that its nodes are called.
             ("NodeLabel" | "EdgeLabel", Some(owner)) => {
