@@ -44,6 +44,8 @@ impl Writer {
             Expr::Slot(slot) => self.slots.get(slot)?.clone(),
             Expr::Constant(_) | Expr::Parameter(_) => self.parameter(expr),
             Expr::Temporal(..) | Expr::Case { .. } if expr.slots().is_empty() => self.parameter(expr),
+            // The statement's context decides the format, and other nodes do not have it.
+            Expr::Call(function, _) if function.name == "elementId" => return None,
             Expr::Call(_, arguments) if arguments.is_empty() => self.parameter(expr),
             Expr::Call(function, arguments) => {
                 format!("{}({})", function.name, self.all(arguments)?.join(", "))
