@@ -182,7 +182,7 @@ def outcome(drivers, seed, kind=None):
     return name, problem and f"seed {seed}: {text[:200]}\n  {name}: {problem[:300]}"
 
 
-def value(driver, text, **parameters):
+def value(driver, text, /, **parameters):
     with driver.session(disable_auto_commit_retries=True) as session:
         return session.run(text, parameters).value()
 
