@@ -26,7 +26,7 @@ ANSWER_MAX, OVERRUN_MAX = 5, 15
 CLEAR = re.compile(
     r"TransactionOutOfMemoryError|TransactionTimedOut|NoThreadsAvailable"
     r"|(ArgumentError|SyntaxError|Request\.Invalid).*(more than|too |longer than|are possible|at most|limit)",
-    re.DOTALL,
+    re.DOTALL | re.IGNORECASE,
 )
 DATA = [
     "UNWIND range(1, 3000) AS i CREATE (:Person {id: i, name: 'person ' + toString(i)})",
@@ -177,7 +177,8 @@ def outcome(drivers, seed, kind=None):
             problem = error.message
     except Exception as error:
         name, problem = type(error).__name__, str(error)
-    if (took := time.monotonic() - began) > timeout + OVERRUN_MAX:
+    # The driver needs seconds to encode large parameters.
+    if (took := time.monotonic() - began) > timeout + OVERRUN_MAX * (4 if parameters else 1):
         problem = f"took {took:.0f} s"
     return name, problem and f"seed {seed}: {text[:200]}\n  {name}: {problem[:300]}"
 

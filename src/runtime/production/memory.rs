@@ -13,7 +13,8 @@ pub(crate) fn memory_limit() -> Option<(u64, &'static str)> {
     let limits = [
         (physical(&read), "machine"),
         (cgroup(&read), "cgroup"),
-        (getrlimit(Resource::Data).current, "RLIMIT_DATA"),
+        // This counts whole stacks and the free parts of the heap too.
+        (getrlimit(Resource::Data).current.map(|bytes| bytes / 4 * 3), "RLIMIT_DATA"),
         (getrlimit(Resource::As).current.map(|bytes| bytes / ADDRESS_SPACE_PER_BYTE), "RLIMIT_AS"),
     ];
     limits.into_iter().filter_map(|(bytes, source)| Some((bytes?, source))).min()
