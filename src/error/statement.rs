@@ -5,9 +5,9 @@ use super::{ClusterError, ErrorCode, Retry};
 /// Another transaction was in the way: drivers run theirs again.
 pub(crate) const CONFLICT: &str = "Neo.TransientError.Transaction.Outdated";
 /// Nobody knows whether a transaction has committed: drivers do not repeat it.
-const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.TransactionCommitFailed";
+pub(crate) const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.TransactionCommitFailed";
 /// Nothing has changed, and it may work soon: drivers try again.
-const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
+pub(crate) const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
 const CONSTRAINT: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
 
 /// What a driver is told of an error.

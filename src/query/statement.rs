@@ -15,6 +15,7 @@ use super::{
     stack,
     summary::{Kind, Summary},
     syntax::{self, ast::Mode},
+    transactions::TERMINATE,
     value::{Map, Value},
 };
 use crate::limits::STATEMENT_BYTES_MAX;
@@ -146,10 +147,27 @@ impl Statement {
         })
     }
 
+    /// Whether it has `TERMINATE TRANSACTIONS`, which leaves the graph as it is and yet is no read.
+    pub(crate) fn terminates(&self) -> bool {
+        let (mut plan, mut inner) = (&self.lowered.plan, Vec::new());
+        loop {
+            for operator in plan {
+                if matches!(operator, Operator::Procedure { procedure, .. } if *procedure.name == *TERMINATE)
+                {
+                    return true;
+                }
+                inner.extend(operator.plans());
+            }
+            let Some(next) = inner.pop() else { return false };
+            plan = next;
+        }
+    }
+
     /// Under EXPLAIN too it is that of the statement itself: tools tell reads from writes by it.
     fn kind(&self) -> Kind {
         match (&self.lowered.plan[..], !self.lowered.writes, self.lowered.columns.is_empty()) {
             ([Operator::ChangeSchema { .. }], ..) => Kind::Schema,
+            (_, true, _) if self.terminates() => Kind::Schema,
             (_, true, _) => Kind::Read,
             (_, false, true) => Kind::Write,
             (_, false, false) => Kind::ReadWrite,

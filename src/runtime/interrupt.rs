@@ -19,4 +19,6 @@ pub(crate) enum Step {
     Short,
     /// It may take longer.
     Long,
+    /// It is short, but must not be repeated: an [`attempt`](super::scheduler::attempt) ends before it.
+    Irreversible,
 }

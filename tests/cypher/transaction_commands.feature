@@ -28,6 +28,7 @@ Feature: SHOW TRANSACTIONS and TERMINATE TRANSACTIONS
     Then the result should be, in any order:
       | message                  | id  |
       | 'Transaction not found.' | 'b' |
+    And the statement type should be s
 
   Scenario: TERMINATE needs ids
     When executing query:

@@ -101,6 +101,7 @@ async fn transactions_are_ended_from_other_nodes_and_without_a_quorum() {
     };
     idle.ask(BEGIN, &[map(&[("tx_metadata", map(&[("job", text("far"))]))])]).unwrap();
     idle.run("CREATE ()", &[]).unwrap();
+    assert_fails(driver(&bolt[2]).run(&terminate("far"), &[("mode", text("r"))]), "AccessMode");
     assert!(observer.run(&terminate("far"), &[]).unwrap().contains("Transaction terminated."));
     until_listed(&mut observer, "count(*)", 0).await;
     assert_fails(idle.ask(COMMIT, &[]), "Transaction.Terminated");
@@ -192,6 +193,10 @@ async fn what_the_node_allocates_for_a_statement_is_limited_and_scans_adapt() {
     let many = Parameters::from([("p".into(), Value::List(Arc::new(vec![Value::Null; 100_000])))]);
     assert_fails(client.cypher("RETURN 1", &many).await, "The statement with its parameters needs");
     assert_eq!(run("MATCH (n:Lost) RETURN count(n)").await.unwrap(), [[Value::Integer(0)]]);
+
+    run("UNWIND range(1, 90) AS i CREATE (:Route {tenant: 1, path: [i]})").await.unwrap();
+    let sought = run("UNWIND range(1, 90) AS i MATCH (r:Route {tenant: 1, path: [i]}) RETURN count(r)").await;
+    assert_eq!(sought.expect("only matches are charged"), [[Value::Integer(90)]]);
 
     for batch in 0..12 {
         run(&format!("UNWIND range(0, 9) AS i CREATE (:Key {{x: $text + toString({batch} * 10 + i)}})"))

@@ -17,6 +17,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{Transactions, registry::Registration, reservation::fits};
 use crate::{
+    error::{UNAVAILABLE, UNKNOWN_OUTCOME},
     limits::LISTED_BYTES_MAX,
     query::{Error, Failure, Map, Monitor, Pool},
     runtime::{Interrupt, Step, scheduler::checkpoint, sleep_until},
@@ -27,7 +28,6 @@ const TERMINATED: &str = "Neo.ClientError.Transaction.Terminated";
 /// How a client reaches the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
     Bolt,
     Grpc,
     Http,
@@ -78,22 +78,15 @@ impl Abort {
                 "was ended by a change of users",
                 "log on again",
             ),
-            Self::Interrupt(Interrupt::Cancelled) => (
-                "Neo.TransientError.General.DatabaseUnavailable",
-                "was cancelled by its caller or a stop of the node",
-                "run it again",
-            ),
+            Self::Interrupt(Interrupt::Cancelled) => {
+                (UNAVAILABLE, "was cancelled by its caller or a stop of the node", "run it again")
+            }
             Self::Interrupt(Interrupt::NoThread | Interrupt::Overrun) => (
                 "Neo.TransientError.Request.NoThreadsAvailable",
                 "found all threads for long statements taken",
                 "try again later, or end some that SHOW TRANSACTIONS lists",
             ),
         }
-    }
-
-    fn failure(self) -> Failure {
-        let (code, cause, advice) = self.parts();
-        Failure { code, message: format!("The transaction {cause}, and is rolled back: {advice}.") }
     }
 
     /// The failure of a statement that commits in batches. Drivers must not retry it.
@@ -123,6 +116,8 @@ pub(crate) struct Activity {
     aborted: Notify,
     /// Its final commit has begun and cannot be stopped.
     is_committing: AtomicBool,
+    /// It has begun a change of the schema, which an abort does not undo.
+    is_changing_schema: AtomicBool,
     statement: Mutex<CurrentStatement>,
 }
 
@@ -176,6 +171,7 @@ impl Transactions {
             abort: OnceLock::new(),
             aborted: Notify::new(),
             is_committing: AtomicBool::new(false),
+            is_changing_schema: AtomicBool::new(false),
             statement: Mutex::default(),
         }
     }
@@ -240,7 +236,7 @@ impl Activity {
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             self.abort(Abort::Timeout);
         }
-        self.abort.get().map_or(Ok(()), |reason| Err(reason.failure()))
+        self.abort.get().map_or(Ok(()), |reason| Err(self.failure(*reason)))
     }
 
     /// Waits until the transaction is aborted or its time is up.
@@ -253,7 +249,7 @@ impl Activity {
             tokio::select! {
                 biased;
                 () = notified => {}
-                () = sleep_until(self.deadline) => return self.abort(Abort::Timeout).failure(),
+                () = sleep_until(self.deadline) => return self.failure(self.abort(Abort::Timeout)),
             }
         }
     }
@@ -268,7 +264,7 @@ impl Activity {
             self.check()?;
             match (work.as_mut().poll(context), self.abort.get()) {
                 // The reason may have lost its status code on the way up.
-                (Poll::Ready(Err(_)), Some(reason)) => Poll::Ready(Err(reason.failure().into())),
+                (Poll::Ready(Err(_)), Some(reason)) => Poll::Ready(Err(self.failure(*reason).into())),
                 (Poll::Ready(result), _) => Poll::Ready(result),
                 (Poll::Pending, _) => aborted.as_mut().poll(context).map(|failure| Err(failure.into())),
             }
@@ -281,15 +277,33 @@ impl Activity {
         self.abort.get().map_or(error, |reason| reason.batch_failure().into())
     }
 
-    fn checkpoint(&self, step: Step) -> Result<(), Failure> {
+    pub(super) fn set_changing_schema(&self, is_changing: bool) {
+        self.is_changing_schema.store(is_changing, Relaxed);
+    }
+
+    fn failure(&self, reason: Abort) -> Failure {
+        let (code, cause, advice) = reason.parts();
+        if self.is_changing_schema.load(Relaxed) {
+            let message = format!(
+                "The statement {cause}. The cluster completes a change of the schema once it is begun: see SHOW CONSTRAINTS."
+            );
+            return Failure { code: UNKNOWN_OUTCOME, message };
+        }
+        // Other clients than drivers know one code for what they may retry later.
+        let is_unavailable = matches!(reason, Abort::Interrupt(_)) && self.client.protocol != Protocol::Bolt;
+        let code = if is_unavailable { UNAVAILABLE } else { code };
+        Failure { code, message: format!("The transaction {cause}, and is rolled back: {advice}.") }
+    }
+
+    pub(super) fn checkpoint(&self, step: Step) -> Result<(), Failure> {
         if self.is_committing() {
             return Ok(());
         }
         match checkpoint(step, &|| self.status().is_err()) {
             Ok(()) => self.status(),
             // Only the statement runs again; the transaction lives on.
-            Err(Interrupt::Overrun) => Err(Abort::Interrupt(Interrupt::Overrun).failure()),
-            Err(interrupt) => Err(self.abort(Abort::Interrupt(interrupt)).failure()),
+            Err(Interrupt::Overrun) => Err(self.failure(Abort::Interrupt(Interrupt::Overrun))),
+            Err(interrupt) => Err(self.failure(self.abort(Abort::Interrupt(interrupt)))),
         }
     }
 }

@@ -12,6 +12,7 @@ use super::{
     changes::Base,
     commit::{CommitError, write_bytes},
     random_bytes,
+    reads::NAMED_MAX,
     reservation::Reservation,
     values::{self, to_properties},
 };
@@ -139,11 +140,17 @@ impl Transaction {
         let nodes: BTreeSet<Identity> = nodes.map(|(identity, _)| *identity).collect();
         let edges = self.changes.edges.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
         let edges: BTreeSet<Identity> = edges.map(|(identity, _)| *identity).collect();
-        if !nodes.is_empty() {
-            self.living(nodes).await?.iter().for_each(|found| self.changes.rest_on(found));
+        for nodes in Vec::from_iter(nodes).chunks(8 * NAMED_MAX) {
+            self.living(nodes.iter().copied().collect())
+                .await?
+                .iter()
+                .for_each(|found| self.changes.rest_on(found));
         }
-        if !edges.is_empty() {
-            self.edges(edges).await?.iter().for_each(|found| self.changes.rest_on(found));
+        for edges in Vec::from_iter(edges).chunks(NAMED_MAX) {
+            self.edges(edges.iter().copied().collect())
+                .await?
+                .iter()
+                .for_each(|found| self.changes.rest_on(found));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::{
     },
     hashed::HashMap,
     placement::PartitionId,
-    query::{Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema},
+    query::{Monitor as _, Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema},
 };
 
 /// Nodes of one partition's answer to look-ups.
@@ -138,10 +138,12 @@ impl Transaction {
             while !asks.is_empty() {
                 let answers = self.ask(asks.clone()).await?;
                 for stored in answers.iter().flat_map(|answer| &answer.found) {
-                    let (node, of) = (memory.node(stored)?, stored.of as usize);
+                    self.activity.check().map_err(cluster_error)?;
+                    let (node, of) = (values::node(stored)?, stored.of as usize);
                     if !self.changes.nodes.contains_key(&stored.identity)
                         && values::passes(&node, &filters[of])
                     {
+                        memory.add(values::node_bytes(&node)).map_err(cluster_error)?;
                         found[of].push(node);
                     }
                 }

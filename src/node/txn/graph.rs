@@ -10,12 +10,13 @@ use super::{
     values::to_properties,
 };
 use crate::{
-    error::{ClusterError, ErrorCode, statement_code},
+    error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
     query::{
         Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId,
         Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination,
         TransactionInfo, Value,
     },
+    runtime::Step,
 };
 
 /// What a driver is told.
@@ -112,6 +113,7 @@ impl Graph for Transaction {
     }
 
     async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.activity.checkpoint(Step::Irreversible)?;
         Ok(self.shell.terminate(ids, &self.activity.client.username).await)
     }
 
@@ -240,8 +242,11 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        // This also ends an inline attempt before anything is changed.
-        self.activity.check_before_long_step()?;
-        Box::pin(self.shell.change_schema(change)).await
+        self.activity.checkpoint(Step::Irreversible)?;
+        self.activity.set_changing_schema(true);
+        let changed = Box::pin(self.shell.change_schema(change)).await;
+        self.activity
+            .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
+        changed
     }
 }

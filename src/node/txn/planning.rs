@@ -130,8 +130,38 @@ pub(super) fn reserve_plan(activity: &Arc<Activity>, text: &str) -> Result<Optio
 
 /// An estimate of the memory for a text's tokens, syntax tree and plans.
 fn plan_bytes(text: &str) -> usize {
-    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || !byte.is_ascii();
-    let starts_token =
-        |pair: &&[u8]| !(pair[1].is_ascii_whitespace() || is_word(pair[0]) && is_word(pair[1]));
-    8 * text.len() + TOKEN_BYTES * text.as_bytes().windows(2).filter(starts_token).count()
+    let is_word = |c: char| c.is_ascii_alphanumeric() || !c.is_ascii();
+    let (mut rest, mut tokens) = (text, 0);
+    while let Some(first) = rest.chars().next() {
+        let (tail, mut is_escaped) = (&rest[first.len_utf8()..], false);
+        let closes = |c| {
+            let closes = c == first && !is_escaped;
+            is_escaped = c == '\\' && first != '`' && !is_escaped;
+            closes
+        };
+        rest = match first {
+            '\'' | '"' | '`' => tail.split_once(closes).unwrap_or_default().1,
+            '/' if tail.starts_with('/') => tail.split_once(['\n', '\r']).unwrap_or_default().1,
+            '/' if tail.starts_with('*') => tail[1..].split_once("*/").unwrap_or_default().1,
+            _ if is_word(first) => tail.trim_start_matches(is_word),
+            _ => tail,
+        }
+        .trim_start();
+        tokens += 1;
+    }
+    8 * text.len() + TOKEN_BYTES * tokens
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_or_comment_is_one_token() {
+        for (text, tokens) in
+            [("RETURN [1, 22]", 6), (r"'{a: \'b\'}\\' + 1", 3), ("// it's\n1 /* ' */ / 2", 5)]
+        {
+            assert_eq!(plan_bytes(text), 8 * text.len() + tokens * TOKEN_BYTES, "{text}");
+        }
+    }
 }

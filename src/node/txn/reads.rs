@@ -277,13 +277,20 @@ impl Transaction {
         );
         let ((asks, digests), mut admitted) = (asked.again(), GroupMap::default());
         let activity = shell.internal_activity();
-        for (asks, digests) in asks.chunks(REPEATED_MAX).zip(digests.chunks(REPEATED_MAX)) {
+        let (mut done, mut count) = (0, REPEATED_MAX);
+        while done < asks.len() {
+            let (asks, digests) = (&asks[done..asks.len().min(done + count)], &digests[done..]);
             let view =
                 View { activity: &activity, number, committing: Some(attempt), admitted: &mut admitted };
             let answers = match shell.ask(asks, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
+                Err(error) if error.code() == ErrorCode::TooLarge && asks.len() > 1 => {
+                    count = asks.len().div_ceil(4);
+                    continue;
+                }
                 answers => answers?,
             };
+            done += asks.len();
             if !asks
                 .iter()
                 .zip(digests)

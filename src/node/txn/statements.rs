@@ -17,8 +17,8 @@ use super::{
 use crate::{
     error::{CONFLICT, ClusterError, of_statement},
     graph::Cid,
-    query::{Context, DateTime, Error, Map, Monitor as _, Share, Statement, Zone},
-    runtime::clock,
+    query::{Context, DateTime, Error, Map, Share, Statement, Zone},
+    runtime::{Step, clock},
     txn::Timestamp,
 };
 
@@ -65,8 +65,7 @@ impl Transactions {
     ) -> Result<(Rows, Timestamp), Error> {
         let has_batches = statement.commits_in_batches();
         if has_batches {
-            // This also ends an inline attempt while nothing is committed.
-            activity.check_before_long_step()?;
+            activity.checkpoint(Step::Irreversible)?;
         }
         let explain = |error| if has_batches { activity.after_batches(error) } else { error };
         let queue = self.contended.queue(text);

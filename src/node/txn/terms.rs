@@ -18,6 +18,8 @@ pub(crate) struct Terms {
     pub(crate) timeout: Option<Duration>,
     /// It may change nothing.
     pub(crate) only_reads: bool,
+    /// It may terminate transactions although it only reads: tools do so in the database `system`.
+    pub(crate) is_administrative: bool,
     /// The number of a transaction that came before it.
     pub(crate) after: Option<Timestamp>,
     /// What the client was told of an earlier run of its one statement. Only one that counts the same may commit.
@@ -27,7 +29,8 @@ pub(crate) struct Terms {
 impl Terms {
     /// Refuses a statement that may not run.
     pub(super) fn allow(&self, statement: &Statement) -> Result<(), Failure> {
-        if self.only_reads && !statement.is_read_only() {
+        if self.only_reads && (!statement.is_read_only() || statement.terminates() && !self.is_administrative)
+        {
             let message =
                 "The statement writes, and its transaction was begun for reading: begin one for writing.";
             return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });

@@ -210,6 +210,7 @@ impl Requests {
             timeout: options.timeout,
             only_reads: options.access == Access::Read || self.database == SYSTEM,
             after,
+            is_administrative: options.access == Access::Write,
             told: None,
         })
     }

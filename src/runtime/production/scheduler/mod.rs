@@ -30,7 +30,9 @@ use futures_util::future::BoxFuture;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::{Mutex, OwnedSemaphorePermit, Semaphore},
-    task::{AbortHandle, JoinHandle, block_in_place, coop::unconstrained, yield_now},
+    task::{
+        AbortHandle, JoinHandle, JoinSet, block_in_place, coop::unconstrained, spawn_blocking, yield_now,
+    },
 };
 
 pub(crate) use self::turn::{attempt, checkpoint};
@@ -125,12 +127,22 @@ impl Scheduler {
         &self,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
-        let permit = Arc::clone(&self.steps).acquire_owned().await;
-        let task = self.runtime.spawn_blocking(move || {
-            let _permit = permit;
-            step()
-        });
-        task.await.map_err(|error| error.to_string())
+        let permit = Arc::clone(&self.steps).try_acquire_owned();
+        let start = |permit: Option<OwnedSemaphorePermit>| {
+            spawn_blocking(move || {
+                let _permit = permit;
+                step()
+            })
+        };
+        let done = if let Ok(permit) = permit {
+            start(Some(permit)).await
+        } else {
+            // A task waits in the caller's place, who may be paused and would sit on the permit.
+            let (steps, mut waiting) = (Arc::clone(&self.steps), JoinSet::new());
+            waiting.spawn(async move { start(steps.acquire_owned().await.ok()).await });
+            waiting.join_next().await.expect("it was spawned").flatten()
+        };
+        done.map_err(|error| error.to_string())
     }
 
     /// Frees a large value without delaying a worker.
@@ -224,9 +236,13 @@ impl<T: Send + 'static> Work<T> {
                 let Some(driven) = join(driving).await else { return std::future::pending().await };
                 (progress, self) = driven;
             } else {
-                let turn = scheduler.turnstile.lock().await;
-                yield_now().await;
-                drop(turn);
+                // In a task, so that a job whose client stalls cannot hold up the others.
+                let shared = Arc::clone(&self.job.scheduler);
+                join(scheduler.runtime.spawn(async move {
+                    let _turn = shared.turnstile.lock().await;
+                    yield_now().await;
+                }))
+                .await;
                 let signal = Signal::new();
                 let waker = Waker::from(Arc::clone(&signal));
                 let poll = async { self.poll(&mut Context::from_waker(&waker)) };

@@ -111,16 +111,16 @@ impl Turn {
     fn check(&mut self, step: Step, gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
         let now = Instant::now();
         let running = now - self.resumed;
-        let is_short = step == Step::Short && self.used + running < INLINE_MAX;
+        let is_short = step != Step::Long && self.used + running < INLINE_MAX;
         let Some(job) = &self.job else {
-            self.has_overrun |= !is_short;
+            self.has_overrun |= !is_short || step == Step::Irreversible;
             return if self.has_overrun { Err(Interrupt::Overrun) } else { Ok(()) };
         };
         if job.is_cancelled() {
             return Err(Interrupt::Cancelled);
         }
         if self.thread.is_none() {
-            if step == Step::Short && running < INLINE_MAX {
+            if step != Step::Long && running < INLINE_MAX {
                 return Ok(());
             }
             let permit = Arc::clone(&job.scheduler.threads).try_acquire_owned().ok();
@@ -128,7 +128,7 @@ impl Turn {
             if self.thread.is_none() {
                 // CPU time: a short statement must not fail because the system preempted its thread.
                 let cpu = clock::thread_cpu_time();
-                let has_grace = step == Step::Short && cpu - *self.refused_at.get_or_insert(cpu) < GRACE;
+                let has_grace = step != Step::Long && cpu - *self.refused_at.get_or_insert(cpu) < GRACE;
                 return if has_grace { Ok(()) } else { Err(Interrupt::NoThread) };
             }
             job.on_detach.iter().for_each(|hook| hook());
