@@ -115,7 +115,7 @@ impl Registry {
 }
 
 fn suffix(peer: PeerId) -> u64 {
-    u64::from(peer.0) % PEERS
+    peer.0 % PEERS
 }
 
 /// Aborts transactions whose credentials expire, as long as the node runs.

@@ -181,7 +181,6 @@ impl Reservation {
 }
 
 /// A failure on its way through code that returns errors of the cluster.
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn cluster_error(failure: Failure) -> ClusterError {
     match failure.code {
         Error::MEMORY => ClusterError::new(ErrorCode::TooLarge, failure.message),
