@@ -245,8 +245,8 @@ def main():
             value(drivers[0], text, text="x" * (1 << 18), items=[1] * 25_000 if "$items" in text else None)
         for text, expected in STREAMED.items():
             assert value(drivers[1], text) == [expected], text
-        # A new cluster first spreads its leaders.
-        until("leaders have settled", lambda: terms(nodes) == (time.sleep(5) or terms(nodes)))
+        # A new cluster spreads its leaders after 25 quiet seconds.
+        until("leaders have settled", lambda: terms(nodes) == (time.sleep(30) or terms(nodes)))
         before, stop = terms(nodes), threading.Event()
         probing, memory = watchers.submit(probe, drivers, stop), watchers.submit(watch_memory, processes, stop)
         try:
@@ -264,7 +264,10 @@ def main():
         waits = probing.result()
         print(f"other client: {len(waits)} answers, median {waits[len(waits) // 2]:.3f} s, slowest {waits[-1]:.3f} s")
         assert not nodes.logged("panicked"), nodes.logged("panicked")
-        assert terms(nodes) == before, "there was an election"
+        after = terms(nodes)
+        assert len(after) == len(before), "a node does not report its status"
+        elections = sum(old != new for old, new in zip(before, after, strict=True))
+        assert not elections, "\n".join([f"{elections} replicas saw an election", *nodes.logged("WARN")[-20:]])
         assert not problems and waits[-1] < ANSWER_MAX
         until("only SHOW TRANSACTIONS itself is left", lambda: len(value(drivers[0], "SHOW TRANSACTIONS")) == 1)
 

@@ -48,6 +48,10 @@ impl Slots {
 
     /// Blocks until it is the caller's turn. `None`: `gives_up` said so first.
     pub(super) fn acquire(self: &Arc<Self>, used: Duration, gives_up: &dyn Fn() -> bool) -> Option<Slot> {
+        // The planner goes on after a failed checkpoint, and must not wait at each further one.
+        if gives_up() {
+            return None;
+        }
         let mut queue = self.lock();
         let ticket = queue.next_ticket;
         queue.next_ticket += 1;

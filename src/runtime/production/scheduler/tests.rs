@@ -67,3 +67,8 @@ async fn an_attempt_tells_an_overrun_from_other_errors() {
     assert_eq!(attempt(std::pin::pin!(async { Err::<(), _>(spin()) })).await, None);
     assert_eq!(attempt(std::pin::pin!(async { Err::<(), _>(7) })).await, Some(Err(7)));
 }
+
+#[test]
+fn a_job_that_has_given_up_does_not_queue_for_a_slot() {
+    assert!(Slots::new(1).acquire(Duration::ZERO, &|| true).is_none());
+}
