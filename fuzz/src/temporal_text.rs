@@ -130,16 +130,13 @@ fn checked(result: Option<Result<Value, temporal::Problem>>) -> Option<Value> {
 
 /// Stored and imported texts may name zones and offsets that the current rules do not have.
 fn check_stored(text: &str, situations: &mut Situations) {
-    for value in
-        TYPES.iter().flat_map(|name| [from_text(name, text), from_external_text(name, text)]).flatten()
+    for (name, reader) in
+        TYPES.into_iter().flat_map(|name| [from_text, from_external_text].map(|reader| (name, reader)))
     {
+        let Some(value) = reader(name, text) else { continue };
         let stored = to_text(&value).expect("a temporal value has a text");
-        for parse in [from_text, from_external_text] {
-            assert_eq!(
-                parse(type_of(&value), &stored).as_ref(),
-                Some(&value),
-                "{text} is stored as {stored}"
-            );
+        for parse in [from_text, reader] {
+            assert_eq!(parse(name, &stored).as_ref(), Some(&value), "{text} is stored as {stored}");
         }
         if let Value::DateTime(moment) = &value
             && !temporal::follows_zone_rules(moment)

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use kotoba_db_cluster::{
     fuzzing::{
-        DecodedMessage, decode_errand, decode_fragment_rows, decode_invalidations, decode_read_response,
-        decode_values, encode_values, recode_read_requests,
+        DecodedMessage, decode_errand, decode_fragment_rows, decode_invalidations, decode_listings,
+        decode_read_response, decode_terminations, decode_values, encode_values, recode_read_requests,
     },
     graph::{
         look::Look,
@@ -39,7 +39,7 @@ pub const SITUATIONS: &[&str] = &[
 ];
 
 /// The kinds of messages, in the order of the bytes that pick them.
-const KINDS: [Kind; 9] = [
+const KINDS: [Kind; 11] = [
     Kind::Values,
     Kind::ReadRequests,
     Kind::ReadResponse,
@@ -49,6 +49,8 @@ const KINDS: [Kind; 9] = [
     Kind::Entry,
     Kind::EntryResponse,
     Kind::Log,
+    Kind::Listings,
+    Kind::Terminations,
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +66,8 @@ enum Kind {
     EntryResponse,
     /// Choices for a series of entries: a valid write holds hashes, which a fuzzer cannot guess.
     Log,
+    Listings,
+    Terminations,
 }
 
 /// Serde reserves at most 1 MiB for a list, whatever length it claims, and messages nest three lists.
@@ -89,6 +93,8 @@ pub fn run(bytes: &[u8]) -> Situations {
         Kind::Errand => message(decode_errand, rest, &mut situations),
         Kind::FragmentRows => message(decode_fragment_rows, rest, &mut situations),
         Kind::Invalidations => message(decode_invalidations, rest, &mut situations),
+        Kind::Listings => message(decode_listings, rest, &mut situations),
+        Kind::Terminations => message(decode_terminations, rest, &mut situations),
         Kind::Entry => {
             let mut partition = Partition::sample();
             heap::bounded(HEAP_BYTES_MAX, || partition.apply(rest, &mut situations));

@@ -69,7 +69,7 @@ pub(super) fn history() -> [Entry; 3] {
 pub(super) fn questions() -> Vec<Question> {
     let ids = |writes: &[Write]| writes.iter().map(|write| *Cid::of(&write.block).digest()).collect();
     let by_label = Filter { labels: vec!["A".into()], equal: Vec::new() };
-    let equal = vec![("x".into(), brief(&graph::Value::Int(0), None).expect("integers are indexed"))];
+    let equal = vec![("x".into(), brief(&graph::Value::Int(0), None).expect("integers are indexed")); 2];
     vec![
         Question::Nodes(ids(&ENTITIES[..2])),
         Question::Edges(ids(&ENTITIES[5..])),
@@ -126,5 +126,8 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     add(Kind::Entry, &partition.encode(&Entry::Write { write: ENTITIES[6].clone(), after: Timestamp(5) }));
     add(Kind::EntryResponse, &answer_bytes(&Ok(Outcome::Committed(Timestamp(6)))));
     add(Kind::Log, &Vec::from_iter(0..80));
+    add(Kind::Errand, &[3, 1, 7]);
+    add(Kind::Listings, &[1, 7, 1, b'u', 0, 0, 0, 1, 1, 7, 0, 0, 9, 1, 2, 3, 1, 1, 1, b'q', 2, 3, 64]);
+    add(Kind::Terminations, &[1, 7, 1, b'u', 1]);
     inputs
 }

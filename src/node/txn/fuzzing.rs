@@ -6,6 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     errands::{Applied, Errand, Told},
     looks::{Codec, read_answer, write_answer},
+    registry::{Listing, Terminations},
     sent::Sent,
     values,
 };
@@ -79,6 +80,18 @@ pub fn decode_fragment_rows(bytes: &[u8]) -> Option<DecodedMessage> {
 #[must_use]
 pub fn decode_invalidations(bytes: &[u8]) -> Option<DecodedMessage> {
     decode::<Vec<Told>>(bytes).map(|(_, message)| message)
+}
+
+/// Decodes the response to an errand that lists transactions.
+#[must_use]
+pub fn decode_listings(bytes: &[u8]) -> Option<DecodedMessage> {
+    decode::<Vec<Listing>>(bytes).map(|(_, message)| message)
+}
+
+/// Decodes the response to an errand that terminates transactions.
+#[must_use]
+pub fn decode_terminations(bytes: &[u8]) -> Option<DecodedMessage> {
+    decode::<Terminations>(bytes).map(|(_, message)| message)
 }
 
 fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<(T, DecodedMessage)> {
