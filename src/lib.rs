@@ -7,6 +7,7 @@
 // The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![cfg_attr(not(feature = "std"), no_std)]
+#![forbid(unsafe_code)]
 
 extern crate alloc;
 #[cfg(all(test, not(feature = "std")))]

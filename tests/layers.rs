@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, fs, path::Path};
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
 const TABLE: &str = include_str!("../ARCHITECTURE.md");
-/// They see everything: the crate's front, and its back door for the fuzz targets.
-const FREE: [&str; 4] = ["lib.rs", "main.rs", "fuzzing.rs", "mutants.rs"];
+/// They see everything: the crate's front, the program, and its back door for the fuzz targets.
+const FREE: [&str; 5] = ["lib.rs", "main.rs", "allocator.rs", "fuzzing.rs", "mutants.rs"];
 
 /// A row of the table. `node/driver` is a part of `node`, and may use whatever that may.
 #[derive(Debug)]

@@ -4,6 +4,8 @@
 //! The code is part of the crate, and a test generates it again. Byte fields decode into
 //! [`bytes::Bytes`](prost::bytes::Bytes) that share the received frame.
 
+#![forbid(unsafe_code)]
+
 mod codec;
 
 /// Version 1 of the wire format.

@@ -3,6 +3,7 @@
 //!
 //! A program that runs a state machine of one's own is one line, and has all commands: [`main`].
 
+#![forbid(unsafe_code)]
 // The process that runs the whole program leaves out what starts runs of the world: compiling those takes long.
 #![cfg_attr(madsim, allow(dead_code, reason = "the commands use it"))]
 

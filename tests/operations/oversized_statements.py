@@ -261,6 +261,7 @@ def main():
         print(*problems[:20], dict(collections.Counter(name for name, _ in outcomes)), sep="\n")
         print("peak MiB:", memory.result())
         assert [process.poll() for process in processes] == [None] * 3, nodes.logged("alloc") + nodes.logged("stack")
+        assert memory.result()["VmData"] << 20 < MEMORY * 3 // 4, "mapped memory creeps toward the limit"
         waits = probing.result()
         print(f"other client: {len(waits)} answers, median {waits[len(waits) // 2]:.3f} s, slowest {waits[-1]:.3f} s")
         assert not nodes.logged("panicked"), nodes.logged("panicked")
