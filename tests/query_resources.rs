@@ -177,6 +177,7 @@ fn statements_too_complex_to_plan_are_refused() {
     let columns = (0..2000).map(|i| format!("{i} AS c{i}")).collect::<Vec<_>>().join(", ");
     for statement in [
         format!("MATCH (){} RETURN 1", "-->()".repeat(20_000)),
+        format!("MATCH (:N){} RETURN 1", ", (:N)".repeat(3000)),
         format!("WITH {columns} {} RETURN 1", "WITH * ".repeat(50_000)),
     ] {
         let error = Statement::parse(&statement).map(drop).unwrap_err();

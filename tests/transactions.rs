@@ -226,7 +226,7 @@ async fn scans_are_worked_on_where_the_nodes_are() {
         assert_eq!(rows(&node, &statement).await, plain, "{rest}");
     }
     assert!(beginning(&node, "MATCH (n:N) RETURN count(*)").await.1 < 200, "counts come, not nodes");
-    assert_eq!(beginning(&node, "MATCH (n:N)-->(:Rare) RETURN n").await.0, ":Rare");
+    assert!(beginning(&node, "MATCH (n:N)-->(r:Rare) RETURN n").await.0.starts_with("(r:Rare)"));
     let failed = node.query("MATCH (n:N) RETURN sum(1 / (n.i - 9))", Parameters::new()).await;
     assert_eq!(failed.unwrap_err().code(), ErrorCode::Statement);
 }

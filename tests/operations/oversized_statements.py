@@ -265,10 +265,11 @@ def main():
         waits = probing.result()
         print(f"other client: {len(waits)} answers, median {waits[len(waits) // 2]:.3f} s, slowest {waits[-1]:.3f} s")
         assert not nodes.logged("panicked"), nodes.logged("panicked")
+        print("stalls of a node:", len(nodes.logged("stood still")))
         after = terms(nodes)
         assert len(after) == len(before), "a node does not report its status"
         elections = sum(old != new for old, new in zip(before, after, strict=True))
-        assert not elections, "\n".join([f"{elections} replicas saw an election", *nodes.logged("WARN")[-20:]])
+        assert not elections, "\n".join([f"{elections} replicas saw an election", *nodes.logged("stood still")[-20:]])
         assert not problems and waits[-1] < ANSWER_MAX
         until("only SHOW TRANSACTIONS itself is left", lambda: len(value(drivers[0], "SHOW TRANSACTIONS")) == 1)
 

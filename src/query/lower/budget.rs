@@ -10,6 +10,8 @@ use super::super::error::Error;
 const UNITS_MAX: usize = 600_000_000;
 /// Lowering an expression or a column.
 pub(super) const EXPRESSION_UNITS: usize = 500;
+/// Ranking a part of a pattern, which asks the graph for estimates.
+pub(super) const RANK_UNITS: usize = 512;
 /// Copying or comparing a variable, or looking at an operator.
 pub(super) const VARIABLE_UNITS: usize = 8;
 

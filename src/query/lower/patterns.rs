@@ -17,7 +17,7 @@ use super::{
     },
     Lowering, Type,
     branches::Operand,
-    budget::VARIABLE_UNITS,
+    budget::{RANK_UNITS, VARIABLE_UNITS},
     slots_read,
 };
 
@@ -108,7 +108,7 @@ impl Lowering<'_> {
             + pattern.subqueries.len()
             + values.chain(&pattern.conditions).map(Expr::size).sum::<usize>();
         let ranking =
-            parts.saturating_mul(VARIABLE_UNITS + pattern.relationships.len() + pattern.conditions.len());
+            parts.saturating_mul(RANK_UNITS + pattern.relationships.len() + pattern.conditions.len());
         self.budget.spend(parts.saturating_mul(ranking.saturating_add(4 * size * VARIABLE_UNITS)));
         self.check_budget(at)
     }
