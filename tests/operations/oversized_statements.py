@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from neo4j import GraphDatabase, Query
-from neo4j.exceptions import Neo4jError
+from neo4j.exceptions import Neo4jError, ResultFailedError
 from nodes import Nodes, arguments, until
 
 MEMORY = 1 << 30
@@ -171,12 +171,15 @@ def outcome(drivers, seed, kind=None):
                     transaction.run(text, parameters).consume()
             else:
                 session.run(Query(text, timeout=timeout), parameters).consume()
-    except Neo4jError as error:
-        name = error.code.rpartition(".")[2]
-        if not CLEAR.search(f"{error.code} {error.message}") and name != "Outdated":
-            problem = error.message
-    except Exception as error:
-        name, problem = type(error).__name__, str(error)
+    except Exception as raised:
+        # With several threads, the driver's rollback sometimes wraps the server's error.
+        error = raised.__cause__ if isinstance(raised, ResultFailedError) else raised
+        if isinstance(error, Neo4jError):
+            name = error.code.rpartition(".")[2]
+            if not CLEAR.search(f"{error.code} {error.message}") and name != "Outdated":
+                problem = error.message
+        else:
+            name, problem = type(error).__name__, str(error)
     # The driver needs seconds to encode large parameters.
     if (took := time.monotonic() - began) > timeout + OVERRUN_MAX * (4 if parameters else 1):
         problem = f"took {took:.0f} s"
@@ -225,6 +228,8 @@ def start(nodes):
              f"--bolt-address={bolt[node]}", f"--data-dir={nodes.directory}/n{node}", "--peers=" + ",".join(nodes.addresses)],
             f"n{node}",
             env={**os.environ, "TOKIO_WORKER_THREADS": "1"},
+            # Linux shares the CPUs between sessions: as on separate machines, the clients cannot starve a node.
+            start_new_session=True,
         )
         for node, address in enumerate(nodes.addresses)
     ]
