@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from neo4j import GraphDatabase, Query
-from neo4j.exceptions import Neo4jError, ResultFailedError
+from neo4j.exceptions import Neo4jError
 from nodes import Nodes, arguments, until
 
 MEMORY = 1 << 30
@@ -171,15 +171,12 @@ def outcome(drivers, seed, kind=None):
                     transaction.run(text, parameters).consume()
             else:
                 session.run(Query(text, timeout=timeout), parameters).consume()
-    except Exception as raised:
-        # With several threads, the driver's rollback sometimes wraps the server's error.
-        error = raised.__cause__ if isinstance(raised, ResultFailedError) else raised
-        if isinstance(error, Neo4jError):
-            name = error.code.rpartition(".")[2]
-            if not CLEAR.search(f"{error.code} {error.message}") and name != "Outdated":
-                problem = error.message
-        else:
-            name, problem = type(error).__name__, str(error)
+    except Neo4jError as error:
+        name = error.code.rpartition(".")[2]
+        if not CLEAR.search(f"{error.code} {error.message}") and name != "Outdated":
+            problem = error.message
+    except Exception as error:
+        name, problem = type(error).__name__, str(error)
     # The driver needs seconds to encode large parameters.
     if (took := time.monotonic() - began) > timeout + OVERRUN_MAX * (4 if parameters else 1):
         problem = f"took {took:.0f} s"
@@ -220,6 +217,13 @@ def terms(nodes):
     return found
 
 
+class ThreadDriver(threading.local):
+    """One per thread: after a failed transaction, driver 6.4 uses a connection that is back in its pool."""
+
+    def __init__(self, nodes, address):
+        self.session = nodes.enter_context(GraphDatabase.driver(f"bolt://{address}")).session
+
+
 def start(nodes):
     bolt = [f"127.0.0.1:{nodes.port + 5 + node}" for node in range(3)]
     processes = [
@@ -234,7 +238,7 @@ def start(nodes):
         for node, address in enumerate(nodes.addresses)
     ]
     until("the cluster serves", lambda: nodes.status().get("serving"))
-    return processes, [nodes.enter_context(GraphDatabase.driver(f"bolt://{address}")) for address in bolt]
+    return processes, [ThreadDriver(nodes, address) for address in bolt]
 
 
 def main():
