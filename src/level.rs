@@ -20,7 +20,7 @@ impl FeatureLevel {
     /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
     pub const FIRST: Self = Self(1);
     /// The highest one that this program can do.
-    pub const CURRENT: Self = Self::NEW_NODES;
+    pub const CURRENT: Self = Self::AVAILABILITY;
     /// Snapshots and digests describe contents, not rows.
     #[cfg(any(feature = "node", all(test, feature = "graph")))]
     pub(crate) const CONTENTS: Self = Self(2);
@@ -32,6 +32,8 @@ impl FeatureLevel {
     pub(crate) const TIE_BREAKERS: Self = Self(5);
     /// Single writes wait for a node that a transaction is creating.
     pub(crate) const NEW_NODES: Self = Self(6);
+    /// Health reports, relayed links and absent members.
+    pub(crate) const AVAILABILITY: Self = Self(7);
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[cfg(feature = "node")]
     pub(crate) const RELEASE_0_2: Self = Self::NEW_NODES;

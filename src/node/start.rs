@@ -506,6 +506,8 @@ impl<S: GraphStore> Loaded<S> {
             stirred: 0.into(),
             growth: std::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
+            health: watch::Sender::default(),
+            draining: AtomicBool::new(false),
             peer,
         });
         let peers = Peers::new(PeersConfig {

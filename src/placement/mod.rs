@@ -17,6 +17,8 @@ mod command;
 mod genesis;
 #[cfg(feature = "node")]
 pub(crate) mod gossip;
+#[cfg(feature = "node")]
+pub(crate) mod health;
 mod ids;
 mod map;
 mod member;

@@ -32,7 +32,7 @@ use self::{
 use crate::{
     graph::{Outcome, single::Report, transaction::Answer},
     level::FeatureLevel,
-    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Registers},
+    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Registers, health::HealthView},
     raft::{
         Body, GroupId, GroupMap, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term,
         TransferOutcome,
@@ -217,6 +217,10 @@ pub(crate) struct Shared {
     pub(crate) growth: Mutex<Growth>,
     /// There is no room on the disk.
     pub(crate) disk_full: AtomicBool,
+    /// Which members are sick.
+    pub(crate) health: watch::Sender<HealthView>,
+    /// The node is stopping: it sheds leaderships, and its health reports tell the peers.
+    pub(crate) draining: AtomicBool,
     /// This node's number.
     pub(crate) peer: PeerId,
 }
