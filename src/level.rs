@@ -38,6 +38,12 @@ impl FeatureLevel {
     #[cfg(feature = "node")]
     pub(crate) const RELEASE_0_2: Self = Self::NEW_NODES;
 
+    /// The lowest level at which partitions have the same formats as at this one.
+    #[cfg(feature = "node")]
+    pub(crate) fn partition_format(self) -> Self {
+        if self == Self::AVAILABILITY { Self::NEW_NODES } else { self }
+    }
+
     /// Its number, from 1.
     #[must_use]
     pub const fn number(self) -> u32 {

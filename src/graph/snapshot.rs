@@ -82,6 +82,8 @@ pub struct Export<V> {
     state: State,
     /// The key of the last item.
     last: Vec<u8>,
+    /// A row to write instead of the stored one with its key.
+    substitute: Option<Item>,
     stage: Stage,
     rows: u64,
     digest: u128,
@@ -104,6 +106,19 @@ pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreEr
     let header = SnapshotHeader { group, position, digest };
     let state = State::of(&view, group)?;
     Ok(Export::new(view, state, header))
+}
+
+/// Exports a partition under the lowest feature level that has its formats, so that older programs read the stream.
+#[cfg(feature = "node")]
+pub(crate) fn export_compatible<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreError> {
+    let stored = level::level_of(&view, group)?;
+    let (key, row) = (level::key(group), level::row(stored.partition_format()));
+    let mut export = export(view, group)?;
+    if let Stage::Header(header) = &mut export.stage {
+        let without = header.digest.wrapping_sub(row_sum(&key, &level::row(stored)));
+        header.digest = without.wrapping_add(row_sum(&key, &row));
+    }
+    Ok(Export { substitute: Some((key, row)), ..export })
 }
 
 impl<V: ReadView> Iterator for Export<V> {
@@ -130,7 +145,7 @@ impl<V: ReadView> Iterator for Export<V> {
 impl<V: ReadView> Export<V> {
     pub(super) fn new(view: V, state: State, header: SnapshotHeader) -> Self {
         let (group, stage) = (header.group, Stage::Header(header));
-        Self { view, group, state, last: Vec::new(), stage, rows: 0, digest: 0 }
+        Self { view, group, state, last: Vec::new(), substitute: None, stage, rows: 0, digest: 0 }
     }
 
     /// The next frame of rows, or the trailer where there are none.
@@ -143,6 +158,8 @@ impl<V: ReadView> Export<V> {
             last.clear();
             last.extend_from_slice(key);
             if counts(key) {
+                let substitute = self.substitute.as_ref().filter(|row| row.0 == key);
+                let value = substitute.map_or(&value[..], |row| &row.1[..]);
                 put_row(&mut frame, &key[4..], value);
                 digest = digest.wrapping_add(state.sum(key, value));
                 rows += 1;

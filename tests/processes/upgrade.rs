@@ -21,7 +21,7 @@ use crate::{
 };
 
 const PARTITIONS: u32 = 8;
-const HIGHEST_LEVEL: u32 = 6;
+const HIGHEST_LEVEL: u32 = 7;
 /// Writes that show that the load goes on.
 const SOME: u64 = 20;
 
@@ -103,7 +103,11 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     cluster.until_raised().await;
     load.until_more(None, SOME).await;
     for node in 0..3 {
-        assert_eq!(cluster.format(node), Some(6), "the older version must not open this directory");
+        assert_eq!(
+            cluster.format(node),
+            Some(HIGHEST_LEVEL.into()),
+            "the older version must not open this directory"
+        );
     }
 
     let (backup, restored) = (cluster.path("backup"), cluster.path("restored"));
@@ -161,6 +165,6 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
         0 => Err("it has not read its state yet".to_owned()),
         level => Ok(level),
     });
-    assert_eq!(level.await, 6);
+    assert_eq!(level.await, HIGHEST_LEVEL);
     cluster.finish();
 }

@@ -1,4 +1,4 @@
-//! Snapshots for the `backup` of release 0.1.
+//! Snapshots for the `backup` of earlier releases.
 
 use super::{snapshots::busy_bench, *};
 use crate::{
@@ -28,6 +28,17 @@ fn the_same_writes_give_the_same_bytes_as_at_the_first_level() {
     });
     let chunks: Result<Vec<_>, _> = snapshot::export(first.store.view(), GROUP).unwrap().collect();
     assert!(downgraded(&current, 0).unwrap() == chunks.unwrap().concat());
+}
+
+#[test]
+fn a_backup_at_level_7_has_the_bytes_of_level_6() {
+    let [old, new] = [FeatureLevel::NEW_NODES, FeatureLevel::AVAILABILITY].map(busy_bench);
+    let bytes = |export: snapshot::Export<_>| export.map(Result::unwrap).collect::<Vec<_>>().concat();
+    let expected = bytes(snapshot::export(old.store.view(), GROUP).unwrap());
+    assert!(bytes(snapshot::export(new.store.view(), GROUP).unwrap()) != expected);
+    for bench in [old, new] {
+        assert!(bytes(snapshot::export_compatible(bench.store.view(), GROUP).unwrap()) == expected);
+    }
 }
 
 #[test]

@@ -212,7 +212,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
 
     fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
         let (group, view) = (partition.group(), self.0.group_view(partition.group()));
-        let level = graph::level_of(&view, group).map_err(failed(partition))?;
+        let level = graph::level_of(&view, group).map_err(failed(partition))?.partition_format();
         match format {
             BackupFormat::First { latest } if level > FeatureLevel::FIRST => {
                 let refused = move |error| match error {
@@ -229,7 +229,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
                 Err(backup::refusal(&format!("partition {} has feature level {level}", partition.0), level))
             }
             BackupFormat::First { .. } | BackupFormat::UpTo(_) => {
-                let export = snapshot::export(view, group).map_err(failed(partition))?;
+                let export = snapshot::export_compatible(view, group).map_err(failed(partition))?;
                 Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
             }
         }
