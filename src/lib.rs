@@ -95,3 +95,5 @@ pub use self::{
         Table, TlsConfig, Tuning, Version,
     },
 };
+#[cfg(feature = "node")]
+pub use crate::types::{Cause, HealthProblem, LinkFault};

@@ -103,6 +103,8 @@ pub const CLIENTS_MAX: u64 = 1 << 20;
 pub const COMMANDS_WAITING_MAX: usize = 16_384;
 /// Writes passed on to one node and not yet answered.
 pub const FORWARDS_WAITING_MAX: usize = 16_384;
+/// Connections that one node relays around broken links.
+pub const TUNNELS_MAX: usize = 256;
 /// Bytes waiting to be sent to one node.
 pub const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Messages and forwards waiting to be sent to one node.

@@ -501,6 +501,13 @@ impl KotobaCluster {
         self.shared.health()
     }
 
+    /// The sick nodes and broken links that this node knows of.
+    #[must_use]
+    pub fn health_problems(&self) -> Vec<crate::HealthProblem> {
+        let Ok(services) = self.shared.services() else { return Vec::new() };
+        services.serving().map(|serving| serving.coordinator.handle.health_problems()).unwrap_or_default()
+    }
+
     /// What happens in the cluster from now on.
     pub async fn subscribe_events(&self) -> ClusterEvents {
         ClusterEvents::new(self.shared.subscribe())

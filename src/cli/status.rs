@@ -18,6 +18,7 @@ use crate::{
     client::{Client, v1},
     error::ClusterError,
     level::FeatureLevel,
+    types::HealthProblem,
 };
 
 const REDRAW: Duration = Duration::from_secs(1);
@@ -62,6 +63,7 @@ fn status_json(status: &v1::StatusResponse) -> Json {
     json!({
         "cluster_id": status.cluster_id,
         "serving": status.serving,
+        "degraded": is_degraded(status),
         "leader": status.leader,
         "feature_level": level(status.feature_level),
         "nodes": status.nodes.iter().map(node_json).collect::<Vec<_>>(),
@@ -91,6 +93,7 @@ fn node_json(node: &v1::NodeStatus) -> Json {
         "address": node.address,
         "bolt": bolt,
         "state": node.state,
+        "sick": HealthProblem::sickness_in(&node.warnings),
         "warnings": node.warnings,
         "fsyncs": node.fsyncs,
         "queued": node.queued,
@@ -138,7 +141,11 @@ fn fitting(status: &v1::StatusResponse, lines: usize) -> String {
 
 /// What there is to say of the whole cluster and of each node.
 fn summary(status: &v1::StatusResponse) -> String {
-    let serving = if status.serving { "serving" } else { "NOT serving" };
+    let serving = match (status.serving, is_degraded(status)) {
+        (true, false) => "serving",
+        (true, true) => "serving, degraded",
+        (false, _) => "NOT serving",
+    };
     let leader = if status.leader.is_empty() { "nobody" } else { &status.leader };
     let mut text = format!(
         "cluster {}  {serving}  meta group led by {leader}\n{} partitions, replication factor {}, map epoch {}, feature level {}\n",
@@ -155,7 +162,8 @@ fn summary(status: &v1::StatusResponse) -> String {
     let mut rows =
         vec![row!["node", "address", "state", "leads", "replicas", "most behind", "fsyncs", "max level"]];
     for node in &status.nodes {
-        let mut cells = row![node.id, node.address, node.state];
+        let is_sick = node.state == "up" && HealthProblem::sickness_in(&node.warnings).is_some();
+        let mut cells = row![node.id, node.address, if is_sick { "sick" } else { &node.state }];
         if node.state == "unreachable" {
             // What it does is not known.
             cells.extend(row!["-", "-", "-", "-", "-"]);
@@ -172,6 +180,13 @@ fn summary(status: &v1::StatusResponse) -> String {
         text.extend(node.warnings.iter().map(|warning| format!("warning: {}: {warning}\n", node.id)));
     }
     text
+}
+
+/// Whether a node is out of order or a link is broken.
+fn is_degraded(status: &v1::StatusResponse) -> bool {
+    status.nodes.iter().any(|node| {
+        node.state != "up" || node.warnings.iter().any(|warning| HealthProblem::is_warning(warning))
+    })
 }
 
 /// A feature level as a node tells it: one that says nothing means the first.

@@ -166,6 +166,13 @@ impl Node {
         }
     }
 
+    /// [`Replica::set_hesitation`] for all present groups: lets other nodes win elections while this one is unfit to lead.
+    pub fn set_hesitation(&mut self, hesitation: Duration) {
+        for (_, entry) in self.groups.iter_mut() {
+            entry.replica.set_hesitation(hesitation);
+        }
+    }
+
     /// This node's replica of a group.
     #[inline]
     #[must_use]

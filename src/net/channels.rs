@@ -2,19 +2,21 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, OnceLock},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
 use kotoba_db_cluster_proto::v1::{
     cluster_service_client::ClusterServiceClient, read_service_client::ReadServiceClient,
     transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
 };
+use tokio::sync::watch;
 
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
     net::{
         credentials::{Caller, Signature, Signed},
+        path::{Path, Tunnel},
         serve::endpoint,
         tls::{Tls, whole_story},
     },
@@ -30,7 +32,21 @@ pub(crate) struct Channels {
     tls: Option<Tls>,
     network: NetworkTuning,
     signature: OnceLock<Signature>,
-    pool: Mutex<BTreeMap<String, Signed>>,
+    pool: Mutex<Pool>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    channels: BTreeMap<String, PooledChannel>,
+    /// For the addresses that are not dialled directly.
+    tunnels: BTreeMap<String, Arc<dyn Tunnel>>,
+}
+
+#[derive(Debug)]
+struct PooledChannel {
+    channel: Signed,
+    abandon: watch::Sender<bool>,
+    was_used: bool,
 }
 
 impl Channels {
@@ -41,7 +57,23 @@ impl Channels {
     /// Calls are those of the member with this data directory from now on.
     pub(crate) fn sign_as(&self, directory: [u8; 16]) {
         self.signature.get_or_init(|| Caller::Member(directory).signature());
-        self.pool.lock().expect("no holder of this lock panics").clear();
+        self.pool().channels.clear();
+    }
+
+    /// Calls to an address use this tunnel from now on, and those under way on the broken path fail. `None`: they go directly
+    /// again, and those under way finish.
+    pub(crate) fn reroute(&self, address: &str, tunnel: Option<Arc<dyn Tunnel>>) {
+        let mut pool = self.pool();
+        if let Some(former) = pool.channels.remove(address) {
+            former.abandon.send_replace(tunnel.is_some());
+        }
+        pool.tunnels.remove(address);
+        pool.tunnels.extend(tunnel.map(|tunnel| (address.to_owned(), tunnel)));
+    }
+
+    /// Whether an address was called since this was last asked.
+    pub(crate) fn take_used(&self, address: &str) -> bool {
+        self.pool().channels.get_mut(address).is_some_and(|pooled| std::mem::take(&mut pooled.was_used))
     }
 
     /// A client of the services that applications use, at `HOST:PORT`.
@@ -74,19 +106,30 @@ impl Channels {
     }
 
     fn channel(&self, address: &str) -> Result<Signed, ClusterError> {
-        let mut pool = self.pool.lock().expect("no holder of this lock panics");
-        if let Some(channel) = pool.get(address) {
-            return Ok(channel.clone());
+        let mut pool = self.pool();
+        if let Some(pooled) = pool.channels.get_mut(address) {
+            pooled.was_used = true;
+            return Ok(pooled.channel.clone());
         }
         let endpoint = endpoint(address, self.tls.as_ref(), &self.network).map_err(|error| {
             let what = format!("{address} is no address of a node: {}", whole_story(&error));
             ClusterError::new(ErrorCode::Network, what)
         })?;
-        if pool.len() >= CHANNELS_MAX {
-            pool.clear();
+        if pool.channels.len() >= CHANNELS_MAX {
+            pool.channels.clear();
         }
-        let channel = Signed::new(endpoint.connect_lazy(), self.signature.get().cloned().unwrap_or_default());
-        pool.insert(address.to_owned(), channel.clone());
+        let (abandon, abandoned) = watch::channel(false);
+        let path = Path { tunnel: pool.tunnels.get(address).cloned(), abandoned: Some(abandoned) };
+        let channel = Signed::new(
+            endpoint.over(path).connect_lazy(),
+            self.signature.get().cloned().unwrap_or_default(),
+        );
+        pool.channels
+            .insert(address.to_owned(), PooledChannel { channel: channel.clone(), abandon, was_used: true });
         Ok(channel)
+    }
+
+    fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock().expect("no holder of this lock panics")
     }
 }

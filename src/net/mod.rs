@@ -4,6 +4,7 @@ pub(crate) mod channels;
 pub(crate) mod credentials;
 pub(crate) mod exposure;
 pub(crate) mod failure;
+pub(crate) mod path;
 pub(crate) mod serve;
 pub(crate) mod tls;
 

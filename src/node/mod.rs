@@ -6,6 +6,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod data_dir;
 pub(crate) mod driver;
 pub(crate) mod handle;
+pub(crate) mod monitor;
 pub(crate) mod peers;
 pub(crate) mod queue;
 pub(crate) mod reads;

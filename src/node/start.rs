@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join;
 use tokio::{
     sync::{broadcast, mpsc, watch},
     task::JoinHandle,
@@ -34,6 +35,7 @@ use super::{
         threads::{obituary, snapshot_report, start_applier, wal_hooks},
     },
     handle::{COMMANDS_WAITING_MAX, Command, NodeHandle, Shared, metrics::Metrics},
+    monitor::Monitor,
     peers::{LocalHello, PeerServer, Peers, PeersConfig},
     queue::{Pace, Queue, QueueSettings},
     routing::{Coordinator, Routing},
@@ -61,7 +63,7 @@ use crate::{
     level::FeatureLevel,
     net::{channels::Channels, exposure::Exposure, serve::Listener, tls::Tls},
     node::driver::watcher,
-    placement::{Incarnation, MetaGroup, NodeId},
+    placement::{Incarnation, MetaGroup, NodeId, health::Detector},
     runtime::{fs, scheduler::Scheduler, tasks},
     storage::{
         graph_store::{GraphStore, StoreError},
@@ -235,6 +237,7 @@ pub(crate) async fn start<S: GraphStore>(
     services.add_to(&mut routes)?;
     let health = Health::add_to(&mut routes).await;
     routes.add_service(server.clone().into_service());
+    routes.add_service(server.clone().into_relay_service());
     let http = Http {
         services: services.clone(),
         health: health.clone(),
@@ -506,6 +509,7 @@ impl<S: GraphStore> Loaded<S> {
             stirred: 0.into(),
             growth: std::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
+            flushes: Default::default(),
             health: watch::Sender::default(),
             draining: AtomicBool::new(false),
             peer,
@@ -589,13 +593,16 @@ impl<S: GraphStore> Loaded<S> {
         let routing = Arc::new(Routing::new(handle.clone()));
         let channels = Arc::new(Channels::new(node.tls.clone(), tuning.network.clone()));
         channels.sign_as(node.identity.incarnation().0);
+        let detector = Detector::new(peer, recovery.boot, tuning.raft.election_timeout);
+        let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
         let reads = Arc::new(StoredReads::new(store));
         let deadline = tuning.network.request_timeout;
         let coordinator =
             Coordinator::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
         peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
         peers.set_members_of(&meta, level);
-        tokio::spawn(peers.clone().gossip(node.config.membership.clone()));
+        // One task, so that an idle node wakes once for both.
+        tokio::spawn(join(peers.clone().gossip(node.config.membership.clone()), monitor.run()));
         node.server.attach(peers.clone());
         let driving = tokio::spawn(driver.run(arriving, events));
         let settings = QueueSettings {

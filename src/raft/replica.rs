@@ -445,6 +445,11 @@ impl Replica {
         self.settings.timing
     }
 
+    /// Changes [`Timing::hesitation`], its election delay, from the next time-out on.
+    pub fn set_hesitation(&mut self, hesitation: Duration) {
+        self.settings.timing.hesitation = hesitation;
+    }
+
     /// The life of the node it belongs to.
     #[must_use]
     pub fn boot(&self) -> BootEpoch {

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use super::HealthProblem;
 use crate::graph::Operation;
 pub use crate::placement::{NodeId, PartitionId};
 
@@ -141,6 +142,10 @@ pub enum ClusterEvent {
     PartitionLeaderElected(PartitionId, NodeId),
     /// The partition map changed: this is its epoch.
     ConfigChanged(u64),
+    /// A node is sick or a link is broken; also sent when the cause or the relay changes.
+    ProblemDetected(HealthProblem),
+    /// That node or link is used normally again.
+    ProblemCleared(HealthProblem),
 }
 
 /// The cluster as this node sees it.

@@ -4,6 +4,7 @@ pub(crate) mod catalogue;
 pub mod cluster;
 pub mod config;
 mod freshness;
+mod health;
 mod query;
 mod receipt;
 mod resources;
@@ -19,8 +20,10 @@ pub use self::{
         ReplicationConfig, StoreTuning, TlsConfig, Tuning,
     },
     freshness::{Answer, Consistency, ReadOptions, ReadPlace, SessionToken, Staleness},
+    health::HealthProblem,
     query::{Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult, Version},
     receipt::Receipt,
     resources::ResourceLimits,
     table::Table,
 };
+pub use crate::placement::health::{Cause, LinkFault};

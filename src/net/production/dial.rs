@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt as _, future::BoxFuture};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use tokio::time::timeout;
+use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
 use tonic::{
     ConnectError,
@@ -18,7 +18,10 @@ use tonic::{
 use tower::{Service, ServiceExt as _};
 
 use super::{gathering::Gathering, socket::Socket};
-use crate::net::tls::{Tls, server_name};
+use crate::net::{
+    path::Path,
+    tls::{Tls, server_name},
+};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -53,10 +56,22 @@ pub(crate) fn dial(endpoint: Endpoint, timing: Timing, tls: Option<&Tls>) -> Res
     let endpoint = endpoint
         .http2_keep_alive_interval(timing.keep_alive_interval)
         .keep_alive_timeout(timing.keep_alive_timeout);
-    Ok(Dial { endpoint, connector: Connector { tcp, tls: tls.cloned() } })
+    Ok(Dial { endpoint, connector: Connector { tcp, tls: tls.cloned(), path: Path::default() } })
+}
+
+/// A connection to `HOST:PORT` without TLS.
+pub(crate) async fn connect_plain(address: &str) -> io::Result<Box<dyn Socket>> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(Box::new(stream))
 }
 
 impl Dial {
+    pub(crate) fn over(mut self, path: Path) -> Self {
+        self.connector.path = path;
+        self
+    }
+
     pub(crate) async fn connect(self) -> Result<Channel, Error> {
         Channel::connect(self.connector, self.endpoint).await
     }
@@ -70,12 +85,15 @@ impl Dial {
 struct Connector {
     tcp: HttpConnector,
     tls: Option<Tls>,
+    path: Path,
 }
 
 impl Connector {
     async fn connect(self, uri: Uri) -> Result<Box<dyn Socket>, Box<dyn StdError + Send + Sync>> {
-        let stream = self.tcp.oneshot(uri.clone()).await?.into_inner();
-        let Some(tls) = self.tls else { return Ok(Box::new(stream)) };
+        let direct =
+            self.tcp.oneshot(uri.clone()).map_ok(|stream| Box::new(stream.into_inner()) as Box<dyn Socket>);
+        let stream = self.path.connect(direct.map_err(io::Error::other)).await?;
+        let Some(tls) = self.tls else { return Ok(stream) };
         let nameless = || io::Error::new(io::ErrorKind::InvalidData, "no certificate can name this host");
         let name = uri.host().and_then(server_name).ok_or_else(nameless)?;
         let handshake = TlsConnector::from(tls.current().client.clone()).connect(name, stream);

@@ -47,7 +47,7 @@ use crate::{
 
 pub(crate) use self::{
     admission::{Visitor, certified_user, connection_state, is_certified_client},
-    dial::{Dial, Timing, dial},
+    dial::{Dial, Timing, connect_plain, dial},
     socket::{Socket, lengthen_queue},
 };
 pub(crate) use tokio::net::TcpListener;

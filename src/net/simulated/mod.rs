@@ -40,6 +40,7 @@ use tonic::{
 use self::stream::Watched;
 use crate::{
     net::{
+        path::Path,
         serve::{CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, code_refusal},
         tls::Tls,
     },
@@ -47,11 +48,13 @@ use crate::{
     types::config::NetworkTuning,
 };
 
+pub(crate) use crate::runtime::Connection as Socket;
+
 /// How to reach a node: connects at once, or when first used.
 #[derive(Clone, Debug)]
 pub(crate) struct Dial {
     endpoint: Endpoint,
-    timing: Timing,
+    connector: Connector,
 }
 
 /// How long things may take on a connection.
@@ -72,16 +75,26 @@ pub(crate) fn dial(mut endpoint: Endpoint, timing: Timing, tls: Option<&Tls>) ->
         let config = ClientTlsConfig::new().identity(Identity::from_pem(&cert.bytes, &key.bytes));
         endpoint = endpoint.tls_config(config.ca_certificate(Certificate::from_pem(&authority.bytes)))?;
     }
-    Ok(Dial { endpoint: endpoint.executor(Tasks), timing })
+    Ok(Dial { endpoint: endpoint.executor(Tasks), connector: Connector { timing, path: Path::default() } })
+}
+
+/// A connection to `HOST:PORT` without TLS.
+pub(crate) async fn connect_plain(address: &str) -> io::Result<Box<dyn Socket>> {
+    Ok(Box::new(Watched::new(host().connect(address).await?, None)))
 }
 
 impl Dial {
+    pub(crate) fn over(mut self, path: Path) -> Self {
+        self.connector.path = path;
+        self
+    }
+
     pub(crate) async fn connect(&self) -> Result<Channel, Error> {
-        self.endpoint.connect_with_connector(Connector(self.timing)).await
+        self.endpoint.connect_with_connector(self.connector.clone()).await
     }
 
     pub(crate) fn connect_lazy(&self) -> Channel {
-        self.endpoint.connect_with_connector_lazy(Connector(self.timing))
+        self.endpoint.connect_with_connector_lazy(self.connector.clone())
     }
 }
 
@@ -150,8 +163,11 @@ impl Timer for Timers {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Connector(Timing);
+#[derive(Clone, Debug)]
+struct Connector {
+    timing: Timing,
+    path: Path,
+}
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<Watched>;
@@ -163,11 +179,13 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let Timing { connect, keep_alive_interval, keep_alive_timeout } = self.0;
+        let Self { timing: Timing { connect, keep_alive_interval, keep_alive_timeout }, path } = self.clone();
         Box::pin(async move {
             let address = uri.authority().map_or("", |authority| authority.as_str());
-            let connection = timeout(connect, host().connect(address)).await;
-            let connection = connection.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+            let direct = async {
+                timeout(connect, host().connect(address)).await.map_err(|_| io::ErrorKind::TimedOut)?
+            };
+            let connection = path.connect(direct).await?;
             Ok(TokioIo::new(Watched::new(connection, Some(keep_alive_interval + keep_alive_timeout))))
         })
     }

@@ -44,6 +44,7 @@ impl<V: Send + 'static> Driver<V> {
         self.on_room_changed();
         self.tell_of_broken_promises();
         self.change_members();
+        self.evacuate_if_unfit();
         self.spread_leaderships();
         self.raise_partitions();
         self.look_after_gates();

@@ -1,7 +1,7 @@
 //! Spreading leaderships. The map names the voters of each group in the ring's order, which spreads the first ones as
 //! evenly as the replicas: the first one is to lead, of those that do not
 //! [hesitate](crate::types::RaftTuning::hesitation). Whoever leads in its place hands over, one group after the other,
-//! when the cluster has been quiet for a while. That is so after a node came, or came back.
+//! when the cluster has been quiet for a while. That is so after a node came, came back or recovered.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +19,7 @@ const QUIET_ELECTIONS: u32 = 50;
 /// What this node knows of the quiet.
 #[derive(Debug, Default)]
 pub(super) struct Leaderships {
-    /// Since when each node has been connected without a break.
+    /// Since when each node has been connected and fit without a break.
     connected: BTreeMap<PeerId, Instant>,
     /// Since when this node has led each group.
     led: BTreeMap<GroupId, Instant>,
@@ -54,7 +54,9 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn spread_leaderships(&mut self) {
         let now = Instant::now();
         let peers = self.meta.active().map(|(peer, _)| peer);
-        let connected: Vec<PeerId> = peers.filter(|peer| self.peers.is_connected(*peer)).collect();
+        let is_fit =
+            |peer: &PeerId| self.peers.is_connected(*peer) && self.shared.health.borrow().is_fit(*peer);
+        let connected: Vec<PeerId> = peers.filter(is_fit).collect();
         let leads = |group: &GroupId| {
             self.node.replica(*group).is_some_and(|replica| replica.role().role == RoleKind::Leader)
         };

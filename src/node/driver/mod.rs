@@ -8,6 +8,7 @@
 
 mod apply;
 mod clock;
+mod evacuation;
 mod gates;
 mod groups;
 pub(crate) mod held;
@@ -163,6 +164,7 @@ pub(crate) struct Driver<V> {
     unary: Unary,
     transfers: Transfers,
     leaderships: leaderships::Leaderships,
+    evacuation: Option<evacuation::Evacuation>,
     reads: BTreeMap<ReadId, requests::PendingRead>,
     next_read: u64,
     /// Writes of this turn, submitted together at its end.
@@ -241,6 +243,7 @@ impl<V: Send + 'static> Driver<V> {
             unary: Unary::default(),
             transfers: Transfers::default(),
             leaderships: leaderships::Leaderships::default(),
+            evacuation: None,
             reads: BTreeMap::new(),
             next_read: 0,
             writes: Vec::new(),
@@ -446,6 +449,7 @@ impl<V: Send + 'static> Driver<V> {
                 }
             }
             Command::PeerClosed(peer) => self.step(NodeInput::PeerClosed(peer)),
+            Command::HealthChanged => self.evacuate_if_unfit(),
             Command::Status(reply) => {
                 let _ = reply.send(self.status());
             }

@@ -137,6 +137,7 @@ impl<V: Send + 'static> Driver<V> {
         // The next turn gathers in the same memory.
         let (writes, submitted) = (self.writes.split_off(0), self.submitting.split_off(0));
         self.submitted.insert(tag, submitted);
+        self.shared.flushes.begin();
         watcher::submitted(tag);
         if self.wal.submit(WalRequest { tag, writes }).is_err() {
             self.on_written(&[tag], &Err(WriteError::Fault(WriteFault::WriteFailed)));
@@ -152,6 +153,10 @@ impl<V: Send + 'static> Driver<V> {
         }
         let result = result.as_ref().map(|_| ()).map_err(WriteError::as_fault);
         let submitted: Vec<_> = tags.iter().filter_map(|tag| self.submitted.remove(tag)).collect();
+        self.shared.flushes.finish();
+        if !self.submitted.is_empty() {
+            self.shared.flushes.begin();
+        }
         for Submitted { group, then } in submitted.into_iter().flatten() {
             match (then, result) {
                 // Durable in the log; the write is complete when the state is installed too.
@@ -247,6 +252,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn on_fault(&mut self, group: GroupId, fault: WriteFault) {
+        self.shared.flushes.fail();
         let what = format!("the log's disk failed ({fault:?})");
         self.fail(group, &GroupFault::new(ErrorCode::DiskFailed, what));
     }

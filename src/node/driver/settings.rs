@@ -38,6 +38,11 @@ impl ReplicaSettings {
         self.timing.election
     }
 
+    /// The configured election delay.
+    pub(crate) fn hesitation(&self) -> Duration {
+        self.timing.hesitation
+    }
+
     /// Whether it leads only where nobody else can.
     pub(crate) fn hesitates(&self) -> bool {
         !self.timing.hesitation.is_zero()

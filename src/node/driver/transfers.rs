@@ -35,6 +35,12 @@ impl<V: Send + 'static> Driver<V> {
             let _ = reply.send(Err(error));
             return;
         }
+        let has_begun = self.node.replica(group).is_some_and(|replica| replica.handing_over_to().is_some());
+        if to.is_none() && has_begun && !self.transfers.under_way.contains_key(&group) {
+            self.transfers.under_way.insert(group, reply);
+            return;
+        }
+        let to = to.or_else(|| self.fit_successor(group, 0));
         self.transfers.asking = Some(reply);
         self.step_group(group, Input::TransferLeadership(to));
         let Some(reply) = self.transfers.asking.take() else { return };

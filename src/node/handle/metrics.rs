@@ -36,6 +36,8 @@ pub(crate) struct Metrics {
     pub(crate) conflicts: Counter,
     /// Another replica was found to lead a group.
     pub(crate) leader_changes: Counter,
+    /// A node was found sick, or a link broken.
+    pub(crate) health_alarms: Counter,
     /// Entries appended for clients, where this node led.
     pub(crate) proposals: Counter,
     /// Those that were not.
@@ -108,6 +110,7 @@ impl Default for Metrics {
             started: clock::time_of_day().as_secs(),
             conflicts: Counter::default(),
             leader_changes: Counter::default(),
+            health_alarms: Counter::default(),
             proposals: Counter::default(),
             proposals_refused: Counter::default(),
             commits: seconds(),
@@ -142,6 +145,7 @@ impl Metrics {
             started,
             conflicts,
             leader_changes,
+            health_alarms,
             proposals,
             proposals_refused,
             commits,
@@ -160,6 +164,7 @@ impl Metrics {
         let Snapshots { built, failed, installed, bytes_sent, bytes_received } = snapshots;
         let mut count = |name, help, counter: &Counter| registry.register(name, help, counter.clone());
         count("cluster_leader_changes", "Times this node learnt of a group's next leader", leader_changes);
+        count("health_alarms", "Times this node learnt of a sick node or a broken link", health_alarms);
         count("transaction_conflicts", "Commits coordinated here that a conflict aborted", conflicts);
         count("raft_proposals", "Entries that this node appended as a leader", proposals);
         count("raft_proposals_refused", "Entries that it was asked to append and did not", proposals_refused);

@@ -6,6 +6,7 @@
 
 pub(crate) mod calls;
 mod errors;
+pub(crate) mod flushes;
 pub(crate) mod metrics;
 mod recency;
 pub(crate) mod status;
@@ -25,6 +26,7 @@ use tokio::{
 };
 
 use self::{
+    flushes::FlushTimer,
     metrics::Metrics,
     recency::Recency,
     status::{GroupFault, GroupStatus},
@@ -40,7 +42,7 @@ use crate::{
     runtime::clock,
     storage::wal::WalMetrics,
     txn::{AtOnce, Calm, Growth, Reach, Timestamp},
-    types::{ClusterEvent, Staleness},
+    types::{ClusterEvent, HealthProblem, Staleness},
     wire::{GroupMembers, InboundFrame},
 };
 pub(crate) use errors::of_request;
@@ -95,6 +97,8 @@ pub(crate) enum Command {
     TakeOut { group: GroupId, replica: ReplicaId, fault: GroupFault },
     /// The stream to a peer was closed by the other side.
     PeerClosed(PeerId),
+    /// [`Shared::health`] has changed.
+    HealthChanged,
     /// What every group of this node is doing.
     Status(oneshot::Sender<Vec<GroupStatus>>),
     /// Flush, persist and stop.
@@ -217,6 +221,8 @@ pub(crate) struct Shared {
     pub(crate) growth: Mutex<Growth>,
     /// There is no room on the disk.
     pub(crate) disk_full: AtomicBool,
+    /// How long the log takes to flush.
+    pub(crate) flushes: FlushTimer,
     /// Which members are sick.
     pub(crate) health: watch::Sender<HealthView>,
     /// The node is stopping: it sheds leaderships, and its health reports tell the peers.
@@ -475,6 +481,12 @@ impl NodeHandle {
 
     pub(crate) async fn send(&self, command: Command) -> Result<(), RequestError> {
         self.commands.send(command).await.map_err(|_| RequestError::Stopping)
+    }
+
+    /// The sick nodes and broken links that this node knows of.
+    pub(crate) fn health_problems(&self) -> Vec<HealthProblem> {
+        let meta = self.meta();
+        HealthProblem::all(&self.shared.health.borrow(), &meta)
     }
 
     /// The hint about a group this node has.

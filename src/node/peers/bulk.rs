@@ -14,20 +14,16 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1;
-use prost::Message as _;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, metadata::MetadataValue};
 
 use super::{
     PeerId, Peers,
-    outbound::connect,
+    outbound::{connect, introduced},
     queue::{Pushed, message_bytes},
 };
 use crate::net::tls::{status_story, whole_story};
 
-/// Metadata by which a snapshot stream introduces its node: an encoded `Hello`.
-pub(super) const HELLO_METADATA: &str = "kotoba-hello-bin";
 /// Parts that wait for one peer, at most.
 const BULK_ITEMS_MAX: usize = 1024;
 /// Bytes that wait for one peer, at most.
@@ -96,7 +92,13 @@ fn open(peers: Peers, peer: PeerId) -> Link {
     // Chunks of snapshots come from a thread that knows no runtime.
     let runtime = peers.0.runtime.clone();
     runtime.spawn(async move {
-        if let Err(reason) = carry(&peers, peer, waiting, &bytes).await {
+        let Some(mut relay) = peers.member_of(peer).map(|member| member.relay.subscribe()) else { return };
+        let carried = tokio::select! {
+            biased;
+            Ok(()) = relay.changed() => Ok(()),
+            carried = carry(&peers, peer, waiting, &bytes) => carried,
+        };
+        if let Err(reason) = carried {
             tracing::warn!(peer = peer.0, "snapshot stream broke: {reason}");
         }
     });
@@ -110,13 +112,11 @@ async fn carry(
     mut waiting: mpsc::Receiver<v1::RaftMessage>,
     bytes: &AtomicUsize,
 ) -> Result<(), String> {
-    let address = peers.member_of(peer).map(|member| member.record.address.clone());
-    let address = address.ok_or("the peer is no member any more")?;
-    let mut client = connect(peers, &address).await.map_err(|error| whole_story(&error))?;
+    let address = peers.address_of(peer).ok_or("the peer is no member any more")?;
+    let mut client =
+        connect(peers, &address, peers.tunnel_to(peer)).await.map_err(|error| whole_story(&error))?;
     let (outgoing, stream) = mpsc::channel(1);
-    let mut request = Request::new(ReceiverStream::new(stream));
-    let hello = peers.0.config.hello.brief().encode_to_vec();
-    request.metadata_mut().insert_bin(HELLO_METADATA, MetadataValue::from_bytes(&hello));
+    let request = introduced(peers, ReceiverStream::new(stream));
     let mut answers =
         client.snapshot_stream(request).await.map_err(|status| status_story(&status))?.into_inner();
     loop {

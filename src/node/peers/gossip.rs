@@ -7,7 +7,7 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 use super::{Member, Peers};
 use crate::{
@@ -59,7 +59,7 @@ impl Peers {
                 self.send_gossip(peer, &message);
             }
             self.log_changes(&before);
-            sleep(tick).await;
+            sleep_until(self.next_tick(tick)).await;
         }
     }
 

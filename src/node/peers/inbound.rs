@@ -16,10 +16,10 @@ use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
-    ForwardReplier, HelloRefusal, LocalHello, Peers,
-    bulk::HELLO_METADATA,
-    count,
+    ForwardReplier, HelloRefusal, LocalHello, Peers, count,
+    outbound::HELLO_METADATA,
     queue::{ConnectionId, FrameStream, PeerQueue},
+    reports::REPORT_ID,
 };
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -57,7 +57,7 @@ impl PeerServer {
             .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
     }
 
-    fn peers(&self) -> Result<&Peers, Status> {
+    pub(super) fn peers(&self) -> Result<&Peers, Status> {
         self.peers.get().ok_or_else(|| {
             let node = self.hello.current().node_id;
             HelloRefusal::new(ErrorCode::Unavailable, format!("node {node} is not ready for streams yet"))
@@ -100,7 +100,7 @@ impl PeerService for PeerServer {
         let _ = queue.establish(connection);
         let frames = FrameStream::new(Arc::clone(&queue), connection, self.hello.brief());
         let peer = member.record.peer;
-        tokio::spawn(async move { receive(&peers, peer, &queue, connection, inbound).await });
+        tokio::spawn(async move { receive(&peers, peer, &queue, connection, &mut inbound).await });
         Ok(Response::new(Box::pin(frames.map(Ok))))
     }
 
@@ -123,8 +123,9 @@ impl PeerService for PeerServer {
     }
 }
 
-fn hello_of(metadata: &MetadataMap) -> Result<v1::Hello, Status> {
-    let malformed = || Status::invalid_argument("a snapshot stream introduces its node in its metadata");
+pub(super) fn hello_of(metadata: &MetadataMap) -> Result<v1::Hello, Status> {
+    let malformed =
+        || Status::invalid_argument("a snapshot stream or a tunnel introduces its node in its metadata");
     let value = metadata.get_bin(HELLO_METADATA).ok_or_else(malformed)?;
     let bytes = value.to_bytes().map_err(|_| malformed())?;
     v1::Hello::decode(bytes).map_err(|_| malformed())
@@ -136,7 +137,7 @@ pub(super) async fn receive(
     peer: PeerId,
     queue: &Arc<PeerQueue>,
     connection: ConnectionId,
-    mut inbound: Streaming<v1::PeerFrame>,
+    inbound: &mut Streaming<v1::PeerFrame>,
 ) {
     count(&peers.0.counters.connections, 1);
     tracing::debug!(peer = peer.0, "stream established");
@@ -167,7 +168,7 @@ async fn hand_on(
         messages,
         beats,
         beat_replies,
-        forwards,
+        mut forwards,
         forward_replies,
         group_members,
         ping,
@@ -188,6 +189,11 @@ async fn hand_on(
     }
     for reply in forward_replies {
         queue.complete(connection, reply);
+    }
+    if let Some(report) = forwards.pop_if(|forward| forward.id == REPORT_ID)
+        && !queue.receive_report(connection, &report.command)
+    {
+        count(&peers.0.counters.messages_malformed, 1);
     }
     if !forwards.is_empty() {
         let replier = ForwardReplier { queue: Arc::clone(queue), connection };

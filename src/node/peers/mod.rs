@@ -4,7 +4,7 @@
 //! smaller number dials, both send. Each side's first frame introduces it; a node that is not who
 //! the meta group knows under its number is refused, with the reason, before anything it says is
 //! looked at. Snapshots travel on connections of their own ([`bulk`]), so that they never delay a
-//! heartbeat.
+//! heartbeat. Where the direct path is broken, connections are tunnelled through a third node ([`relay`]).
 //!
 //! ```text
 //! driver, coordinator ── send, forward ──▶ PeerQueue ── FrameStream ──▶ transport
@@ -23,8 +23,11 @@ mod hello;
 mod inbound;
 mod outbound;
 mod pacer;
+mod probe;
 mod queue;
 mod refusals;
+mod relay;
+mod reports;
 
 use std::{
     collections::BTreeMap,
@@ -33,13 +36,14 @@ use std::{
         Arc, Mutex, OnceLock, RwLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use kotoba_db_cluster_proto::v1;
 use tokio::{
     runtime::Handle,
-    sync::{mpsc, watch},
+    sync::{Semaphore, mpsc, watch},
     task::JoinHandle,
     time::{Instant, timeout},
 };
@@ -50,6 +54,7 @@ pub(crate) use hello::{
     PeerCluster, PeerHello, PeerRecord,
 };
 pub(crate) use inbound::PeerServer;
+pub(crate) use probe::Prober;
 
 use self::{
     bulk::BulkSender,
@@ -63,8 +68,12 @@ use super::handle::{Command, metrics::Metrics};
 use crate::{
     error::ClusterError,
     level::FeatureLevel,
-    net::tls::Tls,
-    placement::{ADDRESS_BYTES_MAX, ClusterId, MetaState, NodeId},
+    limits::TUNNELS_MAX,
+    net::{path::Tunnel, tls::Tls},
+    placement::{
+        ADDRESS_BYTES_MAX, ClusterId, MetaState, NodeId,
+        health::{LinkSample, Report},
+    },
     raft::{BootEpoch, PeerId},
     types::config::NetworkTuning,
 };
@@ -107,6 +116,9 @@ struct Inner {
     ousted: watch::Sender<Option<ClusterError>>,
     /// Where connections live: who sends need not be there.
     runtime: Handle,
+    /// A permit for each connection that this node relays.
+    tunnels: Arc<Semaphore>,
+    started: Instant,
 }
 
 #[derive(Default)]
@@ -143,6 +155,10 @@ struct Member {
     level: AtomicU32,
     /// Where it said that it serves Bolt; empty where it does not.
     bolt: Mutex<String>,
+    /// The member through which it is dialled.
+    relay: watch::Sender<Option<PeerId>>,
+    /// This node has dialled it for another member since the last health sample.
+    was_relayed_to: AtomicBool,
 }
 
 impl Drop for Member {
@@ -205,6 +221,8 @@ impl Peers {
             refusals: Mutex::default(),
             ousted: watch::Sender::new(None),
             runtime: Handle::current(),
+            tunnels: Arc::new(Semaphore::new(TUNNELS_MAX)),
+            started: Instant::now(),
         }))
     }
 
@@ -307,6 +325,35 @@ impl Peers {
         }
     }
 
+    /// Queues this node's health report for every peer.
+    pub(crate) fn send_report(&self, report: &Report) {
+        let report = Bytes::from(postcard::to_allocvec(report).expect("plain data always encodes"));
+        for member in self.0.members.read().expect("no holder of this lock panics").by_peer.values() {
+            member.queue.push_report(report.clone());
+        }
+    }
+
+    /// What the stream to a peer has measured since the last call.
+    pub(crate) fn take_sample(&self, peer: PeerId) -> LinkSample {
+        let Some(member) = self.member_of(peer) else { return LinkSample::default() };
+        let sample = member.queue.take_sample();
+        if let Some(took) = sample.round_trip {
+            self.0.config.metrics.round_trip(&member.record.node_id, took);
+        }
+        LinkSample { was_called: member.was_relayed_to.swap(false, Ordering::Relaxed), ..sample }
+    }
+
+    /// The next multiple of a period. Timers on this grid share their wake-ups.
+    pub(crate) fn next_tick(&self, period: Duration) -> Instant {
+        let now = Instant::now();
+        now + period - Duration::from_nanos_u128((now - self.0.started).as_nanos() % period.as_nanos())
+    }
+
+    /// Whether [`Peers::close`] was called.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.members.read().expect("no holder of this lock panics").closed
+    }
+
     /// The peers there is a stream to, in ascending order.
     pub(crate) fn connected(&self) -> Vec<PeerId> {
         let members = self.0.members.read().expect("no holder of this lock panics");
@@ -362,10 +409,17 @@ impl Peers {
             hesitates: AtomicBool::default(),
             level: AtomicU32::default(),
             bolt: Mutex::default(),
+            relay: watch::Sender::default(),
+            was_relayed_to: AtomicBool::default(),
         });
         let (record, queue) = (member.record.clone(), Arc::clone(&member.queue));
         let dialer = if dials {
-            self.0.runtime.spawn(outbound::keep_connected(self.clone(), record, queue))
+            self.0.runtime.spawn(outbound::keep_connected(
+                self.clone(),
+                record,
+                queue,
+                member.relay.subscribe(),
+            ))
         } else {
             self.0.runtime.spawn(outbound::watch_address(self.clone(), record, queue))
         };
@@ -375,6 +429,18 @@ impl Peers {
 
     fn member_of(&self, peer: PeerId) -> Option<Arc<Member>> {
         self.0.members.read().expect("no holder of this lock panics").by_peer.get(&peer).map(Arc::clone)
+    }
+
+    fn address_of(&self, peer: PeerId) -> Option<String> {
+        self.member_of(peer).map(|member| member.record.address.clone())
+    }
+
+    /// The tunnel to the member at an address, where it has one.
+    fn tunnel_at(&self, address: &str) -> Option<Arc<dyn Tunnel>> {
+        let members = self.0.members.read().expect("no holder of this lock panics");
+        let peer = members.by_peer.values().find(|member| member.record.address == address)?.record.peer;
+        drop(members);
+        self.tunnel_to(peer)
     }
 
     /// The member that an introduction is of.

@@ -3,8 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use kotoba_db_cluster_proto::v1::{self, peer_service_client::PeerServiceClient};
-use tokio::time::{sleep, timeout};
-use tonic::{Status, transport::Channel};
+use prost::Message as _;
+use tokio::{
+    sync::{mpsc, watch},
+    time::{sleep, timeout},
+};
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use tonic::{Request, Status, Streaming, metadata::MetadataValue, transport::Channel};
 
 use super::{
     ERROR_CODE_METADATA, GoneReason, PeerRecord, Peers, count,
@@ -16,11 +21,17 @@ use crate::{
     limits::GRPC_MESSAGE_BYTES_MAX,
     net::{
         failure::is_about_tls,
+        path::{Path, Tunnel},
         serve::endpoint,
         tls::{status_story, whole_story},
     },
+    node::handle::Command,
+    raft::PeerId,
     runtime::random,
 };
+
+/// Metadata by which a snapshot stream or a tunnel introduces its node: an encoded `Hello`.
+pub(super) const HELLO_METADATA: &str = "kotoba-hello-bin";
 
 /// The pause after a refusal: the other side has to be changed, or has to learn of this one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
@@ -77,18 +88,39 @@ impl Attempt {
 }
 
 /// Keeps a stream to a peer for as long as the task lives.
-pub(super) async fn keep_connected(peers: Peers, record: PeerRecord, queue: Arc<PeerQueue>) {
+pub(super) async fn keep_connected(
+    peers: Peers,
+    record: PeerRecord,
+    queue: Arc<PeerQueue>,
+    mut relay: watch::Receiver<Option<PeerId>>,
+) {
     let network = &peers.0.config.network;
     let mut backoff = Backoff::new(network.reconnect_backoff_min, network.reconnect_backoff_max);
     let mut told = None;
     let mut patience = 0;
+    // When the path changes, the stream stays open until the next one is: the peer must not take its end for a failure.
+    let mut former = None;
     loop {
-        let mut ended = attempt(&peers, &record, &record.address, &queue).await;
-        if let Attempt::NotReached(_) = ended
-            && let Some(address) = locate(&peers, &record).await
-        {
-            ended = attempt(&peers, &record, &address, &queue).await;
+        let opened = tokio::select! {
+            biased;
+            Ok(()) = relay.changed() => continue,
+            opened = open_anywhere(&peers, &record, &queue) => opened,
+        };
+        if former.take().is_some() && opened.is_err() {
+            // A driver that is gone needs no hint.
+            let _ = peers.0.config.commands.send(Command::PeerClosed(record.peer)).await;
         }
+        let ended = match opened {
+            Ok(mut stream) => tokio::select! {
+                biased;
+                Ok(()) = relay.changed() => {
+                    former = Some(stream);
+                    continue;
+                }
+                () = receive(&peers, record.peer, &queue, stream.guard.connection, &mut stream.inbound) => Attempt::Served,
+            },
+            Err(failure) => failure,
+        };
         let pause = match ended {
             Attempt::Served => {
                 (told, patience) = (None, 0);
@@ -113,7 +145,11 @@ pub(super) async fn keep_connected(peers: Peers, record: PeerRecord, queue: Arc<
                 jittered(REFUSED_PAUSE)
             }
         };
-        sleep(pause).await;
+        tokio::select! {
+            biased;
+            Ok(()) = relay.changed() => {}
+            () = sleep(pause) => {}
+        }
     }
 }
 
@@ -149,7 +185,7 @@ async fn look(peers: &Peers, record: &PeerRecord) -> Attempt {
 /// Asks who is at an address.
 pub(super) async fn introduce(peers: &Peers, address: &str) -> Result<v1::Hello, Status> {
     let asked = async {
-        let connected = connect(peers, address).await;
+        let connected = connect(peers, address, peers.tunnel_at(address)).await;
         let mut client = connected.map_err(|error| Status::unavailable(whole_story(&error)))?;
         Ok(client.handshake(peers.0.config.hello.brief()).await?.into_inner())
     };
@@ -179,51 +215,98 @@ fn tell_once(told: &mut Option<ClusterError>, record: &PeerRecord, reason: Clust
     }
 }
 
-async fn attempt(peers: &Peers, record: &PeerRecord, address: &str, queue: &Arc<PeerQueue>) -> Attempt {
-    let mut client = match connect(peers, address).await {
+/// A stream on which both sides have introduced themselves.
+struct OpenStream<'a> {
+    guard: Closing<'a>,
+    inbound: Streaming<v1::PeerFrame>,
+    /// Keeps the outgoing half open after its last frame.
+    _outbound: mpsc::Sender<v1::PeerFrame>,
+}
+
+/// Opens the stream at the peer's known address, or where it has moved to.
+async fn open_anywhere<'a>(
+    peers: &Peers,
+    record: &PeerRecord,
+    queue: &'a Arc<PeerQueue>,
+) -> Result<OpenStream<'a>, Attempt> {
+    let opened = open(peers, record, &record.address, queue).await;
+    if matches!(opened, Err(Attempt::NotReached(_)))
+        && let Some(address) = locate(peers, record).await
+    {
+        return open(peers, record, &address, queue).await;
+    }
+    opened
+}
+
+async fn open<'a>(
+    peers: &Peers,
+    record: &PeerRecord,
+    address: &str,
+    queue: &'a Arc<PeerQueue>,
+) -> Result<OpenStream<'a>, Attempt> {
+    let mut client = match connect(peers, address, peers.tunnel_at(address)).await {
         Ok(client) => client,
-        Err(error) => return Attempt::not_reached(record, &whole_story(&error)),
+        Err(error) => return Err(Attempt::not_reached(record, &whole_story(&error))),
     };
     let guard = Closing { queue, connection: queue.begin() };
     let frames = FrameStream::new(Arc::clone(queue), guard.connection, peers.0.config.hello.brief());
+    let (_outbound, tail) = mpsc::channel(1);
     let greeting = async {
-        let mut inbound = client.peer_stream(frames).await?.into_inner();
+        let mut inbound = client.peer_stream(frames.chain(ReceiverStream::new(tail))).await?.into_inner();
         let first = inbound.message().await?;
         Ok::<_, Status>((inbound, first))
     };
     let (inbound, first) = match timeout(HELLO_TIMEOUT, greeting).await {
         Ok(Ok(greeted)) => greeted,
-        Ok(Err(status)) => return Attempt::of_status(record, &status),
-        Err(_) => return Attempt::not_reached(record, "it does not introduce itself"),
+        Ok(Err(status)) => return Err(Attempt::of_status(record, &status)),
+        Err(_) => return Err(Attempt::not_reached(record, "it does not introduce itself")),
     };
     let Some(hello) = first.and_then(|frame| frame.hello) else {
         let what = format!("node {} at {address} does not introduce itself", record.node_id);
-        return Attempt::Refused(ClusterError::new(ErrorCode::ProtocolVersion, what));
+        return Err(Attempt::Refused(ClusterError::new(ErrorCode::ProtocolVersion, what)));
     };
     match peers.recognise(&hello) {
         Ok(member) if member.record == *record => {}
         Ok(other) => {
             let what =
                 format!("node {} answers at {address} in place of {}", other.record.node_id, record.node_id);
-            return Attempt::Refused(ClusterError::new(ErrorCode::NodeIdMismatch, what));
+            return Err(Attempt::Refused(ClusterError::new(ErrorCode::NodeIdMismatch, what)));
         }
-        Err(refusal) => return Attempt::of_refusal(refusal.into()),
+        Err(refusal) => return Err(Attempt::of_refusal(refusal.into())),
     }
     if !queue.establish(guard.connection) {
-        return Attempt::not_reached(record, "it was removed or replaced meanwhile");
+        return Err(Attempt::not_reached(record, "it was removed or replaced meanwhile"));
     }
-    receive(peers, record.peer, queue, guard.connection, inbound).await;
-    Attempt::Served
+    Ok(OpenStream { guard, inbound, _outbound })
+}
+
+/// A request whose metadata introduces this node.
+pub(super) fn introduced<M>(peers: &Peers, message: M) -> Request<M> {
+    let (mut request, hello) = (Request::new(message), peers.0.config.hello.brief().encode_to_vec());
+    request.metadata_mut().insert_bin(HELLO_METADATA, MetadataValue::from_bytes(&hello));
+    request
+}
+
+/// A new connection to `address`.
+pub(super) async fn channel(
+    peers: &Peers,
+    address: &str,
+    tunnel: Option<Arc<dyn Tunnel>>,
+) -> Result<Channel, tonic::transport::Error> {
+    let config = &peers.0.config;
+    endpoint(address, config.tls.as_ref(), &config.network)?
+        .over(Path { tunnel, abandoned: None })
+        .connect()
+        .await
 }
 
 /// A client of the peer service at `address`, connected.
 pub(super) async fn connect(
     peers: &Peers,
     address: &str,
+    tunnel: Option<Arc<dyn Tunnel>>,
 ) -> Result<PeerServiceClient<Channel>, tonic::transport::Error> {
-    let config = &peers.0.config;
-    let channel = endpoint(address, config.tls.as_ref(), &config.network)?.connect().await?;
-    Ok(PeerServiceClient::new(channel)
+    Ok(PeerServiceClient::new(channel(peers, address, tunnel).await?)
         .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
 }

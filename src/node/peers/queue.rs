@@ -20,8 +20,11 @@ use bytes::Bytes;
 use kotoba_db_cluster_proto::v1;
 use tokio_stream::Stream;
 
-use super::forward::{ForwardError, ForwardResponder, Waiting};
-use crate::{raft::BootEpoch, wire::MESSAGE_BYTES_MAX};
+use super::{
+    forward::{ForwardError, ForwardResponder, Waiting},
+    reports::ReportExchange,
+};
+use crate::{placement::health::LinkSample, raft::BootEpoch, wire::MESSAGE_BYTES_MAX};
 
 pub(crate) use crate::limits::{QUEUE_BYTES_MAX, QUEUE_ITEMS_MAX};
 /// A frame is closed before it grows beyond this; with one message of its largest size it still
@@ -74,9 +77,10 @@ struct State {
     probe: Probe,
     /// A probe of the peer's, to be sent back.
     pong: u64,
+    reports: ReportExchange,
 }
 
-/// A number that the peer sends back. It travels with what has to be sent anyway.
+/// A number that the peer sends back, below the feature level of health reports. It travels with what has to be sent anyway.
 #[derive(Default)]
 struct Probe {
     number: u64,
@@ -206,6 +210,28 @@ impl PeerQueue {
     /// Adds gossip.
     pub(super) fn push_gossip(&self, message: v1::Gossip) -> Pushed {
         self.push_with(gossip_bytes(&message), |state| state.gossip.push_back(message))
+    }
+
+    /// Adds a health report. It takes no room, since it replaces the one before.
+    pub(super) fn push_report(&self, report: Bytes) {
+        let mut state = self.lock();
+        if state.is_established() {
+            state.reports.push(report);
+            if state.reports.is_urgent() {
+                state.wake();
+            }
+        }
+    }
+
+    /// Keeps a health report that arrived on this connection. Returns whether it is well formed.
+    pub(super) fn receive_report(&self, connection: ConnectionId, report: &[u8]) -> bool {
+        let mut state = self.lock();
+        !state.is_current(connection) || state.reports.receive(report, tokio::time::Instant::now()).is_some()
+    }
+
+    /// What health reports have brought since the last call.
+    pub(super) fn take_sample(&self) -> LinkSample {
+        self.lock().reports.take_sample()
     }
 
     /// Adds a client's write. Its responder is answered in every case.
@@ -363,6 +389,7 @@ impl State {
         self.messages.clear();
         self.life = 0;
         self.pong = 0;
+        self.reports = ReportExchange::default();
         self.beats.clear();
         self.beat_replies.clear();
         self.group_members.clear();
@@ -377,12 +404,13 @@ impl State {
     /// goes first.
     fn take_frame(&mut self) -> Option<v1::PeerFrame> {
         let is_idle = self.items() == 0 && self.life == 0 && self.forward_replies.is_empty();
-        if is_idle && self.pong == 0 {
+        if is_idle && self.pong == 0 && !self.reports.is_urgent() {
             return None;
         }
+        let now = tokio::time::Instant::now();
         let mut frame = v1::PeerFrame {
             life: mem::take(&mut self.life),
-            ping: if is_idle { 0 } else { self.probe.next(tokio::time::Instant::now()) },
+            ping: if is_idle || self.reports.has_begun() { 0 } else { self.probe.next(now) },
             pong: mem::take(&mut self.pong),
             beats: mem::take(&mut self.beats),
             beat_replies: mem::take(&mut self.beat_replies),
@@ -395,6 +423,7 @@ impl State {
         room.fill(&mut self.forward_replies, &mut frame.forward_replies, reply_bytes);
         room.fill(&mut self.forwards, &mut frame.forwards, |forward| ITEM_BYTES + forward.command.len());
         room.fill(&mut self.messages, &mut frame.messages, message_bytes);
+        frame.forwards.extend(self.reports.take(now));
         self.bytes -= room.used;
         Some(frame)
     }

@@ -126,7 +126,8 @@ impl Barriers {
             return Ok(hint.applied());
         }
         if self.routing.is_stalled(group) {
-            let what = format!("this node's disk is full, and it is behind in partition {}", partition.0);
+            let what =
+                format!("this node's disk is full or slow, and it is behind in partition {}", partition.0);
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
         match timeout(left(until), self.handle.wait_applied(group, index)).await {

@@ -13,7 +13,7 @@ use crate::{
     error::ClusterError,
     level::FeatureLevel,
     node::handle::{GroupHint, NodeHandle, Shared},
-    placement::{MetaState, PartitionId},
+    placement::{MetaState, PartitionId, health::Cause},
     raft::{GroupId, Index, PeerId},
 };
 
@@ -70,9 +70,12 @@ impl Routing {
         self.own(group).is_some()
     }
 
-    /// Whether the group goes on without the replica here, which applies nothing while the disk is full.
+    /// Whether the group goes on without the replica here, whose disk is full, hung or slow.
     pub(crate) fn is_stalled(&self, group: GroupId) -> bool {
-        self.shared().disk_full.load(Relaxed) && self.is_led_elsewhere(group)
+        let shared = self.shared();
+        let is_slow =
+            matches!(shared.health.borrow().sick.get(&shared.peer), Some(Cause::SlowDisk | Cause::HungDisk));
+        (is_slow || shared.disk_full.load(Relaxed)) && self.is_led_elsewhere(group)
     }
 
     /// Whether this node has a replica of the group that is worth waiting for.
@@ -133,14 +136,22 @@ impl Routing {
                 Some(_) | None => Route::Nobody,
             };
         }
+        let heard_of = self.heard_of(group);
+        let is_silent = |peer: &PeerId| self.shared().health.borrow().silent.contains(peer);
         // Every second attempt distrusts what was learnt: the node may be gone.
-        if let (Some(peer), 0) = (self.heard_of(group), attempt % 2) {
+        if let (Some(peer), 0) = (heard_of.filter(|peer| !is_silent(peer)), attempt % 2) {
             return Route::Peer(peer);
         }
-        let others = self.replicas(group);
+        let mut others = self.replicas(group);
+        if !others.iter().all(is_silent) {
+            others.retain(|peer| !is_silent(peer));
+        }
+        others.sort_by_key(|peer| !self.shared().health.borrow().is_fit(*peer));
+        // Where every second attempt is taken, the rest must still reach all replicas.
+        let turn = if heard_of.is_some_and(|peer| !is_silent(&peer)) { attempt / 2 } else { attempt };
         match others.len() {
             0 => Route::Nobody,
-            count => Route::Peer(others[attempt as usize % count]),
+            count => Route::Peer(others[turn as usize % count]),
         }
     }
 
@@ -166,6 +177,26 @@ impl Routing {
         let peer = meta.active().find(|(_, member)| member.address == leader_address).map(|(peer, _)| peer);
         if let Some(peer) = peer {
             self.learnt().insert(group, peer);
+        }
+    }
+
+    /// Remembers a node that answered as the leader of a group.
+    pub(crate) fn trust(&self, group: GroupId, peer: PeerId) {
+        if !self.is_here(group) {
+            self.learnt().insert(group, peer);
+        }
+    }
+
+    /// A node did not answer as the leader of a group, to a caller that makes only first attempts: guesses the next replica.
+    pub(crate) fn try_next(&self, group: GroupId, refused: PeerId) {
+        if self.route(group, 0) != Route::Peer(refused) {
+            return;
+        }
+        let mut others = self.replicas(group);
+        let behind = others.iter().position(|peer| *peer == refused).map_or(0, |at| at + 1);
+        others.rotate_left(behind);
+        if let Some(&next) = others.iter().find(|peer| self.shared().health.borrow().is_fit(**peer)) {
+            self.trust(group, next);
         }
     }
 

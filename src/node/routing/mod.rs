@@ -9,6 +9,7 @@ mod hints;
 pub(crate) mod locations;
 
 use std::{
+    pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use kotoba_db_cluster_proto::v1::{
     ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
 };
+use tokio::time::timeout;
 
 pub(crate) use barrier::Barriers;
 pub(crate) use hints::{Route, Routing};
@@ -28,8 +30,8 @@ use crate::{
     level::FeatureLevel,
     net::{self, channels::Channels},
     node::{handle::NodeHandle, peers::Peers, state::local::LocalReads},
-    placement::PartitionId,
-    raft::{GroupId, ReadMode},
+    placement::{PartitionId, health::TICK},
+    raft::{GroupId, PeerId, ReadMode},
     runtime::tasks::JoinSet,
     wire::errors,
 };
@@ -95,6 +97,27 @@ impl Coordinator {
             return route;
         }
         Route::Peer(others[attempt as usize % others.len()])
+    }
+
+    /// Awaits a call that is safe to repeat, but gives it up when the peer falls silent: another node will soon lead.
+    pub(crate) async fn unless_silent<T>(
+        &self,
+        peer: PeerId,
+        call: impl Future<Output = Result<T, ClusterError>>,
+    ) -> Result<T, ClusterError> {
+        let mut call = pin!(call);
+        loop {
+            if let Ok(answer) = timeout(TICK, &mut call).await {
+                return answer;
+            }
+            if self.handle.shared.health.borrow().silent.contains(&peer) {
+                let what = format!(
+                    "the node at {} has stopped answering",
+                    self.routing.address(peer).unwrap_or_default()
+                );
+                return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
+        }
     }
 
     /// Adds to an answer what helps the client to route the next request.
@@ -197,7 +220,7 @@ impl Coordinator {
         for attempt in 0..attempts {
             let Route::Peer(peer) = self.routing.route(group, attempt) else { continue };
             let Some(address) = self.routing.address(peer) else { continue };
-            match question(address).await {
+            match self.unless_silent(peer, Box::pin(question(address))).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) if errors::is_passing(&error) => {
                     self.routing.distrust(group, peer);

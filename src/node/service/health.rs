@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::service::RoutesBuilder;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
@@ -21,7 +21,7 @@ use super::{
 use crate::{
     error::ErrorCode,
     node::handle::status::GroupStatus,
-    placement::PartitionId,
+    placement::{PartitionId, health::Cause},
     raft::{GroupId, ReadMode},
 };
 
@@ -73,11 +73,14 @@ impl Health {
     /// Keeps the condition up to date, for ever.
     pub(crate) async fn watch(self, services: Services) {
         let mut checks = Checks { serving: services.opened().await, in_touch: None, was_ready: false };
+        let mut verdicts = checks.serving.coordinator.handle.shared.health.subscribe();
         loop {
             let condition = checks.condition(&self.condition()).await;
             let is_ready = condition == Condition::Ready;
             self.tell(condition).await;
-            sleep(if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL }).await;
+            // A new verdict ends the pause.
+            let _ =
+                timeout(if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL }, verdicts.changed()).await;
         }
     }
 
@@ -140,6 +143,11 @@ impl Checks<'_> {
         let coordinator = &self.serving.coordinator;
         if coordinator.handle.shared.disk_full.load(Relaxed) {
             return Some("its disk is full");
+        }
+        let sickness =
+            coordinator.handle.shared.health.borrow().sick.get(&coordinator.handle.shared.peer).copied();
+        if let Some(cause) = sickness.filter(|cause| *cause != Cause::Isolated) {
+            return Some(cause.description());
         }
         if coordinator.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {
             return Some("it waits for a leader of the meta group");

@@ -24,7 +24,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     node::{handle::status::GroupStatus, peers::PeerCounters},
-    placement::{MetaState, PartitionId},
+    placement::{MetaState, PartitionId, health::HealthView},
     raft::{GroupId, PeerId, RoleKind},
     runtime::{fs, process, tasks},
     storage::graph_store::StoreFigures,
@@ -40,6 +40,7 @@ struct Sight {
     meta: Arc<MetaState>,
     groups: Vec<GroupStatus>,
     connected: Vec<PeerId>,
+    health: HealthView,
     disk_full: bool,
     queued: (usize, usize),
     log_bytes: u64,
@@ -58,6 +59,7 @@ impl Sight {
             meta: routing.meta(),
             groups,
             connected: coordinator.peers.connected(),
+            health: shared.health.borrow().clone(),
             disk_full: shared.disk_full.load(Relaxed),
             queued: queue.counts(),
             log_bytes: shared.log.bytes.load(Relaxed),
@@ -171,6 +173,23 @@ impl Collector for Sight {
         let connected =
             others.map(|peer| (vec![("node", self.node(peer))], u64::from(self.connected.contains(&peer))));
         figures.family(Gauge, "peer_connected", "1 while there is a stream to the node", connected)?;
+        let sick = self
+            .health
+            .sick
+            .iter()
+            .map(|(&peer, cause)| (vec![("node", self.node(peer)), ("cause", cause.name().into())], 1));
+        figures.family(Gauge, "node_sick", "1 for each member that leaders and clients avoid", sick)?;
+        let relayed = self.health.relayed.iter().map(|(&[a, b], relay)| {
+            let ends = [("node", a), ("peer", b), ("relay", relay.via)]
+                .map(|(label, peer)| (label, self.node(peer)));
+            (ends.into_iter().chain([("cause", relay.fault.name().into())]).collect(), 1)
+        });
+        figures.family(
+            Gauge,
+            "link_broken",
+            "1 for each link whose traffic goes through a third node",
+            relayed,
+        )?;
         let dropped = "Messages that found no connection or no room; what still matters is repeated";
         figures.counter("peer_messages_dropped", dropped, self.peers.messages_dropped)?;
         let received = "Messages from replicas on other nodes, heartbeats included";

@@ -36,6 +36,11 @@ impl Services {
         response.nodes.extend(others);
         response.nodes.sort_by(|a, b| a.id.cmp(&b.id));
         fill_lags(&mut response.nodes);
+        for problem in serving.coordinator.handle.health_problems() {
+            if let Some(node) = response.nodes.iter_mut().find(|node| node.id == problem.nodes()[0].0) {
+                node.warnings.push(problem.to_warning());
+            }
+        }
         response.serving = waiting_for.is_empty();
         response.waiting_for = waiting_for;
         Ok(response)

@@ -128,6 +128,12 @@ impl Transactions {
             self.send(peer, &errand, ADMISSION * 2).await.unwrap_or_default()
         });
         let told = join_all(asking).await;
+        for ((&peer, asked), told) in routes.iter().zip(&told) {
+            let refused = asked.iter().zip(told).filter(|(_, told)| told.is_none());
+            for (since, _) in refused {
+                self.coordinator.routing.try_next(PartitionId(since.partition).group(), peer);
+            }
+        }
         let (mut memory, mut heard) = (self.remembered.write(), 0);
         for (since, told) in routes.values().zip(told).flat_map(|(asked, told)| asked.iter().zip(told)) {
             let Some((admitted, news)) = told else { continue };

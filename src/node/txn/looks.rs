@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::{TryFutureExt as _, future::join_all};
 use kotoba_db_cluster_proto::v1;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
@@ -203,7 +203,19 @@ impl Transactions {
         let asking = routes.into_iter().map(|(peer, visits)| async move {
             let answers = match peer == self.peer() {
                 true => self.look_here(visits, reading, memory).await,
-                false => self.look_at(peer, visits, reading, memory).await,
+                false => {
+                    let groups: Vec<_> = visits.iter().map(|visit| visit.ask.partition.group()).collect();
+                    let answers = self.look_at(peer, visits, reading, memory).await;
+                    // Without this, every statement would search anew for the leaders that have moved.
+                    for (group, answer) in groups.into_iter().zip(&answers) {
+                        match answer {
+                            Ok(_) if attempt > 0 => self.coordinator.routing.trust(group, peer),
+                            Ok(_) => {}
+                            Err(_) => self.coordinator.routing.distrust(group, peer),
+                        }
+                    }
+                    answers
+                }
             };
             (Some(peer), answers.into_iter())
         });
@@ -379,8 +391,9 @@ impl Transactions {
             }
             client.look(request).await
         };
-        let answer = Box::pin(net::within(within, request, call)).await;
-        Ok(answer.map_err(|status| errors::of_status(&status))?.into_inner().answers)
+        let answer =
+            Box::pin(net::within(within, request, call)).map_err(|status| errors::of_status(&status));
+        Ok(self.coordinator.unless_silent(peer, answer).await?.into_inner().answers)
     }
 
     /// Answers another node.

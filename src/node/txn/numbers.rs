@@ -118,10 +118,11 @@ impl Transactions {
             let number = match self.coordinator.route(GroupId::META, attempt) {
                 Route::Here => self.draw_here(drawer).await.map(|calm| calm.through),
                 Route::Peer(peer) => match self.coordinator.routing.address(peer) {
-                    Some(address) => timeout(left(until), Box::pin(self.draw_at(&address, drawer)))
-                        .await
-                        .ok()
-                        .and_then(Result::ok),
+                    Some(address) => {
+                        let drawing =
+                            self.coordinator.unless_silent(peer, Box::pin(self.draw_at(&address, drawer)));
+                        timeout(left(until), drawing).await.ok().and_then(Result::ok)
+                    }
                     None => None,
                 },
                 Route::Nobody => None,

@@ -166,6 +166,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         stirred: 0.into(),
         growth: std::sync::Mutex::default(),
         disk_full: AtomicBool::new(false),
+        flushes: Default::default(),
         health: watch::Sender::default(),
         draining: AtomicBool::new(false),
         peer: PeerId(1),

@@ -1,5 +1,169 @@
-//! Which nodes are sick and which links are broken.
+//! Which nodes are sick and which links are broken: detection of gray failures.
+//!
+//! Every [`TICK`] a node grades its own disk and its direct link to each peer, and sends all peers a [`Report`]. A delay is bad
+//! only if it stands out from its own past *and* from the other disks or links, so a far region or common overload raises no
+//! alarm. From the reports every node derives the same picture:
+//!
+//! ```text
+//!  A ──╳── X    one link is bad:          A ──╳── X    most links of X are bad, or X blames its disk:
+//!   ╲     ╱     A and X tunnel             ╲     ╳     X is sick, and leaders and clients leave it
+//!      B        through B                     B
+//! ```
+//!
+//! Time is counted in ticks, so a node that was paused does not blame others. Nothing here is replicated or stored, and no
+//! verdict affects safety. `docs/availability.md` has the operator's view.
 
+mod alarm;
+mod disk;
+mod link;
+mod relay;
+mod report;
+mod verdict;
 mod view;
 
-pub(crate) use view::{Cause, HealthView};
+use alloc::collections::{BTreeMap, BTreeSet};
+use core::time::Duration;
+
+use self::{
+    alarm::{Peak, median},
+    disk::Disk,
+    link::Link,
+};
+use crate::raft::{BootEpoch, PeerId};
+
+pub(crate) use self::{
+    disk::DiskSample,
+    link::{LinkSample, Probe},
+    report::Report,
+    view::HealthView,
+};
+pub use view::{Cause, LinkFault};
+
+/// The interval of measurements and reports.
+pub(crate) const TICK: Duration = Duration::from_millis(250);
+
+/// What a node measured during one tick.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Measurements {
+    /// One for each other member.
+    pub(crate) links: BTreeMap<PeerId, LinkSample>,
+    /// The members whose opinion of others counts. Learners in a far region must not outvote them.
+    pub(crate) voters: BTreeSet<PeerId>,
+    pub(crate) disk: DiskSample,
+    /// How late the tick ran.
+    pub(crate) scheduling_delay: Duration,
+    pub(crate) knows_meta_leader: bool,
+    pub(crate) is_draining: bool,
+}
+
+/// One node's failure detector.
+#[derive(Debug)]
+pub(crate) struct Detector {
+    own: PeerId,
+    /// Scales all thresholds: whoever raises it expects a noisy environment.
+    election_timeout: Duration,
+    links: BTreeMap<PeerId, Link>,
+    disk: Disk,
+    scheduling_delay: Peak,
+    /// Consecutive ticks without a meta leader and without a majority in reach.
+    isolated_ticks: u32,
+    report: Report,
+    view: HealthView,
+}
+
+impl Detector {
+    pub(crate) fn new(own: PeerId, boot: BootEpoch, election_timeout: Duration) -> Self {
+        Self {
+            own,
+            election_timeout,
+            links: BTreeMap::new(),
+            disk: Disk::default(),
+            scheduling_delay: Peak::default(),
+            isolated_ticks: 0,
+            report: Report { boot, ..Report::default() },
+            view: HealthView::default(),
+        }
+    }
+
+    /// Takes one tick's measurements and updates all outputs.
+    pub(crate) fn tick(&mut self, measured: Measurements) {
+        self.scheduling_delay.record(measured.scheduling_delay);
+        self.observe_links(measured.links);
+        self.grade_links();
+        self.choose_relays();
+        self.grade_disk(measured.disk);
+        self.report = Report {
+            boot: self.report.boot,
+            is_draining: measured.is_draining,
+            is_starved: self.scheduling_delay.get() > link::thresholds(self.election_timeout).slow,
+            flush_peak: self.disk.peak(),
+            disk: self.disk.symptom(),
+            links: self.links.iter().map(|(&peer, link)| (peer, link.to_report())).collect(),
+        };
+        let in_reach = |voter: &&PeerId| !self.links.get(voter).is_some_and(Link::is_silent);
+        let has_majority = 2 * measured.voters.iter().filter(in_reach).count() > measured.voters.len();
+        let is_isolated = !has_majority && !measured.knows_meta_leader;
+        self.isolated_ticks = if is_isolated { self.isolated_ticks.saturating_add(1) } else { 0 };
+        self.view = self.verdicts(&measured.voters);
+    }
+
+    /// What to send to every peer.
+    pub(crate) const fn report(&self) -> &Report {
+        &self.report
+    }
+
+    pub(crate) const fn view(&self) -> &HealthView {
+        &self.view
+    }
+
+    /// The member through which to dial a peer. `None`: directly.
+    pub(crate) fn relay_to(&self, peer: PeerId) -> Option<PeerId> {
+        Some(self.links.get(&peer)?.relay?.via)
+    }
+
+    /// Whether to probe the direct path to a peer during the next tick.
+    pub(crate) fn wants_probe(&self, peer: PeerId) -> bool {
+        self.links.get(&peer).is_some_and(Link::wants_probe)
+    }
+
+    /// The reports of the peers that are not silent.
+    fn fresh_reports(&self) -> impl Iterator<Item = (PeerId, &Report)> + Clone {
+        self.links.iter().filter_map(|(&peer, link)| Some((peer, link.fresh_report()?)))
+    }
+
+    fn observe_links(&mut self, samples: BTreeMap<PeerId, LinkSample>) {
+        self.links.retain(|peer, _| samples.contains_key(peer));
+        for (peer, sample) in samples {
+            // A restart clears a peer's record, also where only others have seen it yet.
+            let seen =
+                self.fresh_reports().filter_map(|(_, report)| Some(report.links.get(&peer)?.boot)).max();
+            let detour = self.detours(peer).map(|detour| detour.round_trip).min();
+            let link = self.links.entry(peer).or_default();
+            let boot =
+                sample.report.as_ref().map_or(seen.unwrap_or_default().max(link.boot), |report| report.boot);
+            if boot != link.boot {
+                link.restart(boot);
+            }
+            link.observe(sample, link::Ends { own: self.own, peer }, detour);
+        }
+    }
+
+    fn grade_links(&mut self) {
+        let peaks: BTreeMap<_, _> =
+            self.links.iter().filter_map(|(&peer, link)| Some((peer, link.peak()?))).collect();
+        for (peer, link) in &mut self.links {
+            let others = median(peaks.iter().filter(|(other, _)| *other != peer).map(|(_, peak)| *peak));
+            let noise = others.map(|others| others.max(self.scheduling_delay.get()));
+            link.grade(noise, self.election_timeout);
+        }
+    }
+
+    fn grade_disk(&mut self, sample: DiskSample) {
+        let others = median(self.fresh_reports().filter_map(|(_, report)| report.flush_peak));
+        let noise = others.unwrap_or_default().max(self.scheduling_delay.get());
+        self.disk.grade(sample, noise, self.election_timeout);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -2,25 +2,36 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
+
 use crate::raft::PeerId;
 
 /// Why a node is sick, from mild to severe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Cause {
+    /// Most of its links are slow or lossy.
     SlowNetwork,
+    /// It answers late, and its own timers fire late.
     Starved,
+    /// Its flushes take far longer than the other nodes'.
     SlowDisk,
+    /// It has no room to write.
     FullDisk,
+    /// A flush does not return.
     HungDisk,
+    /// A write to its log has failed.
     FailedDisk,
-    /// Only a node says this of itself. Its peers find it unresponsive.
+    /// It reaches no majority. Only a node says this of itself; its peers find it unresponsive.
     Isolated,
+    /// It is dead, paused or cut off.
     Unresponsive,
 }
 
 impl Cause {
     /// The label in metrics and JSON.
-    pub(crate) const fn name(self) -> &'static str {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
         match self {
             Self::SlowNetwork => "slow_network",
             Self::Starved => "starved",
@@ -48,11 +59,41 @@ impl Cause {
     }
 }
 
+/// What is wrong with the direct path between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum LinkFault {
+    /// It is slow or loses packets.
+    Slow,
+    /// Nothing gets through, in one direction at least.
+    Down,
+}
+
+impl LinkFault {
+    /// The label in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Slow => "slow",
+            Self::Down => "down",
+        }
+    }
+}
+
+/// The member that carries a broken link's traffic, and why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Relay {
+    pub(crate) via: PeerId,
+    pub(crate) fault: LinkFault,
+}
+
 /// One node's opinion of all members, itself included. A wrong one costs speed, never safety.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HealthView {
     /// At most a minority of the voters, and any learners.
     pub(crate) sick: BTreeMap<PeerId, Cause>,
+    /// Broken links, by their ends in ascending order.
+    pub(crate) relayed: BTreeMap<[PeerId; 2], Relay>,
     /// Members that are stopping.
     pub(crate) draining: BTreeSet<PeerId>,
     /// Peers whose reports have stopped arriving here.

@@ -12,3 +12,8 @@ pub(crate) fn fill(bytes: &mut [u8]) -> Result<(), Error> {
 pub(crate) fn u32() -> Result<u32, Error> {
     getrandom::u32()
 }
+
+/// Which health measurements to falsify: only the simulator does.
+pub(crate) const fn false_alarm() -> Option<u64> {
+    None
+}

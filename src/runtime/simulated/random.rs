@@ -18,3 +18,8 @@ pub(crate) fn u32() -> Result<u32, Error> {
     fill(&mut bytes)?;
     Ok(u32::from_le_bytes(bytes))
 }
+
+/// Which health measurements to falsify.
+pub(crate) fn false_alarm() -> Option<u64> {
+    None
+}

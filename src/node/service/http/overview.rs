@@ -5,9 +5,12 @@ use kotoba_db_cluster_proto::v1;
 use serde_json::{Value as Json, json};
 
 use super::{Http, Refusal, guard::Viewer};
-use crate::node::{
-    handle::calls::{Call, Ending},
-    service::slow::{SLOW, SlowStatement},
+use crate::{
+    node::{
+        handle::calls::{Call, Ending},
+        service::slow::{SLOW, SlowStatement},
+    },
+    types::HealthProblem,
 };
 
 impl Http {
@@ -15,11 +18,13 @@ impl Http {
         let Viewer { serving, closed, .. } = self.admit(request).await?;
         let status = self.services.do_status(v1::StatusRequest::default()).await?;
         let slow = if closed.is_none() { serving.slow.latest() } else { Vec::new() };
+        let problems = serving.coordinator.handle.health_problems();
         Ok(json!({
             "node": self.services.node_id().0,
             "version": env!("CARGO_PKG_VERSION"),
             "serving": status.serving,
             "waiting_for": status.waiting_for,
+            "problems": problems.iter().map(|problem| format!("{problem}; next: {}", problem.advice())).collect::<Json>(),
             "partition_count": status.partition_count,
             "replication_factor": status.replication_factor,
             "nodes": status.nodes.iter().map(node).collect::<Json>(),
@@ -35,7 +40,8 @@ fn node(node: &v1::NodeStatus) -> Json {
     let meta = node.meta.iter().map(|status| replica("meta".into(), status));
     let partitions = node.partitions.iter().map(|status| replica(status.partition.into(), status));
     let replicas: Json = meta.chain(partitions).collect();
-    json!({ "id": node.id, "address": node.address, "state": node.state, "replicas": replicas })
+    let sick = HealthProblem::sickness_in(&node.warnings);
+    json!({ "id": node.id, "address": node.address, "state": node.state, "sick": sick, "replicas": replicas })
 }
 
 fn statement(slow: &SlowStatement) -> Json {

@@ -1,4 +1,4 @@
-//! Which gRPC calls need a user: all of the database's services, those added later too, but the one between replicas.
+//! Which gRPC calls need a user: all of the database's services, those added later too, but those between peers.
 //!
 //! Nodes have no passwords: they name their data directories, as on their streams. That keeps clients out, and not somebody
 //! who poses as a node, which only mutual TLS does. `docs/security.md` says so to operators.
@@ -34,6 +34,7 @@ use crate::{
 
 const OURS: &str = "/kotoba.";
 const PEERS: &str = "/kotoba.cluster.v1.PeerService/";
+const RELAY: &str = "/kotoba.cluster.v1.RelayService/";
 /// One that wants to be a member is none yet. The call itself sees to the rest.
 const JOIN: &str = "/kotoba.cluster.v1.ClusterService/JoinCluster";
 /// A node that starts knows no users, and tells only what it waits for.
@@ -104,7 +105,11 @@ impl Services {
     async fn let_in(&self, call: &http::request::Parts) -> Result<Pass, ClusterError> {
         super::nodes_only::check_call(call)?;
         let path = call.uri.path();
-        if !path.starts_with(OURS) || path.starts_with(PEERS) || (path == STATUS && self.serving().is_err()) {
+        if !path.starts_with(OURS)
+            || path.starts_with(PEERS)
+            || path.starts_with(RELAY)
+            || (path == STATUS && self.serving().is_err())
+        {
             return Ok(Pass::Nobody);
         }
         let serving = self.serving()?;

@@ -11,7 +11,7 @@ const states = new Map();
 const leaders = new Map();
 
 export function showCluster(overview) {
-  const { nodes } = overview;
+  const nodes = overview.nodes.map((node) => (node.sick && node.state === "up" ? { ...node, state: "sick" } : node));
   const groups = groupsOf(overview);
   noteChanges(nodes, groups);
   const members = nodes.map((node, nth) => {

@@ -19,9 +19,9 @@ function show(overview) {
   document.title = `${node} · KotobaDB`;
   fill("node", node);
   fill("about", `${counted(overview.partition_count, "partition")} · replication factor ${overview.replication_factor} · version ${version}`);
-  const problems = [...waiting.map((what) => `The cluster waits for ${what}.`), ...overview.nodes.flatMap(faultOf)];
+  const problems = [...waiting.map((what) => `The cluster waits for ${what}.`), ...overview.problems, ...overview.nodes.flatMap(faultOf)];
   if (!serving) showState("not serving", "bad", problems);
-  else if (overview.nodes.some(({ state }) => state !== "up")) showState("degraded", "warn", problems);
+  else if (overview.problems.length || overview.nodes.some(({ state }) => state !== "up")) showState("degraded", "warn", problems);
   else showState("serving", "good", problems);
   showCluster(overview);
   showSlow(overview);

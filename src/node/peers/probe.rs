@@ -1,0 +1,69 @@
+//! Probes of the direct path to a peer.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kotoba_db_cluster_proto::v1::peer_service_client::PeerServiceClient;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+use tonic::transport::Channel;
+
+use super::{Peers, inbound::HELLO_TIMEOUT, outbound::connect};
+use crate::placement::health::Probe;
+
+/// How long the connection stays open without a probe.
+const IDLE_MAX: Duration = Duration::from_secs(5);
+
+/// Calls one address on a connection of its own, one call at a time.
+#[derive(Debug)]
+pub(crate) struct Prober {
+    requests: mpsc::Sender<()>,
+    round_trip: Arc<Mutex<Option<Duration>>>,
+    is_waiting: bool,
+}
+
+impl Prober {
+    pub(crate) fn start(peers: Peers, address: String) -> Self {
+        let (requests, mut requested) = mpsc::channel(1);
+        let round_trip = Arc::new(Mutex::new(None));
+        let result = Arc::clone(&round_trip);
+        tokio::spawn(async move {
+            while requested.recv().await.is_some() {
+                let Ok(mut client) = connect(&peers, &address, None).await else { continue };
+                while let Some(took) = call(&peers, &mut client).await {
+                    *result.lock().expect("no holder of this lock panics") = Some(took);
+                    // That answer also serves a request made meanwhile.
+                    let _ = requested.try_recv();
+                    let Ok(Some(())) = timeout(IDLE_MAX, requested.recv()).await else { break };
+                }
+            }
+        });
+        Self { requests, round_trip, is_waiting: false }
+    }
+
+    /// Sends a probe, unless one is under way.
+    pub(crate) fn send(&mut self) {
+        self.is_waiting = true;
+        let _ = self.requests.try_send(());
+    }
+
+    /// What has come of [`Self::send`] since the last call.
+    pub(crate) fn take_outcome(&mut self) -> Probe {
+        let round_trip = self.round_trip.lock().expect("no holder of this lock panics").take();
+        if std::mem::take(&mut self.is_waiting) {
+            round_trip.map_or(Probe::Unanswered, Probe::Answered)
+        } else {
+            Probe::NotSent
+        }
+    }
+}
+
+async fn call(peers: &Peers, client: &mut PeerServiceClient<Channel>) -> Option<Duration> {
+    let sent = Instant::now();
+    timeout(HELLO_TIMEOUT, client.handshake(peers.0.config.hello.brief())).await.ok()?.ok()?;
+    Some(sent.elapsed())
+}

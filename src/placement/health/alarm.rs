@@ -1,0 +1,138 @@
+//! From delays to an alarm: outlier test and hysteresis.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// A delay is an outlier where it exceeds the recent peaks of its kind by this factor.
+const OUTLIER_FACTOR: u32 = 4;
+/// So many bad samples among the last eight raise the alarm.
+const SUSTAINED: u32 = 6;
+/// Good ticks that clear an alarm: ten seconds.
+const RECOVERY_TICKS: u32 = 40;
+/// How often relapses double that.
+const DOUBLINGS_MAX: u32 = 4;
+/// What one bad sample adds to a recovery. It does not start over, or rare noise would prevent a long one.
+const SETBACK_TICKS: u32 = 20;
+/// Ticks without an alarm after which the next one is no relapse: ten minutes.
+const PROBATION_TICKS: u32 = 2400;
+/// Ticks for which a bad sample counts as recent.
+const RECENT_TICKS: u32 = 4;
+
+/// How bad one tick's sample is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Grade {
+    #[default]
+    Good,
+    /// Raises the alarm if it is sustained.
+    Slow,
+    /// Raises the alarm also if it recurs.
+    Spike,
+    /// Raises the alarm at once.
+    Down,
+}
+
+/// By how much a delay must exceed the usual one for each grade.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Thresholds {
+    pub(super) slow: Duration,
+    pub(super) spike: Duration,
+    /// So many spikes among the last 64 samples raise the alarm.
+    pub(super) spikes: u32,
+}
+
+/// A delay and what to compare it with.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delay {
+    pub(super) measured: Duration,
+    /// Its own past.
+    pub(super) baseline: Duration,
+    /// The recent peak of its kind elsewhere.
+    pub(super) noise: Duration,
+}
+
+impl Thresholds {
+    pub(super) fn grade(&self, Delay { measured, baseline, noise }: Delay) -> Grade {
+        let excess = measured.saturating_sub(baseline.saturating_mul(3));
+        if excess < self.slow || excess < noise.saturating_mul(OUTLIER_FACTOR) {
+            Grade::Good
+        } else if excess < self.spike {
+            Grade::Slow
+        } else {
+            Grade::Spike
+        }
+    }
+}
+
+/// Rises quickly, and clears after a healthy period that doubles with each relapse.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Alarm {
+    /// One bit per sample, the latest lowest.
+    bad: u8,
+    spikes: u64,
+    /// Countdowns, in ticks.
+    recent: u32,
+    recovery: u32,
+    probation: u32,
+    relapses: u32,
+}
+
+impl Alarm {
+    /// `None`: the tick had no sample.
+    pub(super) fn record(&mut self, grade: Option<Grade>, thresholds: &Thresholds) {
+        if let Some(grade) = grade {
+            self.bad = self.bad << 1 | u8::from(grade >= Grade::Slow);
+            self.spikes = self.spikes << 1 | u64::from(grade >= Grade::Spike);
+        }
+        if grade.is_none_or(|grade| grade == Grade::Good) {
+            return self.recover();
+        }
+        self.recent = RECENT_TICKS;
+        if self.is_raised() {
+            self.recovery = (self.recovery + SETBACK_TICKS).min(RECOVERY_TICKS << self.relapses);
+        } else if grade == Some(Grade::Down)
+            || self.bad.count_ones() >= SUSTAINED
+            || self.spikes.count_ones() >= thresholds.spikes
+        {
+            self.relapses = if self.probation > 0 { (self.relapses + 1).min(DOUBLINGS_MAX) } else { 0 };
+            self.recovery = RECOVERY_TICKS << self.relapses;
+        }
+    }
+
+    pub(super) const fn is_raised(&self) -> bool {
+        self.recovery > 0
+    }
+
+    pub(super) const fn was_bad_recently(&self) -> bool {
+        self.recent > 0
+    }
+
+    fn recover(&mut self) {
+        if self.recovery == 1 {
+            *self = Self { probation: PROBATION_TICKS, relapses: self.relapses, ..Self::default() };
+        }
+        for countdown in [&mut self.recent, &mut self.recovery, &mut self.probation] {
+            *countdown = countdown.saturating_sub(1);
+        }
+    }
+}
+
+/// A maximum that halves in about seven samples.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Peak(Duration);
+
+impl Peak {
+    pub(super) fn record(&mut self, sample: Duration) {
+        self.0 = sample.max(self.0 - self.0 / 10);
+    }
+
+    pub(super) const fn get(self) -> Duration {
+        self.0
+    }
+}
+
+/// The upper median.
+pub(super) fn median(values: impl Iterator<Item = Duration>) -> Option<Duration> {
+    let mut values: Vec<_> = values.collect();
+    values.sort_unstable();
+    values.get(values.len() / 2).copied()
+}

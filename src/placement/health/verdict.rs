@@ -1,0 +1,88 @@
+//! From all nodes' reports to the verdicts.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::cmp::Reverse;
+
+use super::{Cause, Detector, HealthView, Report, report::Symptom};
+use crate::raft::PeerId;
+
+/// Ticks without a majority after which a node calls itself isolated.
+const ISOLATED_TICKS: u32 = 3;
+
+impl Detector {
+    pub(super) fn verdicts(&self, voters: &BTreeSet<PeerId>) -> HealthView {
+        let members = self.links.keys().copied().chain([self.own]);
+        let symptoms = members.filter_map(|member| Some((member, self.symptom(member, voters)?)));
+        let (voting, learning): (Vec<_>, Vec<_>) = symptoms.partition(|(member, _)| voters.contains(member));
+        let sick = worst_minority(voting, voters.len()).into_iter().chain(learning);
+        let mut sick: BTreeMap<_, _> =
+            sick.map(|(member, symptom)| (member, self.stable_cause(member, symptom.cause))).collect();
+        if self.isolated_ticks >= ISOLATED_TICKS {
+            sick.insert(self.own, Cause::Isolated);
+        }
+        let mut relayed = BTreeMap::new();
+        for (from, report) in self.reports() {
+            for (to, relay) in report.links.iter().filter_map(|(&to, link)| Some((to, link.relay?))) {
+                // The two ends may differ: the one that dials the stream is shown.
+                if from < to || !relayed.contains_key(&[to, from]) {
+                    relayed.insert([from.min(to), from.max(to)], relay);
+                }
+            }
+        }
+        HealthView {
+            sick,
+            relayed,
+            draining: self
+                .reports()
+                .filter(|(_, report)| report.is_draining)
+                .map(|(member, _)| member)
+                .collect(),
+            silent: self.links.iter().filter(|(_, link)| link.is_silent()).map(|(&peer, _)| peer).collect(),
+        }
+    }
+
+    /// The fresh reports, with this node's.
+    fn reports(&self) -> impl Iterator<Item = (PeerId, &Report)> + Clone {
+        self.fresh_reports().chain([(self.own, &self.report)])
+    }
+
+    /// What a member says of its disk, or most other voters of their links to it.
+    fn symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
+        let its_report = self.reports().find(|(from, _)| *from == member).map(|(_, report)| report);
+        let boot = self.links.get(&member).map_or(self.report.boot, |link| link.boot);
+        let observers = self.reports().filter(|(from, _)| *from != member && voters.contains(from));
+        // One observer cannot tell a bad node from a bad link.
+        let quorum = (observers.clone().count() / 2 + 1).max(2);
+        let links = observers.filter_map(|(_, report)| report.links.get(&member));
+        let alarms = links.filter(|link| link.has_alarm && link.boot == boot);
+        let observed = (alarms.clone().count() >= quorum).then(|| Symptom {
+            is_acute: alarms.clone().any(|link| link.was_bad_recently),
+            cause: match its_report {
+                None => Cause::Unresponsive,
+                Some(report) if report.is_starved => Cause::Starved,
+                Some(_) => Cause::SlowNetwork,
+            },
+        });
+        observed.max(its_report.and_then(|report| report.disk))
+    }
+
+    /// Keeps the cause from alternating between two readings of one fault.
+    fn stable_cause(&self, member: PeerId, cause: Cause) -> Cause {
+        match (self.view.sick.get(&member), cause) {
+            (Some(Cause::Starved), Cause::SlowNetwork) => Cause::Starved,
+            (Some(Cause::HungDisk), Cause::SlowDisk) => Cause::HungDisk,
+            _ => cause,
+        }
+    }
+}
+
+/// The sickest voters, short of half of all. None is singled out while one just as sick has to stay in service.
+fn worst_minority(mut symptoms: Vec<(PeerId, Symptom)>, voters: usize) -> Vec<(PeerId, Symptom)> {
+    symptoms.sort_by_key(|&(_, symptom)| Reverse(symptom));
+    let tolerated = symptoms.get(voters.saturating_sub(1) / 2).map(|&(_, symptom)| symptom);
+    symptoms.retain(|&(_, symptom)| Some(symptom) > tolerated);
+    symptoms
+}
