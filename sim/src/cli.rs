@@ -1,5 +1,6 @@
 //! The program: one file for each command. Standard output is data, standard error is messages.
 
+mod availability;
 mod budget;
 mod corpus;
 mod coverage;
@@ -63,6 +64,8 @@ enum Command {
     Corpus(corpus::Arguments),
     /// Measure the whole program in three regions, 40 and 120 ms apart, and through the loss of each.
     Regions(regions::Arguments),
+    /// Check that clients of the whole program ride through one lasting fault of a node or link.
+    Availability(availability::Arguments),
     /// Print the hash of a run.
     #[command(hide = true)]
     Hash(hash::Arguments),
@@ -131,6 +134,7 @@ pub fn main() -> ExitCode {
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Mutants(arguments) => mutants::run(&arguments),
         Command::Regions(arguments) => regions::run(&arguments),
+        Command::Availability(arguments) => availability::run(&arguments),
         Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Hash(arguments) => hash::run(&arguments),
     })

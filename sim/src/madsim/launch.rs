@@ -17,7 +17,10 @@ use std::{
 
 use thiserror::Error;
 
-use super::outcome::{Failure, Outcome};
+use super::{
+    outcome::{Failure, Outcome},
+    scenarios::Scenario,
+};
 use crate::{
     choice::Schedule,
     profile::{Scale, Setup},
@@ -196,6 +199,13 @@ impl Engine {
     /// The same in three regions, in place of drawn faults.
     pub(crate) fn in_regions(mut self) -> Self {
         self.options.push("--regions".to_owned());
+        self
+    }
+
+    /// The same with one lasting fault, in place of drawn faults.
+    pub(crate) fn in_scenario(mut self, scenario: Scenario, fault_seconds: u64) -> Self {
+        self.options
+            .extend([format!("--availability={scenario}"), format!("--fault-seconds={fault_seconds}")]);
         self
     }
 

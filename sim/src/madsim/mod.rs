@@ -19,4 +19,5 @@ mod tested {
 }
 pub mod launch;
 pub mod outcome;
+pub(crate) mod scenarios;
 pub mod shrink;

@@ -10,10 +10,10 @@ use std::{
 
 use super::host::{Access, Disk, FileId, host};
 
-/// Bytes that may still be written: a simulated disk is full all at once.
+/// Bytes that may still be written.
 #[expect(clippy::unnecessary_wraps, reason = "the system's disks may not tell")]
 pub(crate) fn free_bytes(_directory: &Path) -> io::Result<u64> {
-    Ok(u64::MAX)
+    Ok(host().disk().free_bytes())
 }
 
 /// Opens a file: there is no bound on how many are open.

@@ -45,6 +45,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// The node heard or said this over a connection, in plain text.
     fn overheard(&self, what: &'static str, bytes: &[u8]);
+
+    /// Bits from which the node's failure detector derives wrong measurements for this tick, if it is to.
+    fn false_alarm(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A disk with files and directories.
@@ -123,6 +128,11 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// Where the disk fails.
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>>;
+
+    /// The free space that the disk reports. Writes may fail for lack of space regardless.
+    fn free_bytes(&self) -> u64 {
+        u64::MAX
+    }
 }
 
 /// An open file of a disk.

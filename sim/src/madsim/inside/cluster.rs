@@ -13,6 +13,7 @@ use kotoba_db_cluster::{
     error::ClusterError, storage::graph_store::RedbStore,
 };
 use madsim::{plugin::simulator, runtime::Handle, task::NodeId as MachineId, time::TimeHandle};
+use tokio::sync::Notify;
 
 use super::{
     certificates::{Certificates, tls_files},
@@ -31,6 +32,7 @@ const PORT: u16 = 7000;
 const REPLACED: &str = "damaged-disk-replaced";
 /// A node's data directory.
 const DATA: &str = "/data";
+const SEGMENT_BYTES: u64 = 4 << 20;
 const STORE_CACHE_BYTES: usize = 4 << 20;
 
 /// All nodes of a run.
@@ -69,6 +71,7 @@ pub(super) struct Machine {
     pub(super) id: MachineId,
     /// Where the node listens.
     pub(super) address: SocketAddr,
+    stop: Arc<Notify>,
 }
 
 impl Machine {
@@ -102,7 +105,9 @@ impl Cluster {
         let addresses: Vec<SocketAddr> = (1..=profile.nodes()).map(address).collect();
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
+            let stop = Arc::new(Notify::new());
             let plan = Plan {
+                stop: Arc::clone(&stop),
                 number,
                 address,
                 peers: addresses.iter().filter(|other| **other != address).map(ToString::to_string).collect(),
@@ -115,7 +120,7 @@ impl Cluster {
                 handle.create_node().name(format!("n{number}")).init(move || live(plan.clone())).build();
             simulator::<Wires>().attach(machine.id(), address.ip());
             certificates.put_on(machine.id());
-            nodes.push(Machine { number, id: machine.id(), address });
+            nodes.push(Machine { number, id: machine.id(), address, stop });
         }
         let states = Mutex::new(vec![State::Up; nodes.len()]);
         Arc::new(Self {
@@ -255,6 +260,12 @@ impl Cluster {
         simulator::<Wires>().end(machine.id, end == End::PowerLost);
     }
 
+    /// Asks a node to stop gracefully. [`Self::look_after`] restarts it once it has.
+    pub(super) fn stop(&self, machine: &Machine) {
+        self.note("graceful-stops", &machine.name());
+        machine.stop.notify_one();
+    }
+
     /// Starts a node that was killed.
     pub(super) fn restart(&self, machine: &Machine) {
         if self.state(machine) != State::Down || lock(&self.excluded).contains(&machine.id) {
@@ -362,13 +373,18 @@ struct Plan {
     troubles: Troubles,
     upgraded: Upgraded,
     stores: Stores,
+    stop: Arc<Notify>,
 }
 
 /// A life of a node.
 async fn live(plan: Plan) {
     let ended = match start(&plan).await {
         Ok((mut node, _shown)) => {
-            node.until_ended().await;
+            tokio::select! {
+                biased;
+                () = node.until_ended() => {}
+                () = plan.stop.notified() => {}
+            }
             node.stop().await
         }
         Err(error) => Err(error),
@@ -407,6 +423,11 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
 }
 
 fn tuning(profile: &Profile, node: u8) -> Tuning {
+    if profile.trial.is_some() {
+        let mut defaults = Tuning::default();
+        defaults.log.segment_bytes = SEGMENT_BYTES;
+        return defaults;
+    }
     let shared = &profile.shared;
     let hesitates = node % 2 == 1;
     let mut tuning = Tuning {
@@ -423,7 +444,7 @@ fn tuning(profile: &Profile, node: u8) -> Tuning {
     if profile.regions {
         tuning.raft = Region::of_node(node).tuning();
     }
-    tuning.log.segment_bytes = 4 << 20;
+    tuning.log.segment_bytes = SEGMENT_BYTES;
     tuning.store.persist_interval = profile.persist_interval;
     tuning.network.snapshot_bytes_per_second = profile.snapshot_bytes_per_second;
     tuning

@@ -52,6 +52,8 @@ pub(super) enum Full {
     Log,
     /// For anything.
     Everything,
+    /// For the log, and the disk reports it: only the store's reserve is left.
+    Reported,
 }
 
 /// What was done to a disk.
@@ -86,6 +88,8 @@ struct Machine {
     distrusted: bool,
     full: Option<Full>,
     stalled_until: Option<Instant>,
+    /// How long a flush of the log takes, and until when.
+    slow_flushes: Option<(Duration, Instant)>,
     figures: Figures,
 }
 
@@ -240,11 +244,23 @@ impl Disks {
         until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
     }
 
+    /// Each flush of the log takes `latency`, but ends by `until`.
+    pub(super) fn slow_down(&self, node: NodeId, latency: Duration, until: Instant) {
+        self.with(node, |machine| machine.slow_flushes = Some((latency, until)));
+    }
+
+    /// How much longer than usual a flush of the log takes.
+    pub(super) fn flush_delay(&self, node: NodeId, now: Instant) -> Duration {
+        let slow = self.with(node, |machine| machine.slow_flushes);
+        slow.map_or(Duration::ZERO, |(latency, until)| latency.min(until.saturating_duration_since(now)))
+    }
+
     /// Everything works again.
     pub(super) fn heal(&self, node: NodeId) {
         self.with(node, |machine| {
             (machine.crash_in, machine.failing_syncs, machine.full, machine.stalled_until) =
                 (None, 0, None, None);
+            machine.slow_flushes = None;
         });
     }
 
@@ -364,6 +380,11 @@ impl Disk for Handle {
         })
     }
 
+    fn free_bytes(&self) -> u64 {
+        let is_full = self.with(|machine| Ok(machine.full == Some(Full::Reported))).unwrap_or(false);
+        if is_full { 0 } else { u64::MAX }
+    }
+
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>> {
         self.with(|machine| {
             Ok(if machine.names.contains_key(path) {
@@ -435,7 +456,7 @@ impl Machine {
         match self.full {
             None => false,
             Some(Full::Everything) => true,
-            Some(Full::Log) => is_log(path),
+            Some(Full::Log | Full::Reported) => is_log(path),
         }
     }
 

@@ -92,7 +92,10 @@ impl Host for World {
     }
 
     fn job(&self, thread: &'static str) -> Waiting<()> {
-        let (node, time) = (node(), self.conditions.job(&mut thread_rng(), thread));
+        let (node, mut time) = (node(), self.conditions.job(&mut thread_rng(), thread));
+        if thread == "wal" {
+            time += simulator::<Disks>().flush_delay(node, TimeHandle::current().now_instant());
+        }
         Box::pin(async move {
             if time >= Duration::from_millis(1) {
                 sleep(time).await;

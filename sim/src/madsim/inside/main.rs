@@ -4,13 +4,18 @@ use std::{
     io::{self, Write as _},
     path::PathBuf,
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::Parser;
 
-use super::run::{Nodes, Settings, run_on};
+use super::{
+    availability::Trial,
+    run::{Nodes, Settings, run_on},
+};
 use crate::{
     choice::Schedule,
+    madsim::scenarios::{FAULT_SECONDS, Scenario},
     profile::{FailureRate, Scale, Setup},
 };
 
@@ -37,6 +42,12 @@ struct Arguments {
     /// Nodes begin at a lower feature level, and are upgraded among the faults.
     #[arg(long, conflicts_with = "regions")]
     upgrade: bool,
+    /// An availability scenario, in place of drawn faults.
+    #[arg(long, conflicts_with_all = ["transactions", "benchmark", "regions", "one_node", "upgrade"])]
+    availability: Option<Scenario>,
+    /// How long the scenario's fault lasts.
+    #[arg(long, default_value_t = FAULT_SECONDS)]
+    fault_seconds: u64,
     /// The share of messages that replicate something and are lost.
     #[arg(long, default_value = "0")]
     failure_rate: FailureRate,
@@ -62,6 +73,8 @@ pub fn main() -> ExitCode {
         regions,
         one_node,
         upgrade,
+        availability,
+        fault_seconds,
         failure_rate,
         history,
         scheduled,
@@ -87,7 +100,9 @@ pub fn main() -> ExitCode {
     };
     let setup = Setup { scale, failure_rate, ..Setup::default() };
     let settings = Settings { seed, setup, transactions, regions, schedule, history };
-    let mut outcome = run_on(Nodes { only_one: one_node, to_be_upgraded: upgrade }, &settings);
+    let trial =
+        availability.map(|scenario| Trial { scenario, seed, duration: Duration::from_secs(fault_seconds) });
+    let mut outcome = run_on(Nodes { only_one: one_node, to_be_upgraded: upgrade, trial }, &settings);
     if !tell_choices {
         outcome.choices = Schedule::default();
     }

@@ -1,5 +1,6 @@
 //! Inside the process that runs one seed.
 
+mod availability;
 mod certificates;
 mod clients;
 mod clock;

@@ -22,6 +22,7 @@ use std::{
 use kotoba_db_cluster::FeatureLevel;
 use madsim::rand::{GlobalRng, Rng as _};
 
+use super::availability::Trial;
 use crate::{
     choice::{Chooser, Topic},
     profile::{self, Setup},
@@ -31,6 +32,7 @@ use crate::{
 const CLIENTS_MAX: u32 = 6;
 const THINK_MIN: Duration = Duration::from_millis(100);
 const TRANSACTIONS_LEVEL: u32 = 3;
+const TRIAL_PARTITIONS: u32 = 8;
 
 /// What a run is like.
 #[derive(Clone, Debug)]
@@ -47,6 +49,8 @@ pub(super) struct Profile {
     pub(super) transactions: bool,
     /// Whether the nodes stand in three regions.
     pub(super) regions: bool,
+    /// The availability trial that takes the place of drawn faults.
+    pub(super) trial: Option<Trial>,
     /// The feature level that nodes can do until they are upgraded.
     pub(super) first_level: FeatureLevel,
 }
@@ -70,6 +74,7 @@ impl Profile {
             snapshot_bytes_per_second,
             transactions: false,
             regions: false,
+            trial: None,
             first_level: FeatureLevel::CURRENT,
         }
     }
@@ -79,6 +84,13 @@ impl Profile {
         let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (5, 4);
         Self { regions: true, ..calm }
+    }
+
+    /// The cluster of an availability trial, where nothing breaks by chance.
+    pub(super) fn of_trial(trial: Trial) -> Self {
+        let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
+        (calm.shared.hosts, calm.shared.groups) = (trial.scenario.nodes.into(), TRIAL_PARTITIONS);
+        Self { tls: trial.draw("tls", &[false, false, false, true]), trial: Some(trial), ..calm }
     }
 
     /// The same with transactions: they need several partitions, and take the place of some clients.
@@ -138,20 +150,14 @@ impl Conditions {
         time
     }
 
-    /// How much later than usual a segment arrives. What is lost is sent again, each time after twice as
-    /// long.
+    /// How much later than usual a segment arrives.
     pub(super) fn delay(&self, rng: &mut GlobalRng) -> Duration {
         let (loss, late) = self.ask(|profile| (profile.network.loss, profile.network.late));
         let mut delay = Duration::ZERO;
         if happens(rng, late.0) {
             delay += rng.gen_range(Duration::ZERO..=late.1);
         }
-        let mut patience = RESEND_AFTER;
-        while patience < RESEND_MAX && happens(rng, loss) {
-            delay += patience;
-            patience *= 2;
-        }
-        delay
+        delay + retransmission_delay(rng, loss)
     }
 
     /// Whether a message that replicates something is lost at a node with this failure rate.
@@ -164,6 +170,16 @@ impl Conditions {
 /// How long a sender waits before it sends a lost segment again, at first and at most.
 const RESEND_AFTER: Duration = Duration::from_millis(200);
 const RESEND_MAX: Duration = Duration::from_secs(3);
+
+/// The delay of a segment on a link with this loss. TCP doubles its timeout with each retransmission.
+pub(super) fn retransmission_delay(rng: &mut GlobalRng, loss_permille: u32) -> Duration {
+    let (mut delay, mut timeout) = (Duration::ZERO, RESEND_AFTER);
+    while timeout < RESEND_MAX && happens(rng, loss_permille) {
+        delay += timeout;
+        timeout *= 2;
+    }
+    delay
+}
 
 fn happens(rng: &mut GlobalRng, permille: u32) -> bool {
     permille > 0 && rng.gen_range(0..1_000) < permille

@@ -12,6 +12,7 @@ use std::{
 use madsim::{Config, runtime::Runtime, time::TimeHandle};
 
 use super::{
+    availability::Trial,
     certificates::Certificates,
     clock::Clocks,
     cluster,
@@ -64,6 +65,7 @@ pub fn run(settings: &Settings) -> Outcome {
 pub(super) struct Nodes {
     pub(super) only_one: bool,
     pub(super) to_be_upgraded: bool,
+    pub(super) trial: Option<Trial>,
 }
 
 /// The same on other nodes.
@@ -116,6 +118,7 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
     }
     let profile = if transactions { profile.with_transactions() } else { profile };
     let profile = if regions { Profile::of_regions() } else { profile };
+    let profile = nodes.trial.map_or(profile, Profile::of_trial);
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
     let overseer = Overseer::default();

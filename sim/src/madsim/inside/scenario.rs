@@ -14,6 +14,7 @@ use madsim::{
 };
 
 use super::{
+    availability,
     certificates::Certificates,
     clients::{self, Book, Clients, Register},
     cluster::Cluster,
@@ -72,6 +73,10 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
     madsim::task::spawn(Arc::clone(&cluster).look_after());
     if run.profile.regions {
         let failure = regions::play(&cluster, &run.certificates).await.err();
+        return Report { faults: cluster.faults(), situations: met(&cluster), failure };
+    }
+    if let Some(trial) = run.profile.trial {
+        let failure = availability::play(trial, &cluster, &overseer, &run).await.err();
         return Report { faults: cluster.faults(), situations: met(&cluster), failure };
     }
     let judged = Stage { cluster: Arc::clone(&cluster), overseer, run }.play().await;

@@ -27,7 +27,10 @@ use madsim::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{profile::Conditions, regions::Region};
+use super::{
+    profile::{Conditions, retransmission_delay},
+    regions::Region,
+};
 
 /// Bytes on their way in one direction of a connection, at most.
 const PIPE_BYTES_MAX: usize = 4 << 20;
@@ -36,6 +39,34 @@ const LATENCY_MICROS: std::ops::Range<u64> = 100..2_000;
 
 /// Whether a process still runs: what one that crashed inside a disk operation says is not heard.
 pub(super) type IsHalted = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
+
+/// One direction of the connections that one end of a link has dialled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Path {
+    pub(super) from: NodeId,
+    pub(super) to: NodeId,
+    pub(super) dialler: NodeId,
+}
+
+impl Path {
+    /// The direction away from the dialler.
+    pub(super) const fn dialled(from: NodeId, to: NodeId) -> Self {
+        Self { from, to, dialler: from }
+    }
+
+    /// The other direction of the same connections.
+    pub(super) const fn reversed(self) -> Self {
+        Self { from: self.to, to: self.from, ..self }
+    }
+}
+
+/// What is wrong with a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Impairment {
+    Cut,
+    Loss { permille: u32 },
+    Delay(Duration),
+}
 
 /// The network.
 #[derive(Clone)]
@@ -56,6 +87,7 @@ struct State {
     listeners: BTreeMap<SocketAddr, Listening>,
     /// Directions in which nothing gets through.
     cut: BTreeSet<(NodeId, NodeId)>,
+    impairments: BTreeMap<Path, Impairment>,
     pipes: Vec<Weak<Pipe>>,
     /// Who wants to connect where it cannot be done now.
     hanging: Vec<Waker>,
@@ -81,8 +113,7 @@ struct Listening {
 
 /// One direction of a connection.
 struct Pipe {
-    from: NodeId,
-    to: NodeId,
+    path: Path,
     flow: Mutex<Flow>,
 }
 
@@ -162,16 +193,28 @@ impl Wires {
         self.state().cut.contains(&(from, to))
     }
 
+    /// Sets or removes the impairment of paths.
+    pub(super) fn impair(&self, paths: &[Path], impairment: Option<Impairment>) {
+        for &path in paths {
+            match impairment {
+                Some(impairment) => self.state().impairments.insert(path, impairment),
+                None => self.state().impairments.remove(&path),
+            };
+        }
+        self.stir();
+    }
+
     /// All links are whole.
     pub(super) fn heal(&self) {
         self.state().cut.clear();
+        self.state().impairments.clear();
         self.stir();
     }
 
     /// Breaks all connections between two nodes. Returns how many there were.
     pub(super) fn break_between(&self, one: NodeId, other: NodeId) -> usize {
         let at = self.now();
-        let pipes = self.pipes(|pipe| [(one, other), (other, one)].contains(&(pipe.from, pipe.to)));
+        let pipes = self.pipes(|pipe| [(one, other), (other, one)].contains(&(pipe.path.from, pipe.path.to)));
         for pipe in &pipes {
             break_at(pipe, at);
         }
@@ -203,7 +246,7 @@ impl Wires {
 
     fn reset(&self, node: NodeId) {
         let at = self.now() + Duration::from_millis(1);
-        for pipe in self.pipes(|pipe| pipe.from == node || pipe.to == node) {
+        for pipe in self.pipes(|pipe| pipe.path.from == node || pipe.path.to == node) {
             break_at(&pipe, at);
         }
     }
@@ -240,7 +283,17 @@ impl Wires {
         over || is_halted.is_some_and(|is_halted| is_halted(node))
     }
 
-    fn latency(&self, from: NodeId, to: NodeId) -> Duration {
+    fn latency(&self, path: Path) -> Duration {
+        let impairment = self.state().impairments.get(&path).copied();
+        let delay = match impairment {
+            Some(Impairment::Delay(delay)) => delay,
+            Some(Impairment::Loss { permille }) => retransmission_delay(&mut self.0.rng.clone(), permille),
+            Some(Impairment::Cut) | None => Duration::ZERO,
+        };
+        self.base_latency(path.from, path.to) + delay
+    }
+
+    fn base_latency(&self, from: NodeId, to: NodeId) -> Duration {
         let region = |node| self.state().regions.get(&node).copied();
         if let Some((from, to)) = region(from).zip(region(to)) {
             return from.round_trip(to) / 2;
@@ -280,10 +333,10 @@ impl Wires {
         let Some(other) = self.state().nodes.get(&to.ip()).copied() else {
             return Err(io::ErrorKind::HostUnreachable.into());
         };
-        let life = self.life(from);
+        let (life, path) = (self.life(from), Path::dialled(from, other));
         loop {
             poll_fn(|context| self.poll_way(from, other, context)).await;
-            let time = self.latency(from, other) + self.latency(other, from);
+            let time = self.latency(path) + self.latency(path.reversed());
             self.0.time.sleep(time).await;
             if self.is_mute(from, life) {
                 std::future::pending::<()>().await;
@@ -296,8 +349,8 @@ impl Wires {
             let Some(listening) = state.listeners.get_mut(&to) else {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             };
-            let pipe = |from, to| Arc::new(Pipe { from, to, flow: Mutex::default() });
-            let (there, back) = (pipe(from, other), pipe(other, from));
+            let pipe = |path| Arc::new(Pipe { path, flow: Mutex::default() });
+            let (there, back) = (pipe(path), pipe(path.reversed()));
             let end = |owner, life, read: &Arc<Pipe>, write: &Arc<Pipe>| Endpoint {
                 wires: self.clone(),
                 owner,
@@ -328,7 +381,12 @@ impl Wires {
 impl State {
     fn is_open(&self, from: NodeId, to: NodeId) -> bool {
         let dark = self.lives.get(&to).is_some_and(|life| life.dark);
-        !dark && !self.cut.contains(&(from, to)) && !self.cut.contains(&(to, from))
+        let path = Path::dialled(from, to);
+        !dark && !self.blocks(path) && !self.blocks(path.reversed())
+    }
+
+    fn blocks(&self, path: Path) -> bool {
+        self.cut.contains(&(path.from, path.to)) || self.impairments.get(&path) == Some(&Impairment::Cut)
     }
 }
 
@@ -408,7 +466,7 @@ impl AsyncRead for Endpoint {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let now = self.wires.now();
-        let cut = self.wires.is_cut(self.read.from, self.read.to);
+        let cut = self.wires.state().blocks(self.read.path);
         let pipe = Arc::clone(&self.read);
         let mut flow = pipe.flow();
         flow.reader = Some(context.waker().clone());
@@ -461,9 +519,9 @@ impl AsyncWrite for Endpoint {
             return Poll::Ready(Ok(bytes.len()));
         }
         let now = self.wires.now();
-        let latency = self.wires.latency(self.write.from, self.write.to);
+        let latency = self.wires.latency(self.write.path);
         // The news that the other side is gone comes from there.
-        let deaf = self.wires.is_cut(self.write.to, self.write.from);
+        let deaf = self.wires.state().blocks(self.read.path);
         let mut flow = self.write.flow();
         if !deaf && flow.broken.is_some_and(|at| at <= now) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
@@ -499,7 +557,7 @@ impl Endpoint {
         if self.wires.is_mute(self.owner, self.life) {
             return;
         }
-        let at = self.wires.now() + self.wires.latency(self.write.from, self.write.to);
+        let at = self.wires.now() + self.wires.latency(self.write.path);
         let mut flow = self.write.flow();
         let at = at.max(flow.last_due.unwrap_or(at));
         flow.ended.get_or_insert(at);
@@ -515,7 +573,7 @@ impl Drop for Endpoint {
         }
         self.finish();
         // Whoever still sends to this side hears that nobody reads.
-        let at = self.wires.now() + self.wires.latency(self.write.from, self.write.to);
+        let at = self.wires.now() + self.wires.latency(self.write.path);
         break_at(&self.read, at);
     }
 }
