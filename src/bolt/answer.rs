@@ -46,7 +46,7 @@ pub enum Success<'a> {
 pub struct RoutingTable {
     /// How long clients may use it. They count in seconds.
     pub lifetime: Duration,
-    /// Which database it is for.
+    /// Which database it is for. Empty: the table names none.
     pub database: Arc<str>,
     /// Who has such tables.
     pub routers: Vec<Arc<str>>,

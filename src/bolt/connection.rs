@@ -41,6 +41,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Connection {
     settings: Settings,
+    routed_silence_max: Option<Duration>,
     state: State,
     /// How values look, once the version is agreed on.
     dialect: Option<Dialect>,
@@ -60,6 +61,7 @@ impl Connection {
     /// A connection that a client has just opened.
     pub fn new(settings: Settings) -> Self {
         Self {
+            routed_silence_max: settings.silence_max,
             settings,
             state: State::Greeting(Greeting::default()),
             dialect: None,
@@ -71,6 +73,12 @@ impl Connection {
             output: Chunker::default(),
             text: String::new(),
         }
+    }
+
+    /// Sets another [`Settings::silence_max`] for a client that [is routed](Client::is_routed).
+    #[cfg(all(feature = "node", not(madsim)))]
+    pub(crate) fn set_routed_silence_max(&mut self, silence_max: Duration) {
+        self.routed_silence_max = Some(silence_max);
     }
 
     /// Takes what the client has sent. After an error the connection [is closed](Self::is_closed).
@@ -338,6 +346,7 @@ impl Connection {
     /// Answers HELLO.
     fn welcome(&mut self) {
         let Settings { server, connection_id, silence_max, .. } = self.settings.clone();
+        let silence_max = if self.client.is_routed { self.routed_silence_max } else { silence_max };
         let has_utc_patch = self.dialect() != Dialect::of(self.dialect().version);
         self.write_success(|metadata| {
             metadata.text("server", &server);

@@ -71,7 +71,7 @@ impl Entries<'_> {
     pub(super) fn routing_table(&mut self, table: &RoutingTable) {
         self.map("rt", |rt| {
             rt.count("ttl", table.lifetime.as_secs());
-            rt.text("db", &table.database);
+            rt.optional_text("db", Some(&*table.database).filter(|name| !name.is_empty()));
             let output = rt.name("servers");
             output.list(3);
             let roles = [("ROUTE", &table.routers), ("READ", &table.readers), ("WRITE", &table.writers)];

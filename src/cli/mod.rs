@@ -80,7 +80,13 @@ fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, Cluster
             (role, Box::pin(serve::run(settings)))
         }
     };
-    runtime(role).map_err(failed)?.block_on(running)
+    let runtime = runtime(role).map_err(failed)?;
+    let outcome = runtime.block_on(running);
+    if role != Role::Client {
+        // Dropping the runtime would wait for threads that hang on the disk.
+        runtime.shutdown_timeout(Duration::from_secs(2));
+    }
+    outcome
 }
 
 /// What the process is run as.

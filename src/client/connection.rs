@@ -5,10 +5,9 @@ use std::{
     fmt,
     future::Future,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use kotoba_db_cluster_proto::v1;
@@ -37,9 +36,6 @@ use crate::{
         entities::{change_from_wire, marks_to_wire},
     },
 };
-
-/// How often a client that has left the nodes it was given tries one of them.
-const COME_BACK: Duration = Duration::from_secs(5);
 
 /// What a write came to. Prints as the entity's CID.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,12 +123,6 @@ pub(super) struct Shared {
     pub(super) options: ClientOptions,
     pub(super) channels: Channels,
     routes: Mutex<Routes>,
-    /// Where calls that may go anywhere begin; moves on when a node fails.
-    preferred: Mutex<usize>,
-    /// How many of the first addresses the client was given: it takes those for the near ones.
-    endpoints: usize,
-    /// Those are being watched, because calls go to another node.
-    is_away: AtomicBool,
     /// The cluster is being asked for its nodes.
     refreshing: AtomicBool,
     takes_marks: AtomicBool,
@@ -193,10 +183,7 @@ impl Client {
         let shared = Shared {
             options,
             channels,
-            endpoints: routes.addresses().len(),
-            is_away: AtomicBool::new(false),
             routes: Mutex::new(routes),
-            preferred: Mutex::new(0),
             refreshing,
             takes_marks: AtomicBool::new(false),
         };
@@ -564,11 +551,9 @@ impl Client {
     pub async fn refresh(&self) -> Result<v1::ClusterConfig, ClusterError> {
         let mut last = None;
         for address in self.addresses_to_try() {
-            let call = |mut service: Service| async move {
-                service.get_cluster_config(v1::GetClusterConfigRequest {}).await
-            };
-            match self.ask_node(&address, &call).await {
-                Ok(config) => {
+            match self.config_at(&address).await {
+                Ok((config, health)) => {
+                    self.routes().hear(&address, health);
                     self.routes().learn(&config);
                     return Ok(config);
                 }
@@ -594,60 +579,6 @@ impl Client {
 
     pub(super) fn routes(&self) -> MutexGuard<'_, Routes> {
         lock(&self.shared.routes)
-    }
-
-    /// Every node's address, those first that answered so far.
-    pub(super) fn addresses_to_try(&self) -> Vec<String> {
-        let mut addresses = self.addresses();
-        let first = *lock(&self.shared.preferred) % addresses.len();
-        addresses.rotate_left(first);
-        addresses
-    }
-
-    pub(super) fn target(&self, partition: Option<PartitionId>) -> String {
-        let routes = self.routes();
-        if let Some(leader) = partition.and_then(|partition| routes.leader_of(partition)) {
-            return leader.to_owned();
-        }
-        let addresses = routes.addresses();
-        addresses[*lock(&self.shared.preferred) % addresses.len()].clone()
-    }
-
-    /// After a failed attempt: the next one goes elsewhere.
-    pub(super) fn avoid(&self, address: &str) {
-        let mut routes = self.routes();
-        routes.distrust(address);
-        let mut preferred = lock(&self.shared.preferred);
-        let count = routes.addresses().len();
-        if routes.addresses()[*preferred % count] == address {
-            *preferred = (*preferred + 1) % count;
-        }
-        if *preferred >= self.shared.endpoints && !self.shared.is_away.swap(true, Ordering::AcqRel) {
-            tokio::spawn(Self::come_back(Arc::downgrade(&self.shared), Arc::clone(&self.session)));
-        }
-    }
-
-    /// Returns to a node that the client was given as soon as one is in touch with the cluster: others may be a region away.
-    async fn come_back(shared: Weak<Shared>, session: Arc<Session>) {
-        let call =
-            |mut service: Service| async move { service.list_members(v1::ListMembersRequest {}).await };
-        for turn in 0.. {
-            sleep(COME_BACK).await;
-            let Some(shared) = shared.upgrade() else { return };
-            let client = Self { session: Arc::clone(&session), shared };
-            let (endpoint, current) = (turn % client.shared.endpoints, client.target(None));
-            let listed = client.ask_node(&client.addresses()[endpoint], &call).await;
-            // The address may be another cluster's by now.
-            let is_back =
-                listed.is_ok_and(|list| list.members.iter().any(|member| member.address == current));
-            let mut preferred = lock(&client.shared.preferred);
-            if is_back {
-                *preferred = endpoint;
-            }
-            if *preferred < client.shared.endpoints {
-                return client.shared.is_away.store(false, Ordering::Release);
-            }
-        }
     }
 }
 

@@ -19,6 +19,7 @@ mod channels;
 mod codec;
 mod connection;
 pub(crate) mod failure;
+mod health;
 mod members;
 mod options;
 mod pipeline;

@@ -9,11 +9,11 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{backoff::Backoff, connection::Client, failure::Purpose};
+use super::{backoff::Backoff, connection::Client, failure::Purpose, health::Health};
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::GRPC_MESSAGE_BYTES_MAX,
-    query::{Map, Value},
+    query::{Map, Statement, Value},
     wire::statements::{datum, value},
 };
 
@@ -46,6 +46,7 @@ pub struct Statements {
     requests: mpsc::Sender<v1::TransactRequest>,
     answers: Streaming<v1::TransactResponse>,
     client: Client,
+    address: String,
     /// The last answer has parts that were not read.
     is_answering: bool,
     /// The node is gone.
@@ -58,11 +59,36 @@ pub struct Statements {
 
 impl Client {
     /// Runs a statement as a transaction of its own, which the node repeats where another one was in its way.
+    /// Until the deadline another node is tried where that is safe: the first was unavailable, or was lost during a read.
     ///
     /// # Errors
     /// Where it cannot be carried out. [`ErrorCode::UnknownOutcome`]: it may have been.
     pub async fn cypher(&self, statement: &str, parameters: &Map) -> Result<Records, ClusterError> {
-        self.statements().await?.query(statement, parameters).await
+        let (began, mut backoff) = (Instant::now(), Backoff::default());
+        loop {
+            let mut node = self.statements().await?;
+            match node.query(statement, parameters).await {
+                Ok(records) => return Ok(records),
+                Err(error) => node.await_retry(statement, error, began, &mut backoff).await?,
+            }
+        }
+    }
+
+    /// Like [`Client::cypher`], but returns with the first part of the result.
+    #[cfg(not(madsim))]
+    pub(crate) async fn start(
+        &self,
+        statement: &str,
+        parameters: &Map,
+    ) -> Result<(Statements, Part), ClusterError> {
+        let (began, mut backoff) = (Instant::now(), Backoff::default());
+        loop {
+            let mut node = self.statements().await?;
+            match node.start(statement, parameters).await {
+                Ok(part) => return Ok((node, part)),
+                Err(error) => node.await_retry(statement, error, began, &mut backoff).await?,
+            }
+        }
     }
 
     /// Runs something as a transaction and commits it. Until the client's deadline it runs again from its beginning where that is
@@ -140,19 +166,24 @@ impl Client {
     /// # Errors
     /// Where no node does.
     pub async fn statements(&self) -> Result<Statements, ClusterError> {
-        let mut last = None;
+        let (mut last, mut fallback) = (None, None);
         for address in self.addresses_to_try() {
             match self.statements_at(&address).await {
-                Ok(statements) => return Ok(statements),
+                // The node has just said that it is sick, and a better one is known.
+                Ok((statements, Health::Unfit)) if fallback.is_none() && self.target(None) != address => {
+                    fallback = Some(statements);
+                    continue;
+                }
+                Ok((statements, _)) => return Ok(statements),
                 Err(error) if error.code() == ErrorCode::Unauthenticated => return Err(error),
                 Err(error) => last = Some(error),
             }
             self.avoid(&address);
         }
-        Err(last.unwrap_or(ClusterError::NoLeader))
+        fallback.ok_or_else(|| last.unwrap_or(ClusterError::NoLeader))
     }
 
-    async fn statements_at(&self, address: &str) -> Result<Statements, ClusterError> {
+    async fn statements_at(&self, address: &str) -> Result<(Statements, Health), ClusterError> {
         self.greet(address).await?;
         let (requests, stream) = mpsc::channel(1);
         let mut service = self.shared.channels.transactions(address)?;
@@ -160,15 +191,21 @@ impl Client {
         match timeout(self.shared.options.attempt_timeout, call).await {
             Err(_) => Err(Purpose::Read.no_answer(address)),
             Ok(Err(status)) => Err(Purpose::Read.failure(&status, address)),
-            Ok(Ok(answers)) => Ok(Statements {
-                requests,
-                answers: answers.into_inner(),
-                client: self.clone(),
-                is_answering: false,
-                is_lost: false,
-                is_managed: false,
-                failure: None,
-            }),
+            Ok(Ok(answers)) => {
+                let health = Health::of(&answers);
+                self.routes().hear(address, health);
+                let statements = Statements {
+                    address: address.to_owned(),
+                    requests,
+                    answers: answers.into_inner(),
+                    client: self.clone(),
+                    is_answering: false,
+                    is_lost: false,
+                    is_managed: false,
+                    failure: None,
+                };
+                Ok((statements, health))
+            }
         }
     }
 }
@@ -256,6 +293,9 @@ impl Statements {
             }
             Some(Answer::Error(error)) => {
                 let error = crate::error::of_statement(&error.code, &error.message);
+                if error.code() == ErrorCode::Unavailable {
+                    self.client.avoid(&self.address);
+                }
                 self.failure = self.is_managed.then(|| error.clone());
                 Err(error)
             }
@@ -280,13 +320,49 @@ impl Statements {
             );
             return Err(ClusterError::new(ErrorCode::TooLarge, what));
         }
-        self.requests.send(request).await.map_err(|_| self.gone("it ended the connection"))?;
+        if self.requests.send(request).await.is_err() {
+            self.lose();
+            let what = format!("node {} ended the connection before the request was sent", self.address);
+            return Err(ClusterError::new(ErrorCode::Unavailable, what));
+        }
         self.is_answering = true;
         Ok(())
     }
 
-    fn gone(&mut self, why: &str) -> ClusterError {
+    /// Runs a statement and waits for the first part of its result.
+    #[cfg(not(madsim))]
+    pub(crate) async fn start(&mut self, statement: &str, parameters: &Map) -> Result<Part, ClusterError> {
+        self.run(statement, parameters).await?;
+        self.next().await
+    }
+
+    /// Backs off before an auto-commit statement runs again. Returns its error if that is unsafe or too late.
+    async fn await_retry(
+        self,
+        text: &str,
+        error: ClusterError,
+        began: Instant,
+        backoff: &mut Backoff,
+    ) -> Result<(), ClusterError> {
+        let is_safe = match error.code() {
+            ErrorCode::Unavailable => Statement::parse(text).is_ok_and(|parsed| !parsed.commits_in_batches()),
+            _ => self.is_lost && Statement::parse(text).is_ok_and(|parsed| parsed.is_read_only()),
+        };
+        let pause = backoff.next();
+        if !is_safe || began.elapsed() + pause >= self.client.shared.options.deadline {
+            return Err(error);
+        }
+        sleep(pause).await;
+        Ok(())
+    }
+
+    fn lose(&mut self) {
         (self.is_answering, self.is_lost) = (false, true);
+        self.client.avoid(&self.address);
+    }
+
+    fn gone(&mut self, why: &str) -> ClusterError {
+        self.lose();
         let what = format!("the node that ran the statement is gone: {why}; a change may have been made");
         ClusterError::new(ErrorCode::UnknownOutcome, what)
     }

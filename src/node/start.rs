@@ -6,6 +6,8 @@
 //! 3. Recover the log, open the store, make each group's first state durable where the node is
 //!    new (`first_state`), and start the threads and the driver.
 
+mod shutdown;
+
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -34,7 +36,7 @@ use super::{
         held::Held,
         threads::{obituary, snapshot_report, start_applier, wal_hooks},
     },
-    handle::{COMMANDS_WAITING_MAX, Command, NodeHandle, Shared, metrics::Metrics},
+    handle::{COMMANDS_WAITING_MAX, NodeHandle, Shared, metrics::Metrics},
     monitor::Monitor,
     peers::{LocalHello, PeerServer, Peers, PeersConfig},
     queue::{Pace, Queue, QueueSettings},
@@ -145,6 +147,7 @@ pub(crate) struct RunningNode {
     pub(crate) incarnation: Incarnation,
     /// Tells the node to stop.
     stop: watch::Sender<bool>,
+    stop_deadline: Duration,
     /// Ends when the node has stopped.
     ended: JoinHandle<Result<(), ClusterError>>,
 }
@@ -154,10 +157,15 @@ impl RunningNode {
     /// directory.
     ///
     /// # Errors
-    /// Where the node failed before or while it stopped.
+    /// Where the node failed before or while it stopped, or missed the deadline. Then the directory stays locked until
+    /// the last write has returned.
     pub(crate) async fn stop(self) -> Result<(), ClusterError> {
         self.stop.send_replace(true);
-        self.ended().await
+        let (deadline, node) = (self.stop_deadline, self.services.node_id().clone());
+        tokio::time::timeout(deadline, self.ended()).await.unwrap_or_else(|_| {
+            let what = format!("node {node} has not closed its files within {deadline:?}, its disk may hang");
+            Err(ClusterError::new(ErrorCode::Unavailable, what))
+        })
     }
 
     /// Waits until the node ends by itself, which it only does where it fails.
@@ -246,6 +254,8 @@ pub(crate) async fn start<S: GraphStore>(
     };
     let routes = http.behind(services.guard(routes.routes()));
     let (stop, stopping) = watch::channel(false);
+    let (close, closing) = watch::channel(false);
+    let stop_deadline = shutdown::deadline(config.tuning.network.shutdown_timeout);
 
     let incarnation = identity.incarnation();
     let bringing_up = BringUp {
@@ -258,16 +268,21 @@ pub(crate) async fn start<S: GraphStore>(
         services: services.clone(),
         health,
         metrics,
+        close,
     };
     let network = config.tuning.network.clone();
     let ended = tokio::spawn(async move {
         let _lock = lock;
-        let shutdown = told(stopping.clone());
+        let shutdown = told(closing.clone());
         let serving =
             tokio::spawn(async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await });
         #[cfg(not(madsim))]
         let bolt = bolt.map(|bolt| {
-            tokio::spawn(bolt.serve(bringing_up.services.clone(), bringing_up.metrics.connections("bolt")))
+            tokio::spawn(bolt.serve(
+                bringing_up.services.clone(),
+                bringing_up.metrics.connections("bolt"),
+                closing,
+            ))
         });
         #[cfg(not(madsim))]
         let warning = tokio::spawn(exposure.log_warnings());
@@ -276,14 +291,15 @@ pub(crate) async fn start<S: GraphStore>(
         warning.abort();
         #[cfg(not(madsim))]
         if let Some(bolt) = bolt {
-            bolt.abort();
+            // A panic was reported when it happened.
+            let _ = bolt.await;
         }
         if let Err(error) = &result {
             tracing::error!("{error}");
         }
         result
     });
-    Ok(RunningNode { services, address, incarnation, stop, ended })
+    Ok(RunningNode { services, address, incarnation, stop, stop_deadline, ended })
 }
 
 async fn told(mut stopping: watch::Receiver<bool>) {
@@ -301,6 +317,8 @@ struct BringUp {
     services: Services,
     health: Health,
     metrics: Metrics,
+    /// Tells the listeners to close.
+    close: watch::Sender<bool>,
 }
 
 impl BringUp {
@@ -308,23 +326,23 @@ impl BringUp {
         mut self,
         open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError> + Send + 'static,
         stopping: watch::Receiver<bool>,
-        serving: JoinHandle<Result<(), crate::net::serve::ServeError>>,
+        mut serving: JoinHandle<Result<(), crate::net::serve::ServeError>>,
     ) -> Result<(), ClusterError> {
         let lived = self.live(open_store, stopping).await;
+        self.close.send_replace(true);
         self.health.end().await;
-        if let Err(error) = lived {
+        let timeout = self.config.tuning.network.shutdown_timeout;
+        // A node that has failed or was removed only flushes its replies.
+        let timeout = if lived.is_ok() { timeout } else { timeout.min(Duration::from_secs(1)) };
+        // Clients that keep their streams open do not keep the node from stopping.
+        let Ok(served) = tokio::time::timeout(timeout, &mut serving).await else {
             serving.abort();
             // The address is free when the node has ended.
             let _ = serving.await;
-            return Err(error);
-        }
-        let timeout = self.config.tuning.network.shutdown_timeout;
-        match tokio::time::timeout(timeout, serving).await {
-            Ok(Ok(result)) => Ok(result?),
-            Ok(Err(error)) => Err(ClusterError::new(ErrorCode::Internal, error.to_string())),
-            // Clients that keep their streams open do not keep the node from stopping.
-            Err(_) => Ok(()),
-        }
+            return lived;
+        };
+        lived?;
+        Ok(served.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??)
     }
 
     /// Comes to the cluster and takes part in it until the node is told to stop, or must.
@@ -350,11 +368,13 @@ impl BringUp {
         let upgrading = tokio::spawn(upgrade.run());
         let comparing = Comparing::new(&self.services, self.config.replication.full_sync_interval);
         let comparing = tokio::spawn(comparing.run());
+        let drain_limit = self.config.tuning.network.shutdown_timeout;
         let ended = tokio::select! {
             biased;
             () = told(stopping) => Ok(()),
             error = node.peers.ousted() => Err(error),
             error = introduction.keep_known(&node.handle) => Err(error),
+            never = node.drain_before_removal(drain_limit) => match never {},
             never = healing.run(&mut self.identity) => never,
         };
         health.abort();
@@ -363,7 +383,7 @@ impl BringUp {
         // Aborted as asked; what it was about to say would come too late.
         let _ = health.await;
         self.health.tell(Condition::Stopping).await;
-        node.stop().await;
+        node.stop(drain_limit, &self.close).await;
         ended
     }
 
@@ -615,15 +635,17 @@ impl<S: GraphStore> Loaded<S> {
         let budget = Budget::of_process(&node.config.limits);
         // In a cluster one CPU is left to replication.
         let scheduler = Scheduler::new(budget.threads, usize::from(!node.config.peers.is_empty()));
-        let transactions =
-            Transactions::start(Arc::clone(&coordinator), wanted, budget, Arc::clone(&scheduler))?;
-        node.services.open(Serving::new(coordinator, own_session, views, queue.clone(), transactions));
-        Ok(Assembled { handle, queue, peers, driving, scheduler })
+        let transactions = Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler)?;
+        node.services.open(Serving::new(
+            coordinator,
+            own_session,
+            views,
+            queue.clone(),
+            Arc::clone(&transactions),
+        ));
+        Ok(Assembled { handle, queue, peers, driving, transactions })
     }
 }
-
-/// How long a node that stops waits for others to lead what it led.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
 /// A node's running parts.
 struct Assembled {
@@ -631,26 +653,7 @@ struct Assembled {
     queue: Queue,
     peers: Peers,
     driving: JoinHandle<()>,
-    scheduler: Arc<Scheduler>,
-}
-
-impl Assembled {
-    async fn stop(self) {
-        self.queue.stop().await;
-        // Others need not find out by waiting that this node is gone.
-        if tokio::time::timeout(HAND_OVER_MAX, self.handle.hand_over()).await.is_err() {
-            tracing::warn!("nobody has taken over yet what this node led");
-        }
-        let (done, stopped) = tokio::sync::oneshot::channel();
-        if self.handle.send(Command::Stop(done)).await.is_ok() {
-            // The driver drops the sender only after it stopped.
-            let _ = stopped.await;
-        }
-        self.scheduler.close();
-        self.peers.close();
-        // It was told to end; a panic of its was reported when it happened.
-        let _ = self.driving.await;
-    }
+    transactions: Arc<Transactions>,
 }
 
 /// How often queued writes are tried.

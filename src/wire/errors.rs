@@ -10,6 +10,9 @@ use crate::{
 
 /// The metadata key of the error's code, as in `KDB-0012`.
 pub(crate) const CODE_KEY: &str = "kdb-error-code";
+/// Response metadata of a node that advises clients to go elsewhere.
+#[cfg(feature = "node")]
+pub(crate) const UNFIT_KEY: &str = "kdb-unfit";
 
 /// The status that stands for an error.
 pub(crate) fn status(error: &ClusterError) -> Status {

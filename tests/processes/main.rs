@@ -18,6 +18,7 @@ mod command;
 mod constraints;
 mod damaged_log;
 mod disk_budget;
+mod draining;
 mod eventual_writes;
 mod full_disk;
 mod gossip;

@@ -47,15 +47,19 @@ pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
 async fn all(client: &Client, text: &str, parameters: &Map, form: QueryOutput) -> Result<(), ClusterError> {
     let (mut statements, rest) = split::statements(text);
     statements.extend((!split::is_blank(rest)).then_some(rest));
-    let mut node = client.statements().await?;
     match statements[..] {
         [] => Err(ClusterError::new(ErrorCode::Usage, "there is no statement")),
-        [statement] => one(&mut node, statement, parameters, form).await,
+        [statement] => one(client, statement, parameters, form).await,
         _ => {
+            let mut node = client.statements().await?;
             node.begin().await?;
             for (number, statement) in (1..).zip(&statements) {
-                let done = one(&mut node, statement, parameters, form).await;
-                done.map_err(|error| {
+                let running = async {
+                    let mut progress = Progress::new();
+                    let first = progress.during(node.start(statement, parameters)).await?;
+                    print(&mut node, first, progress, form).await
+                };
+                running.await.map_err(|error| {
                     let what = format!(
                         "{}, in statement {number}; the text has changed no node and no relationship",
                         error.what()
@@ -68,17 +72,27 @@ async fn all(client: &Client, text: &str, parameters: &Map, form: QueryOutput) -
     }
 }
 
-/// Runs a statement and prints its result as it comes.
+/// Runs a statement as a transaction of its own.
 async fn one(
-    node: &mut Statements,
+    client: &Client,
     statement: &str,
     parameters: &Map,
     form: QueryOutput,
 ) -> Result<(), ClusterError> {
-    let (mut progress, mut printer) = (Progress::new(), Printer::new(form));
-    node.run(statement, parameters).await?;
+    let mut progress = Progress::new();
+    let (mut node, first) = progress.during(client.start(statement, parameters)).await?;
+    print(&mut node, first, progress, form).await
+}
+
+/// Prints a result as it comes.
+async fn print(
+    node: &mut Statements,
+    mut part: Part,
+    mut progress: Progress,
+    form: QueryOutput,
+) -> Result<(), ClusterError> {
+    let mut printer = Printer::new(form);
     loop {
-        let part = progress.during(node.next()).await?;
         let text = printer.print(&part);
         // A slow reader must not keep this side from answering the node's pings.
         let printed = tasks::blocking(move || output::write(text.as_bytes())).await;
@@ -90,6 +104,7 @@ async fn one(
             }
             return Ok(());
         }
+        part = progress.during(node.next()).await?;
     }
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn run(client: &Client, parameters: &Map, form: QueryOutput) ->
         for statement in statements {
             // Without a history it runs all the same.
             let _ = editor.add_history_entry(format!("{statement};"));
-            let done = async { one(&mut client.statements().await?, statement, parameters, form).await };
+            let done = one(client, statement, parameters, form);
             tokio::select! {
                 biased;
                 Ok(()) = ctrl_c() => {

@@ -101,6 +101,9 @@ impl Engine {
                 }
             }
             let now = Instant::now();
+            if !taken.is_empty() || self.anything_waits {
+                self.follow_client();
+            }
             for event in events.drain(..) {
                 self.handle(event, now);
             }
@@ -247,6 +250,7 @@ impl Engine {
 
     fn resend_elsewhere(&mut self, id: u64, lane: usize, now: Instant) {
         self.lanes[lane].rests_until = Some(now + REST);
+        self.client.avoid(&self.lanes[lane].address);
         self.refresh(now);
         let what = format!("node {} did not answer in time", self.lanes[lane].address);
         if let Some(flight) = self.window.flight(id) {
@@ -274,6 +278,11 @@ impl Engine {
             Some(lane) => Stage::Sent { lane, at: now },
             None => Stage::Waiting { until: now + TICK_BUSY },
         };
+    }
+
+    /// Prefers the node that the client finds best.
+    fn follow_client(&mut self) {
+        self.preferred = self.lane_of(&self.client.target(None)).unwrap_or(self.preferred);
     }
 
     /// The lane of the partition's leader, else any that can be used.

@@ -11,6 +11,7 @@ pub(crate) mod comparing;
 pub(crate) mod config;
 mod consensus;
 mod fairness;
+mod fitness;
 pub(crate) mod healing;
 pub(crate) mod health;
 pub(crate) mod http;
@@ -321,7 +322,7 @@ impl ClusterService for Services {
         &self,
         _request: Request<v1::GetClusterConfigRequest>,
     ) -> Result<Response<v1::ClusterConfig>, Status> {
-        answer(self.cluster_config())
+        answer(self.cluster_config()).map(|response| self.with_fitness(response))
     }
 
     async fn join_cluster(

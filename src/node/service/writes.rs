@@ -32,7 +32,8 @@ const ANSWERS_WAITING_MAX: usize = 1024;
 
 impl Services {
     pub(super) async fn do_execute(&self, request: ClientRequest) -> Result<ClientResponse, ClusterError> {
-        let Serving { coordinator, own_session, queue, .. } = self.serving()?;
+        let Serving { coordinator, own_session, queue, transactions, .. } = self.serving()?;
+        let _work = transactions.drain.admit()?;
         if is_eventual(&request) {
             return Ok(Box::pin(queue.take(request)).await);
         }
@@ -54,12 +55,12 @@ impl Services {
         let serving = self.serving()?;
         let (coordinator, queue) = (Arc::clone(&serving.coordinator), serving.queue.clone());
         // A node that stops takes nothing more, and does not wait for clients that have nothing to say.
-        let commands = coordinator.handle.commands.clone();
-        let requests = requests.take_until(async move { commands.closed().await });
+        let work = serving.transactions.drain.admit()?;
+        let requests = requests.take_until(serving.transactions.drain.begun());
         let shared = Arc::clone(&coordinator.handle.shared);
         let pipeline = Pipeline::new(coordinator).counted_as(Call::ExecuteStream);
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-        tokio::spawn(run_stream(shared, pipeline, queue, requests, answers));
+        tokio::spawn(run_stream(shared, pipeline, queue, requests, answers).map(|()| drop(work)));
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 

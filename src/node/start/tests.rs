@@ -10,7 +10,10 @@ use tonic_health::pb::{
 };
 
 use super::*;
-use crate::{node::handle::status::GroupFault, raft::GroupId};
+use crate::{
+    node::handle::{Command, status::GroupFault},
+    raft::GroupId,
+};
 
 fn alone_in(directory: &Path) -> NodeConfig {
     NodeConfig {

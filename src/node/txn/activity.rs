@@ -58,6 +58,7 @@ pub(super) enum Abort {
     Timeout,
     Terminated,
     Unauthorized,
+    Stopping,
     Interrupt(Interrupt),
 }
 
@@ -78,6 +79,9 @@ impl Abort {
                 "was ended by a change of users",
                 "log on again",
             ),
+            Self::Stopping => {
+                (UNAVAILABLE, "was ended because its node is stopping", "run it again at another node")
+            }
             Self::Interrupt(Interrupt::Cancelled) => {
                 (UNAVAILABLE, "was cancelled by its caller or a stop of the node", "run it again")
             }
@@ -151,6 +155,9 @@ impl Transactions {
         let activity = self.registry.register(activity);
         // The users may have changed before it was listed.
         activity.authorize();
+        if self.drain.is_refusing() {
+            activity.abort(Abort::Stopping);
+        }
         activity
     }
 
@@ -201,9 +208,9 @@ impl Activity {
     }
 
     /// Aborts the transaction unless a commit is past stopping, and in any case its retries. Returns whether it will not commit.
-    pub(super) fn terminate(&self) -> bool {
+    pub(super) fn terminate(&self, reason: Abort) -> bool {
         let _excludes_commit = self.statement();
-        self.abort(Abort::Terminated);
+        self.abort(reason);
         !self.is_committing()
     }
 

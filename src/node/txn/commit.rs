@@ -7,6 +7,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Transaction, Transactions, conflict,
+    drain::WorkGuard,
     encounters::partition_of,
     enter::in_session,
     graph::failure,
@@ -89,6 +90,8 @@ impl Transaction {
     pub(super) async fn commit(mut self) -> Result<(), CommitError> {
         let activity = Arc::clone(&self.activity);
         let Some(prepared) = activity.within(pin!(self.prepare())).await? else { return Ok(()) };
+        // Counted before it is past aborting, so that a drain either aborts it or waits for it.
+        let _work = self.shell.drain.guard();
         activity.begin_commit()?;
         let committed = self.commit_writes(prepared.writes, prepared.terms).await;
         if committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict) {
@@ -165,7 +168,8 @@ impl Transaction {
         self.settle_sought().await?;
         let (to, answer) = oneshot::channel();
         // It goes on when whoever waits for the answer is gone: locked rows are in everybody's way.
-        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, terms, changes, self.asked, to));
+        let work = self.shell.drain.guard();
+        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, terms, changes, self.asked, to, work));
         let unknown = || ClusterError::new(ErrorCode::Internal, "a commit ended without an answer");
         match answer.await.map_err(|_| unknown())?? {
             Some(number) => {
@@ -192,6 +196,7 @@ async fn carry_out(
     changes: Reach,
     asked: Asked,
     answer: Answer,
+    _work: WorkGuard,
 ) {
     let (attempt, mut answer) = (plan.attempt, Some(answer));
     let until = Instant::now() + shell.coordinator.deadline;

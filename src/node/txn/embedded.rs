@@ -77,6 +77,7 @@ impl Transactions {
         self: &Arc<Self>,
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
+        self.drain.admit()?;
         self.begin_again(&self.activity(&self.application, None, Map::new()), age).await
     }
 

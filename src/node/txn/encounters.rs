@@ -1,6 +1,9 @@
 //! Readers that meet rows which other transactions have locked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
@@ -10,9 +13,18 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{look::Question, transaction::Entry},
     placement::PartitionId,
-    raft::GroupId,
+    raft::{GroupId, PeerId},
     txn::{Attempt, Encounter, Holder, Outcome, Reader, Record, Timestamp, Verdict},
 };
+
+/// How long the locks of a silent coordinator are respected.
+const ORPHAN_TIMEOUT: Duration = Duration::from_millis(250);
+/// The bits of a coordinator's id that name its node. Earlier versions fill them at random, which at worst aborts a slow commit.
+const PEER_MASK: u64 = 0xFFFF;
+
+pub(super) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
+    random & !PEER_MASK | peer.0 & PEER_MASK
+}
 
 /// Whom a reader has met while it asks one question.
 #[derive(Clone, Debug)]
@@ -33,6 +45,14 @@ impl Encounters {
 }
 
 impl Transactions {
+    /// How long a transaction may keep rows locked before others abort it.
+    pub(super) fn lock_timeout(&self, attempt: Attempt) -> Duration {
+        let is_coordinator =
+            |peer: &PeerId| coordinator_id(*peer, attempt.coordinator) == attempt.coordinator;
+        let is_orphan = self.coordinator.handle.shared.health.borrow().silent.iter().any(is_coordinator);
+        if is_orphan { ORPHAN_TIMEOUT } else { LOCK_TIMEOUT }
+    }
+
     /// Finds out what a lock means that was met in a partition. Then the question is to be asked again.
     pub(super) async fn encounter(
         &self,
@@ -46,7 +66,9 @@ impl Transactions {
         let record = self.record(holder, until).await?;
         let reader = match committing {
             Some(own) => Reader::Committing(own),
-            None => Reader::Query { is_impatient: encounters.begun.elapsed() > LOCK_TIMEOUT },
+            None => {
+                Reader::Query { is_impatient: encounters.begun.elapsed() > self.lock_timeout(holder.attempt) }
+            }
         };
         let encounter = encounters.of.entry(holder.attempt).or_default();
         let verdict = encounter.judge(holder, record.as_ref(), reader);

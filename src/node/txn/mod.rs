@@ -16,6 +16,7 @@ mod clocks;
 mod commit;
 mod constraints;
 mod contended;
+pub(crate) mod drain;
 mod embedded;
 mod encounters;
 mod enter;
@@ -105,6 +106,7 @@ pub(crate) struct Transactions {
     budget: Budget,
     pub(crate) scheduler: Arc<Scheduler>,
     registry: Registry,
+    pub(crate) drain: drain::Drain,
     /// The client of embedded and internal transactions.
     application: Arc<Client>,
     long_statements: LongStatements,
@@ -123,7 +125,8 @@ impl Transactions {
     ) -> Result<Arc<Self>, ClusterError> {
         let (numbers, asked) = mpsc::unbounded_channel();
         tokio::spawn(numbers::give_out(coordinator.handle.clone(), asked));
-        let own = u64::from_le_bytes(random_bytes()?);
+        let own =
+            encounters::coordinator_id(coordinator.handle.shared.peer, u64::from_le_bytes(random_bytes()?));
         let transactions = Arc::new(Self {
             registry: Registry::new(coordinator.handle.shared.peer, own),
             coordinator,
@@ -139,6 +142,7 @@ impl Transactions {
             pool: Pool::new(budget.query_bytes),
             budget,
             scheduler,
+            drain: drain::Drain::default(),
             application: Arc::default(),
             long_statements: LongStatements::default(),
         });

@@ -14,7 +14,12 @@ use std::{
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{Transactions, activity::Activity, errands::Errand, sent::Sent};
+use super::{
+    Transactions,
+    activity::{Abort, Activity},
+    errands::Errand,
+    sent::Sent,
+};
 use crate::{
     query::{Termination, TransactionInfo, Value},
     raft::PeerId,
@@ -98,13 +103,13 @@ impl Registry {
     pub(super) fn terminate(&self, ids: &[u64]) -> Terminations {
         let terminate = |id: &u64| {
             let activity = self.shard(*id).lock().get(id)?.upgrade()?;
-            Some((*id, (activity.client.username.clone(), activity.terminate())))
+            Some((*id, (activity.client.username.clone(), activity.terminate(Abort::Terminated))))
         };
         ids.iter().filter_map(terminate).collect()
     }
 
     /// Holds no lock while the caller has an activity, whose drop takes one.
-    fn all(&self) -> impl Iterator<Item = (u64, Arc<Activity>)> {
+    pub(super) fn all(&self) -> impl Iterator<Item = (u64, Arc<Activity>)> {
         let entries = self.shards.iter().flat_map(|shard| shard.lock().clone());
         entries.filter_map(|(id, activity)| Some((id, activity.upgrade()?)))
     }

@@ -92,9 +92,10 @@ impl Transactions {
                 }
                 // Batches and changes of the schema are committed by now.
                 Ok((buffer, transaction)) if transaction.changes.is_empty() => Ok(buffer),
-                Ok((buffer, transaction)) => {
-                    Box::pin(transaction.commit()).await.map(|()| buffer).map_err(Error::from)
-                }
+                Ok((buffer, transaction)) => Box::pin(transaction.commit())
+                    .await
+                    .map(|()| buffer)
+                    .map_err(|error| explain(error.into())),
                 Err(error) => Err(explain(error)),
             };
             let has_time = turn.as_ref().is_none_or(|(_, since)| since.elapsed() < REPEATING);

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-use super::{LOCK_TIMEOUT, Transactions};
+use super::Transactions;
 use crate::{
     error::ClusterError,
     graph::transaction::Entry,
@@ -55,7 +55,7 @@ impl Transactions {
         let mut is_late = |attempt| {
             let since = since.get(&(partition, attempt)).copied().unwrap_or(now);
             seen.insert((partition, attempt), since);
-            now.duration_since(since) >= LOCK_TIMEOUT
+            now.duration_since(since) >= self.lock_timeout(attempt)
         };
         let records: Vec<_> = records.into_iter().filter(|(attempt, _)| is_late(*attempt)).collect();
         let holders: Vec<_> = holders.into_iter().filter(|holder| is_late(holder.attempt)).collect();

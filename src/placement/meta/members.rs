@@ -208,7 +208,7 @@ impl MetaState {
     }
 
     /// Whether a node is to leave and nothing rests on it any more.
-    pub(in crate::placement) fn check_removal(&self, peer: PeerId) -> Result<(), MetaRefusal> {
+    pub(crate) fn check_removal(&self, peer: PeerId) -> Result<(), MetaRefusal> {
         let duty = self.duty_of(peer).ok_or(MetaRefusal::UnknownPeer)?;
         // A learner of the meta group it is to its last moment: so it hears that it may go.
         let (meta, partitions) = self.map.groups.split_first().expect("there is a meta group");

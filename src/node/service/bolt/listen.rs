@@ -18,7 +18,7 @@ use futures_util::{StreamExt as _, stream::select_all};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
     net::TcpListener,
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::{AbortHandle, JoinSet},
 };
 use tokio_stream::wrappers::TcpListenerStream;
@@ -40,6 +40,8 @@ use crate::{
 const PORT: u16 = 7687;
 /// The pause after the system could not give a connection: it lacks files or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long connections may take to close when the node stops.
+const FLUSH_MAX: Duration = Duration::from_secs(1);
 
 /// Addresses that are listened at; connections wait until [`BoltListener::serve`].
 pub(crate) struct BoltListener {
@@ -136,8 +138,8 @@ impl BoltListener {
         Ok(Self { listeners, later, local, advertised, wide, tls, trusts_machine })
     }
 
-    /// Serves every connection until it is dropped.
-    pub(crate) async fn serve(mut self, services: Services, open: Gauge) {
+    /// Serves every connection until `closing` is set, then lets them flush their replies.
+    pub(crate) async fn serve(mut self, services: Services, open: Gauge, mut closing: watch::Receiver<bool>) {
         tracing::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
         let places_max = fs::open_files_max().map_or(usize::MAX, share_of).clamp(1, BOLT_CONNECTIONS_MAX);
         let places = Arc::new(Semaphore::new(places_max));
@@ -149,6 +151,7 @@ impl BoltListener {
             open.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
             let accepted = tokio::select! {
                 biased;
+                _ = closing.changed() => break,
                 Some(_) = connections.join_next() => continue,
                 () = async { services.opened().await.users.expiry(&Pass::Nobody).await }, if self.later.is_some() => {
                     let wide = self.later.take().expect("it was looked at");
@@ -186,10 +189,18 @@ impl BoltListener {
                 places: Arc::clone(&places),
                 place: OnceLock::new(),
             });
-            let talking =
-                talk::serve(stream, self.tls.as_ref().map(DriversTls::acceptor), Arc::clone(&guest));
+            let talking = talk::serve(
+                stream,
+                self.tls.as_ref().map(DriversTls::acceptor),
+                Arc::clone(&guest),
+                closing.clone(),
+            );
             strangers.push_back((Arc::downgrade(&guest), connections.spawn(taking_turns(talking))));
         }
+        drop(incoming);
+        // Dropping the set cuts the connections that remain.
+        let _ =
+            tokio::time::timeout(FLUSH_MAX, async { while connections.join_next().await.is_some() {} }).await;
     }
 }
 

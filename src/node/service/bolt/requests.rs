@@ -7,7 +7,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{listen::Guest, routes};
+use super::{
+    listen::Guest,
+    routes::{self, Routing},
+};
 use crate::{
     bolt::{Access, Credentials, Fetch, Request, RoutingTable, Run, TransactionOptions},
     net::credentials,
@@ -97,7 +100,12 @@ impl Requests {
         }
     }
 
-    pub(super) async fn answer(&mut self, pass: &Pass, request: Request) -> Result<Done, Error> {
+    pub(super) async fn answer(
+        &mut self,
+        pass: &Pass,
+        routing: Routing,
+        request: Request,
+    ) -> Result<Done, Error> {
         let guest = Arc::clone(&self.guest);
         let serving = guest.services.serving().map_err(failure)?;
         // An error drops it while it runs, which counts the statement as failed.
@@ -106,6 +114,9 @@ impl Requests {
             Request::Run(run) => clock.begin(&run.statement),
             Request::Pull(_) | Request::Discard(_) => clock.resume(),
             _ => clock.end(Ending::Done),
+        }
+        if matches!(request, Request::Begin(_) | Request::Run(Run { auto_commit: Some(_), .. })) {
+            routes::admit(&guest.services, serving, routing).map_err(failure)?;
         }
         let done = match request {
             Request::LogOn(credentials) => {
@@ -119,7 +130,17 @@ impl Requests {
             Request::Route(route) => {
                 refuse_impersonation(route.impersonated_user.as_deref())?;
                 let database = database(route.database.as_deref())?;
-                Done::Route(routes::table(&guest.services, serving, route.address.as_deref(), database))
+                // A driver files the table under the name in it. Having none under the name that it asked for, it would depend
+                // on its first address for every session.
+                let database =
+                    if route.database.is_some_and(|name| !name.is_empty()) { database } else { "" };
+                Done::Route(routes::table(
+                    &guest.services,
+                    serving,
+                    routing,
+                    route.address.as_deref(),
+                    database,
+                ))
             }
             Request::Begin(options) => {
                 let terms = self.terms(serving, &options)?;

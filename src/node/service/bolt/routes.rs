@@ -1,4 +1,4 @@
-//! The table that leads drivers to all nodes.
+//! The table that leads drivers to the fit nodes, and the refusal that makes them leave the others.
 //!
 //! Any node takes any statement, so each is a router, a reader and a writer: when a leader dies drivers need no other table.
 
@@ -6,40 +6,91 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use super::host;
 use crate::{
-    bolt::RoutingTable,
+    bolt::{Client, RoutingTable},
+    error::{ClusterError, ErrorCode},
     node::service::{Services, Serving},
+    placement::health::Cause,
 };
 
-/// How long drivers may use a table. A node that is back gets work again after that.
-const LIFETIME: Duration = Duration::from_secs(5);
+/// How long drivers may use a table. Refreshes should be rare: one that meets a hanging node stalls all of a driver's sessions.
+/// But a driver returns to a node that it has forgotten only with the next table.
+const LIFETIME: Duration = Duration::from_secs(60);
+/// The lifetime of a table that lacks a node.
+const PARTIAL_LIFETIME: Duration = Duration::from_secs(10);
+/// The lifetime for [`Routing::TableOnly`].
+const SHORT_LIFETIME: Duration = Duration::from_secs(1);
+
+/// How a client can be led to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Routing {
+    Direct,
+    /// It follows tables, and forgets a node that answers `DatabaseUnavailable`.
+    Full,
+    /// neo4rs forgets no node after an error, and its pooled connections do not say whether it follows tables.
+    TableOnly,
+}
+
+impl Routing {
+    pub(super) fn of(client: &Client) -> Self {
+        match &client.user_agent {
+            Some(agent) if agent.starts_with("neo4rs") => Self::TableOnly,
+            _ if client.is_routed => Self::Full,
+            _ => Self::Direct,
+        }
+    }
+}
+
+/// A member that drivers can connect to.
+struct Server {
+    address: String,
+    is_own: bool,
+    is_fit: bool,
+}
+
+/// Refuses a new transaction that is better run at another node.
+pub(super) fn admit(services: &Services, serving: &Serving, routing: Routing) -> Result<(), ClusterError> {
+    if routing != Routing::Direct {
+        serving.transactions.drain.note_routed_request();
+    }
+    if routing != Routing::Full || serving.is_fit_for_clients(serving.coordinator.handle.shared.peer) {
+        return Ok(());
+    }
+    let cause = own_sickness(serving);
+    if choose(&servers(services, serving), cause).iter().any(|server| server.is_own) {
+        return Ok(());
+    }
+    let why = cause.map_or("it is stopping or leaving the cluster", Cause::description);
+    let what = format!("node {} sends its clients to other nodes: {why}", services.node_id());
+    Err(ClusterError::new(ErrorCode::Unavailable, what))
+}
 
 /// The table for a client that was told to connect to `given`.
 pub(super) fn table(
     services: &Services,
     serving: &Serving,
+    routing: Routing,
     given: Option<&str>,
     database: &str,
 ) -> RoutingTable {
-    let coordinator = &serving.coordinator;
-    let (meta, own) = (coordinator.routing.meta(), coordinator.handle.shared.peer);
-    let has_users = serving.users.exist();
-    let nodes = meta.active().filter_map(|(peer, member)| {
-        if peer == own {
-            return Some((services.bolt_address(serving)?, true));
-        }
-        // A tie-breaker is a small machine, far from the data.
-        let advertised = coordinator.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
-        let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
-        let address = if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? };
-        Some((address, coordinator.peers.is_connected(peer)))
-    });
-    let addresses = match given {
+    let servers = servers(services, serving);
+    let chosen = choose(&servers, own_sickness(serving));
+    let voters_and_learners =
+        serving.coordinator.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
+    let lifetime = match routing {
+        Routing::TableOnly => SHORT_LIFETIME,
+        _ if chosen.len() < voters_and_learners => PARTIAL_LIFETIME,
+        _ => LIFETIME,
+    };
+    let addresses: Vec<Arc<str>> = match given {
         // What has led the client to the only node leads it there again, whatever that is called elsewhere.
-        Some(given) if meta.active().count() == 1 => vec![given.into()],
-        _ => choose(&nodes.collect::<Vec<_>>(), given),
+        Some(given) if serving.transactions.is_alone() => vec![given.into()],
+        _ => {
+            let alias = given.filter(|given| is_alias(given, &servers));
+            alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect()
+        }
     };
     RoutingTable {
-        lifetime: LIFETIME,
+        lifetime,
         database: database.into(),
         routers: addresses.clone(),
         readers: addresses.clone(),
@@ -47,13 +98,42 @@ pub(super) fn table(
     }
 }
 
-/// Of nodes, each with whether it is there. Drivers tell every node the address that they were given, so that need not be
-/// this node's, nor one that lives. Where it is no node's it is a tunnel's or a balancer's, and may be all the client reaches.
-fn choose(nodes: &[(String, bool)], given: Option<&str>) -> Vec<Arc<str>> {
+fn own_sickness(serving: &Serving) -> Option<Cause> {
+    let shared = &serving.coordinator.handle.shared;
+    shared.health.borrow().sick.get(&shared.peer).copied()
+}
+
+fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
+    let coordinator = &serving.coordinator;
+    let (meta, has_users) = (coordinator.routing.meta(), serving.users.exist());
+    let servers = meta.active().filter_map(|(peer, member)| {
+        let is_own = peer == coordinator.handle.shared.peer;
+        let address = if is_own {
+            services.bolt_address(serving)?
+        } else {
+            // A tie-breaker is a small machine, far from the data.
+            let advertised = coordinator.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
+            let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
+            if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? }
+        };
+        Some(Server { address, is_own, is_fit: serving.is_fit_for_clients(peer) })
+    });
+    servers.collect()
+}
+
+/// The servers that clients should use: the fit ones, or else this one. An isolated node cannot judge the others, and names all.
+fn choose(servers: &[Server], own_sickness: Option<Cause>) -> Vec<&Server> {
+    let is_isolated = own_sickness == Some(Cause::Isolated);
+    let chosen: Vec<_> =
+        servers.iter().filter(|server| if is_isolated { !server.is_own } else { server.is_fit }).collect();
+    if chosen.is_empty() { servers.iter().filter(|server| server.is_own).collect() } else { chosen }
+}
+
+/// Drivers tell every node the address that they were given, so that need not be this node's, nor one that lives. Where it is
+/// no node's it is a tunnel's or a balancer's, and may be all the client reaches.
+fn is_alias(given: &str, servers: &[Server]) -> bool {
     let plain = |address: &str| address.replace("localhost:", "127.0.0.1:");
-    let alias = given.filter(|given| nodes.iter().all(|(address, _)| plain(address) != plain(given)));
-    let living = nodes.iter().filter(|(_, is_there)| *is_there).map(|(address, _)| address.as_str());
-    alias.into_iter().chain(living).map(Arc::from).collect()
+    servers.iter().all(|server| plain(&server.address) != plain(given))
 }
 
 fn is_loopback(address: &str) -> bool {
@@ -69,13 +149,36 @@ fn on_loopback(address: &str) -> String {
 mod tests {
     use super::*;
 
+    /// Servers at ports from 1 on. The first is this node.
+    fn cluster(fitness: &[bool]) -> Vec<Server> {
+        let server =
+            |(port, &is_fit)| Server { address: format!("127.0.0.1:{port}"), is_own: port == 1, is_fit };
+        (1..).zip(fitness).map(server).collect()
+    }
+
     #[test]
-    fn the_address_that_a_driver_was_given_is_listed_unless_its_node_is_gone() {
-        let nodes = [("127.0.0.1:1", false), ("b:2", true), ("c:3", true)]
-            .map(|(at, is_there)| (at.to_owned(), is_there));
-        for given in [None, Some("c:3"), Some("127.0.0.1:1"), Some("localhost:1")] {
-            assert_eq!(choose(&nodes, given).join(" "), "b:2 c:3", "{given:?}");
+    fn a_table_has_the_fit_nodes_and_is_never_empty() {
+        for (fitness, cause, ports) in [
+            (&[true, false, true][..], None, "13"),
+            (&[false, true, true], Some(Cause::SlowDisk), "23"),
+            (&[false, false, false], Some(Cause::SlowDisk), "1"),
+            (&[false, false, false], Some(Cause::Isolated), "23"),
+            (&[false], Some(Cause::Isolated), "1"),
+        ] {
+            let chosen: String = choose(&cluster(fitness), cause)
+                .iter()
+                .filter_map(|server| server.address.chars().last())
+                .collect();
+            assert_eq!(chosen, ports, "{fitness:?}, {cause:?}");
         }
-        assert_eq!(choose(&nodes, Some("tunnel:9")).join(" "), "tunnel:9 b:2 c:3");
+    }
+
+    #[test]
+    fn the_address_of_an_unfit_node_is_no_alias() {
+        let servers = cluster(&[true, false]);
+        for given in ["127.0.0.1:1", "127.0.0.1:2", "localhost:2"] {
+            assert!(!is_alias(given, &servers), "{given}");
+        }
+        assert!(is_alias("tunnel:9", &servers));
     }
 }

@@ -8,6 +8,7 @@ use std::{
     future::{pending, poll_fn},
     io,
     mem::replace,
+    pin::pin,
     sync::{Arc, Mutex, Weak},
     task::Poll,
     time::Duration,
@@ -18,7 +19,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    sync::oneshot,
+    sync::{oneshot, watch::Receiver},
     task::JoinSet,
     time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
@@ -27,6 +28,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{
     listen::Guest,
     requests::{Done, Requests, Rest},
+    routes::Routing,
 };
 use crate::{
     bolt::{Connection, Limits, Request, Settings, Success},
@@ -36,6 +38,7 @@ use crate::{
     node::{
         service::users::Pass,
         txn::{
+            drain::stopping,
             graph::failure,
             reservation::{LARGE_ENCODED_BYTES, Reservation},
             results::Batch,
@@ -51,16 +54,27 @@ const INVALID: &str = "Neo.ClientError.Request.Invalid";
 /// The first byte of TLS.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// How often a client's time is looked at, and one that waits is told that the node is still there.
-const TICK: Duration = Duration::from_secs(2);
+const TICK: Duration = Duration::from_millis(500);
 /// After so much silence drivers give a node up, and the system asks whether a client's machine is still there.
 const SILENCE: Duration = Duration::from_secs(20);
+/// A driver that can turn to another node gives this one up sooner.
+const ROUTED_SILENCE: Duration = Duration::from_secs(4);
+/// How long a dismissed client may take to hang up.
+const HANG_UP_MAX: Duration = Duration::from_secs(2);
+/// The same when the node stops. Connections that idle in a pool never do.
+const HANG_UP_AT_STOP_MAX: Duration = Duration::from_millis(100);
 /// Bytes that are read at a time.
 const INPUT_BYTES: usize = 16 << 10;
 /// Rows are sent when they are so many bytes.
 const OUTPUT_BYTES: usize = 64 << 10;
 
 /// Serves a connection to its end. With that ends what it had asked for.
-pub(super) async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, guest: Arc<Guest>) -> io::Result<()> {
+pub(super) async fn serve(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    guest: Arc<Guest>,
+    closing: Receiver<bool>,
+) -> io::Result<()> {
     let log_on_by = Instant::now() + BOLT_LOG_ON_MAX;
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
@@ -73,10 +87,14 @@ pub(super) async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, guest: Ar
     };
     // A driver that watches the time pays for it at each read. That is for nothing where it has no other node to turn to.
     let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.is_alone());
+    let mut connection = connection(&guest, (!is_alone).then_some(SILENCE));
+    if !is_alone {
+        connection.set_routed_silence_max(ROUTED_SILENCE);
+    }
     let custody = Arc::default();
     let talk = Talk {
         socket,
-        connection: connection(&guest, (!is_alone).then_some(SILENCE)),
+        connection,
         guest,
         pass: Pass::Nobody,
         idle: None,
@@ -88,7 +106,7 @@ pub(super) async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, guest: Ar
         log_on_by,
         heard: Instant::now(),
     };
-    Box::new(talk).run(&custody).await
+    Box::new(talk).run(&custody, closing).await
 }
 
 fn connection(guest: &Guest, silence_max: Option<Duration>) -> Connection {
@@ -157,7 +175,8 @@ struct Talk {
 }
 
 impl Talk {
-    async fn run(mut self: Box<Self>, custody: &Custody) -> io::Result<()> {
+    async fn run(mut self: Box<Self>, custody: &Custody, mut closing: Receiver<bool>) -> io::Result<()> {
+        let mut closing = pin!(closing.changed());
         let mut buffer = vec![0; INPUT_BYTES];
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -176,7 +195,7 @@ impl Talk {
             let mut is_due = !replace(&mut is_waiting, false) || self.connection.output_bytes() > 0;
             self.send().await?;
             if self.connection.is_closed() {
-                return self.close().await;
+                return self.close(HANG_UP_MAX).await;
             }
             let is_timed =
                 self.work.is_some() || !self.connection.is_logged_on() || self.connection.is_within_message();
@@ -190,6 +209,7 @@ impl Talk {
                     bytes => self.receive(&buffer[..bytes]),
                 },
                 () = woken, if self.work.is_some() => (self, is_waiting) = self.advance(custody).await?,
+                _ = &mut closing, if self.work.is_none() => return self.close_at_stop().await,
                 never = watch(&mut self.idle) => match never {},
             }
             if !is_timed {
@@ -249,7 +269,9 @@ impl Talk {
         let scheduler = &self.guest.services.serving().map_err(io::Error::other)?.transactions.scheduler;
         let mut moved = Box::new(replace(&mut self.connection, connection(&self.guest, None)));
         let (output, moved) =
-            scheduler.blocking(move || (step(&mut moved), moved)).await.map_err(io::Error::other)?;
+            with_keep_alives(&mut self.socket, scheduler.blocking(move || (step(&mut moved), moved)))
+                .await?
+                .map_err(io::Error::other)?;
         self.connection = *moved;
         Ok(output)
     }
@@ -291,7 +313,8 @@ impl Talk {
         }
         loop {
             let request = if self.work.is_none() && self.connection.waiting_bytes() > LARGE_ENCODED_BYTES {
-                let _turn = Arc::clone(&self.guest.decoding).lock_owned().await;
+                let _turn =
+                    with_keep_alives(&mut self.socket, Arc::clone(&self.guest.decoding).lock_owned()).await?;
                 self.offload(Connection::poll_request).await?
             } else {
                 self.connection.poll_request()
@@ -316,7 +339,7 @@ impl Talk {
             Ok(serving) => serving,
             Err(failure) => return self.connection.failure(failure.code, &failure.message),
         };
-        let pass = self.pass.clone();
+        let (pass, routing) = (self.pass.clone(), Routing::of(self.connection.client()));
         let mut requests = self
             .idle
             .take()
@@ -327,7 +350,9 @@ impl Talk {
             serving.transactions.scheduler.runner(Some(Box::new(on_detach)))
         });
         let work =
-            Box::pin(async move { requests.answer(&pass, request).await.map(|done| (requests, done)) });
+            Box::pin(
+                async move { requests.answer(&pass, routing, request).await.map(|done| (requests, done)) },
+            );
         self.work = Some(Box::pin(runner.handle().run(work)));
     }
 
@@ -439,13 +464,39 @@ impl Talk {
         Ok(())
     }
 
+    /// A client in a transaction may send COMMIT at any time. It then finds this failure, and knows that it may retry.
+    async fn close_at_stop(mut self) -> io::Result<()> {
+        if self.idle.as_ref().is_some_and(|requests| requests.session.is_in_transaction()) {
+            let failure = failure(stopping());
+            self.dismiss(failure.code, &failure.message);
+            self.send().await?;
+        }
+        self.close(HANG_UP_AT_STOP_MAX).await
+    }
+
     /// A socket that is closed with bytes unread is reset, and the client would not read why.
-    async fn close(mut self) -> io::Result<()> {
+    async fn close(mut self, limit: Duration) -> io::Result<()> {
         let closing = async {
             self.socket.shutdown().await?;
             tokio::io::copy(&mut self.socket, &mut tokio::io::sink()).await.map(drop)
         };
-        timeout(TICK, closing).await?
+        timeout(limit, closing).await?
+    }
+}
+
+/// Sends empty chunks while waiting for something outside the connection's loop.
+async fn with_keep_alives<T>(socket: &mut Box<dyn Socket>, work: impl Future<Output = T>) -> io::Result<T> {
+    let mut work = pin!(work);
+    loop {
+        if let Ok(output) = timeout(TICK, &mut work).await {
+            return Ok(output);
+        }
+        let sending = async {
+            socket.write_all(&[0, 0]).await?;
+            socket.flush().await
+        };
+        // Others may be queued behind `work`, so a client that does not read gets little time.
+        timeout(SILENCE, sending).await??;
     }
 }
 

@@ -28,11 +28,11 @@ use crate::{
             calls::{Call, Ending},
         },
         txn::{
-            Transactions, activity::Protocol, graph::failure, reservation::LARGE_ENCODED_BYTES,
-            results::Batch, session::Session, terms::Terms,
+            Transactions, activity::Protocol, drain::stopping, graph::failure,
+            reservation::LARGE_ENCODED_BYTES, results::Batch, session::Session, terms::Terms,
         },
     },
-    query::{Description, Error, Map, Share, Summary, Value},
+    query::{Description, Error, Failure, Map, Share, Summary, Value},
     runtime::scheduler::RunnerHandle,
     wire::{
         errors,
@@ -62,6 +62,7 @@ enum Command {
 impl Services {
     fn do_transact(&self, request: Request<Streaming<Bytes>>) -> Result<Answers<Encoded>, ClusterError> {
         let (serving, pass) = (self.serving()?, Pass::of(&request));
+        serving.transactions.drain.admit()?;
         let client = self.client(Protocol::Grpc, pass.clone(), net::client_address(request.extensions()));
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.coordinator.handle.commands.clone();
@@ -108,7 +109,17 @@ impl Dialogue {
                 request = requests.next() => request,
                 never = self.session.watch() => match never {},
             };
-            let Some(request) = request else { return };
+            let Some(request) = request else {
+                if self.transactions.has_stopped() {
+                    // Answers a request that is on its way, whose outcome the client could not know otherwise.
+                    let Failure { code, message } = failure(stopping());
+                    let refusal =
+                        encode(Answer::Error(v1::StatementError { code: code.to_owned(), message }));
+                    self.session.roll_back();
+                    let _ = self.answers.send(Ok(Encoded { bytes: refusal, _memory: None })).await;
+                }
+                return;
+            };
             let served;
             (served, self) =
                 runner.clone().run(Box::pin(async move { (self.serve(request).await, self) })).await;

@@ -61,7 +61,9 @@ impl Service<http::Request<Body>> for TransactionRoutes {
             return self.generated.call(request);
         }
         let services = self.services.clone();
-        let transact = service_fn(move |request| ready(answer(services.do_transact(request))));
+        let transact = service_fn(move |request| {
+            ready(answer(services.do_transact(request)).map(|response| services.with_fitness(response)))
+        });
         let mut grpc = Grpc::new(RawCodec)
             .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX);
