@@ -134,6 +134,45 @@ def kills(cluster):
     return f"{len(killed)} leaders killed, {sum(done)} writes there once each, {sum(unknown)} unknown, longest {max(longest):.1f} s"
 
 
+def first_node(cluster):
+    with cluster.driver() as driver:
+        assert rows(driver, "RETURN 1") == [[1]]
+        cluster.kill(0)
+        assert rows(driver, "RETURN 2") == [[2]]
+    cluster.start(0)
+    cluster.until_whole()
+    return "a driver that names no database outlives the node that it was given"
+
+
+def stops(cluster):
+    def stop(node):
+        cluster.processes[node].terminate()
+        assert cluster.processes[node].wait(60) == 0
+
+    def restart_and_stop():
+        for node in [2, 1]:
+            stop(node)
+            cluster.start(node)
+            cluster.until_whole()
+        # The driver has forgotten the others by now, and this is its first address.
+        stop(0)
+
+    with cluster.driver() as driver, cluster.driver("bolt") as direct, direct.session() as session, ThreadPoolExecutor() as threads:
+        transaction = session.begin_transaction()
+        transaction.run("CREATE (:Stop)").consume()
+        operator, written = threads.submit(restart_and_stop), 0
+        while not operator.done():
+            driver.execute_query("CREATE (:Stop)-[:TO]->()", database_="neo4j")
+            written += 1
+        operator.result()
+        with refused("DatabaseUnavailable"):
+            transaction.commit()
+        assert driver.execute_query("MATCH (s:Stop) RETURN count(s)", database_="neo4j").records[0][0] == written
+    cluster.start(0)
+    cluster.until_whole()
+    return f"{written} writes through three stops, there once each; a late COMMIT is refused as retryable"
+
+
 def leaving(cluster):
     statement = f"{ENDLESS} RETURN sum(c)"
     with Wire(cluster.port(0)).log_on().say(run(statement), PULL_ALL), cluster.driver("bolt") as driver:
@@ -190,7 +229,7 @@ def tls(cluster):
 
 
 def main(program, *names):
-    checks = {check.__name__: check for check in [python, javascript, rust, million, kills, leaving, bad_input, tls]}
+    checks = {check.__name__: check for check in [python, javascript, rust, million, kills, first_node, stops, leaving, bad_input, tls]}
     if not set(names) <= set(checks):
         sys.exit(f"the checks are: {' '.join(checks)}")
     # It tells of every retry.
