@@ -54,10 +54,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left, and under 1 GiB in four hours"
           next: "Make room, or add a node."
+      - alert: KotobaNodeSick
+        # The other causes have alerts of their own.
+        expr: max by (job, node, cause) (kotoba_node_sick{cause=~"slow_network|starved|slow_disk|hung_disk"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "leaders and clients have left {{ $labels.node }}: {{ $labels.cause }}"
+          next: "Repair it before another node fails: docs/availability.md. It returns to service by itself."
+      - alert: KotobaLinkBroken
+        expr: max by (job, node, peer, cause) (kotoba_link_broken)
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "the link between {{ $labels.node }} and {{ $labels.peer }} is {{ $labels.cause }}: a third node relays its traffic"
+          next: "Check the network and firewalls between the two, in both directions."
       - alert: KotobaDiskSlow
         expr: >
           histogram_quantile(0.99, rate(kotoba_wal_fsync_duration_seconds_bucket[5m])) > 0.1
           unless max_over_time(kotoba_disk_full[10m]) == 1
+          unless on (job) last_over_time(kotoba_node_sick{cause=~"slow_disk|hung_disk"}[10m])
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -75,7 +91,7 @@ groups:
       - record: job:kotoba_causes:count
         expr: >
           count by (job) (last_over_time(ALERTS{
-            alertname=~"Kotoba(ClusterDown|Leaderless|NodeDown|ReplicasDiffer|ReplicaFaulted|DiskFull|DiskSlow)", alertstate="firing"
+            alertname=~"Kotoba(ClusterDown|Leaderless|NodeDown|NodeSick|LinkBroken|ReplicasDiffer|ReplicaFaulted|DiskFull|DiskSlow)", alertstate="firing"
           }[10m]))
       - alert: KotobaFollowerBehind
         expr: max by (job, node) (kotoba_raft_follower_lag_entries) > 10000 unless on (job) job:kotoba_causes:count

@@ -70,6 +70,27 @@ tests:
       - expr: *fired
         eval_time: 1h
         exp_samples: [{ labels: '{alertname="KotobaDiskSlow"}', value: 1 }]
+  - name: a slow disk makes its node sick
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_node_sick{job="kotoba", instance="a", node="c", cause="slow_disk"}', values: 1x60 }
+      - { series: 'kotoba_node_sick{job="kotoba", instance="c", node="c", cause="slow_disk"}', values: 1x60 }
+      - { series: 'kotoba_wal_fsync_duration_seconds_bucket{job="kotoba", instance="c", le="1"}', values: 0+60x60 }
+      - { series: 'kotoba_wal_fsync_duration_seconds_bucket{job="kotoba", instance="c", le="+Inf"}', values: 0+60x60 }
+      - { series: 'kotoba_raft_follower_lag_entries{job="kotoba", instance="a", group="0", node="c"}', values: 0+9000x60 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaNodeSick"}', value: 1 }]
+  - name: a link is down
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_link_broken{job="kotoba", instance="a", node="a", peer="b", relay="c", cause="down"}', values: 1x60 }
+      - { series: 'kotoba_link_broken{job="kotoba", instance="b", node="a", peer="b", relay="c", cause="down"}', values: 1x60 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaLinkBroken"}', value: 1 }]
   - name: a replica differs
     interval: 1m
     input_series:

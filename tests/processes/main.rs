@@ -41,6 +41,7 @@ mod reflection;
 mod refused_values;
 mod regions;
 mod released;
+mod sick_node;
 mod slow_snapshots;
 mod spread_leaders;
 mod spread_partitions;

@@ -16,6 +16,8 @@ use crate::{
 
 const PAGE: &str = include_str!("../../docs/monitoring.md");
 const EXPIRY: &str = "kotoba_tls_certificate_expiry_timestamp_seconds";
+/// Exported only while there is such a problem.
+const PROBLEMS: [&str; 2] = ["kotoba_node_sick", "kotoba_link_broken"];
 
 /// A scrape over HTTP/1: the status line and the text.
 pub(crate) fn scrape(address: &str) -> (String, String) {
@@ -48,7 +50,7 @@ fn documented() -> BTreeSet<(&'static str, &'static str)> {
         Some((name, rest.split(" | ").next()?))
     };
     // These nodes have no certificates.
-    PAGE.lines().filter_map(row).filter(|(name, _)| *name != EXPIRY).collect()
+    PAGE.lines().filter_map(row).filter(|(name, _)| *name != EXPIRY && !PROBLEMS.contains(name)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -57,7 +57,9 @@ impl<V: Send + 'static> Driver<V> {
                     && replica.has_caught_up(place.replica)
             })
             .collect();
-        ready.sort_by_key(|place| self.peers.hesitates(place.peer));
+        if !ready.iter().all(|place| self.peers.hesitates(place.peer)) {
+            ready.retain(|place| !self.peers.hesitates(place.peer));
+        }
         Some(ready[attempt.checked_rem(ready.len())?].replica)
     }
 }

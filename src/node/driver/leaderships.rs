@@ -84,7 +84,10 @@ impl<V: Send + 'static> Driver<V> {
     /// The replica that should lead a group that this node leads, where it could begin now.
     fn rightful_leader(&self, group: GroupId, now: Instant, quiet: Duration) -> Option<ReplicaId> {
         let descriptor = self.meta.map.group(group).filter(|descriptor| descriptor.is_settled())?;
-        let willing = |place: &&ReplicaPlace| !self.hesitates(place.peer);
+        // A node of low priority does not wait for an unfit one to recover.
+        let is_skipped =
+            |peer| self.settings.replica.hesitates() && !self.shared.health.borrow().is_fit(peer);
+        let willing = |place: &&ReplicaPlace| !self.hesitates(place.peer) && !is_skipped(place.peer);
         let first = descriptor.data_voters().find(willing).or_else(|| descriptor.data_voters().next())?;
         if first.peer == self.shared.peer {
             return None;

@@ -100,6 +100,7 @@ impl PeerService for PeerServer {
         let _ = queue.establish(connection);
         let frames = FrameStream::new(Arc::clone(&queue), connection, self.hello.brief());
         let peer = member.record.peer;
+        peers.note_connection(peer);
         tokio::spawn(async move { receive(&peers, peer, &queue, connection, &mut inbound).await });
         Ok(Response::new(Box::pin(frames.map(Ok))))
     }
@@ -139,8 +140,6 @@ pub(super) async fn receive(
     connection: ConnectionId,
     inbound: &mut Streaming<v1::PeerFrame>,
 ) {
-    count(&peers.0.counters.connections, 1);
-    tracing::debug!(peer = peer.0, "stream established");
     while let Ok(Some(frame)) = inbound.message().await {
         if !queue.is_current(connection) || !hand_on(peers, peer, queue, connection, frame).await {
             break;

@@ -563,6 +563,11 @@ impl Peers {
         self.0.config.hello.offered()
     }
 
+    fn note_connection(&self, peer: PeerId) {
+        count(&self.0.counters.connections, 1);
+        tracing::debug!(peer = peer.0, "stream established");
+    }
+
     fn note(&self, pushed: Pushed, messages: u64) {
         match pushed {
             Pushed::Queued => {}

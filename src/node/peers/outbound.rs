@@ -1,6 +1,6 @@
 //! Dialling a peer, again and again.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use kotoba_db_cluster_proto::v1::{self, peer_service_client::PeerServiceClient};
 use prost::Message as _;
@@ -98,15 +98,17 @@ pub(super) async fn keep_connected(
     let mut backoff = Backoff::new(network.reconnect_backoff_min, network.reconnect_backoff_max);
     let mut told = None;
     let mut patience = 0;
-    // When the path changes, the stream stays open until the next one is: the peer must not take its end for a failure.
+    // When the path changes, the stream serves until the next one is open: the peer must not take its end for a failure.
     let mut former = None;
     loop {
         let opened = tokio::select! {
             biased;
             Ok(()) = relay.changed() => continue,
             opened = open_anywhere(&peers, &record, &queue) => opened,
+            never = serve_former(&peers, &record, former.as_mut()) => match never {},
         };
-        if former.take().is_some() && opened.is_err() {
+        let is_superseded = |former: &mut OpenStream<'_>| !queue.is_current(former.guard.connection);
+        if former.take_if(is_superseded).is_some() && opened.is_err() {
             // A driver that is gone needs no hint.
             let _ = peers.0.config.commands.send(Command::PeerClosed(record.peer)).await;
         }
@@ -117,7 +119,7 @@ pub(super) async fn keep_connected(
                     former = Some(stream);
                     continue;
                 }
-                () = receive(&peers, record.peer, &queue, stream.guard.connection, &mut stream.inbound) => Attempt::Served,
+                () = stream.serve(&peers, &record) => Attempt::Served,
             },
             Err(failure) => failure,
         };
@@ -149,6 +151,7 @@ pub(super) async fn keep_connected(
             biased;
             Ok(()) = relay.changed() => {}
             () = sleep(pause) => {}
+            never = serve_former(&peers, &record, former.as_mut()) => match never {},
         }
     }
 }
@@ -223,6 +226,20 @@ struct OpenStream<'a> {
     _outbound: mpsc::Sender<v1::PeerFrame>,
 }
 
+impl OpenStream<'_> {
+    async fn serve(&mut self, peers: &Peers, record: &PeerRecord) {
+        receive(peers, record.peer, self.guard.queue, self.guard.connection, &mut self.inbound).await;
+    }
+}
+
+/// Serves the stream on the path that is being left, where there is one.
+async fn serve_former(peers: &Peers, record: &PeerRecord, former: Option<&mut OpenStream<'_>>) -> Infallible {
+    if let Some(stream) = former {
+        stream.serve(peers, record).await;
+    }
+    pending().await
+}
+
 /// Opens the stream at the peer's known address, or where it has moved to.
 async fn open_anywhere<'a>(
     peers: &Peers,
@@ -277,6 +294,7 @@ async fn open<'a>(
     if !queue.establish(guard.connection) {
         return Err(Attempt::not_reached(record, "it was removed or replaced meanwhile"));
     }
+    peers.note_connection(record.peer);
     Ok(OpenStream { guard, inbound, _outbound })
 }
 
@@ -313,7 +331,7 @@ pub(super) async fn connect(
 
 /// Ends a connection however its attempt ends, being aborted included.
 struct Closing<'a> {
-    queue: &'a PeerQueue,
+    queue: &'a Arc<PeerQueue>,
     connection: ConnectionId,
 }
 

@@ -423,7 +423,7 @@ impl State {
         room.fill(&mut self.forward_replies, &mut frame.forward_replies, reply_bytes);
         room.fill(&mut self.forwards, &mut frame.forwards, |forward| ITEM_BYTES + forward.command.len());
         room.fill(&mut self.messages, &mut frame.messages, message_bytes);
-        frame.forwards.extend(self.reports.take(now));
+        frame.forwards.extend(self.reports.take(room.used, now));
         self.bytes -= room.used;
         Some(frame)
     }

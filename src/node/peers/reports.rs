@@ -18,6 +18,8 @@ pub(super) const REPORT_ID: u64 = 0;
 /// Frames per tick of a stream that carries only heartbeats. On a busier one a report leaves at once: the next frame would be a
 /// reply, sent just when a starved peer happens to run.
 const IDLE_FRAMES: RangeInclusive<u32> = 2..=6;
+/// Bytes between two reports from which on these may have to queue: a tick of 4 Mbit/s.
+const BULK_BYTES: usize = 128 << 10;
 /// A report of the largest cluster is a quarter of this.
 const REPORT_BYTES_MAX: usize = 16 << 10;
 
@@ -26,6 +28,7 @@ struct Header {
     timestamp: Duration,
     /// A timestamp of the receiver, advanced by the time for which the sender held it.
     echo: Option<Duration>,
+    is_bulk: bool,
 }
 
 /// The reports of one connection.
@@ -37,6 +40,8 @@ pub(super) struct ReportExchange {
     is_urgent: bool,
     /// Frames sent since the last tick.
     frames: u32,
+    /// Bytes sent since the last report.
+    bytes: usize,
     /// The oldest timestamp that is not echoed yet, and when it arrived.
     to_echo: Option<(Duration, Instant)>,
     sample: LinkSample,
@@ -60,12 +65,15 @@ impl ReportExchange {
     }
 
     /// What to add to the frame that leaves now.
-    pub(super) fn take(&mut self, now: Instant) -> Option<v1::Forward> {
+    pub(super) fn take(&mut self, frame_bytes: usize, now: Instant) -> Option<v1::Forward> {
+        self.bytes = self.bytes.saturating_add(frame_bytes);
+        self.sample.is_bulk |= self.bytes >= BULK_BYTES;
         self.frames = self.frames.saturating_add(u32::from(!mem::take(&mut self.is_urgent)));
         let report = self.outgoing.take()?;
         let header = Header {
             timestamp: now - *self.origin.get_or_insert(now),
             echo: self.to_echo.take().map(|(timestamp, arrived)| timestamp.saturating_add(now - arrived)),
+            is_bulk: mem::take(&mut self.bytes) >= BULK_BYTES,
         };
         let mut command = postcard::to_allocvec(&header).expect("plain data always encodes");
         command.extend_from_slice(&report);
@@ -80,6 +88,7 @@ impl ReportExchange {
         let round_trip =
             self.origin.zip(header.echo).map(|(origin, echo)| (now - origin).saturating_sub(echo));
         self.sample.round_trip = self.sample.round_trip.max(round_trip);
+        self.sample.is_bulk |= header.is_bulk;
         self.sample.report = Some(report);
         Some(())
     }
@@ -99,7 +108,7 @@ mod tests {
         let start = Instant::now();
         let send = |from: &mut ReportExchange, to: &mut ReportExchange, left, arrived| {
             from.push(postcard::to_allocvec(&Report::default()).unwrap().into());
-            let forward = from.take(start + Duration::from_millis(left)).unwrap();
+            let forward = from.take(0, start + Duration::from_millis(left)).unwrap();
             to.receive(&forward.command, start + Duration::from_millis(arrived)).unwrap();
             to.take_sample().round_trip.map(|took| took.as_millis())
         };

@@ -49,7 +49,8 @@ impl Node {
         let runtime = self.runtime.as_ref().expect("is alive");
         let _entered = runtime.enter();
         let listener = self.listener.take().expect("starts once");
-        let routes = Routes::new(self.server.clone().into_service());
+        let routes = Routes::new(self.server.clone().into_service())
+            .add_service(self.server.clone().into_relay_service());
         self.server.attach(self.peers.clone());
         runtime.spawn(async move {
             let network = NetworkTuning::default();
@@ -237,6 +238,58 @@ async fn a_killed_peer_is_reported_and_connected_again() {
     again.peers.send(PeerId(1), wire(7));
     let (from, frame) = a.frame().await;
     assert_eq!((from, arrived(&frame)[0].message.clone()), (PeerId(2), message(7)));
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect("in time");
+}
+
+#[tokio::test]
+async fn a_change_of_path_is_no_closure_and_a_death_behind_a_relay_is() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let (mut all, records) = nodes(&dir, 3).await;
+    all.iter_mut().for_each(|node| node.start(&records));
+    let [mut a, mut b, relay]: [Node; 3] = all.try_into().ok().expect("three nodes");
+    let tunnels = || TUNNELS_MAX - relay.peers.0.tunnels.available_permits();
+    until(|| a.peers.counters().connections == 2).await;
+    for (connections, via) in (3..).zip([Some(PeerId(3)), None, Some(PeerId(3))]) {
+        assert!(a.peers.set_relay(PeerId(2), via));
+        until(|| a.peers.counters().connections == connections && tunnels() == usize::from(via.is_some()))
+            .await;
+        // `frame` fails on a `PeerClosed`.
+        a.peers.send(PeerId(2), wire(connections));
+        assert_eq!(arrived(&b.frame().await.1)[0].message, message(connections));
+        b.peers.send(PeerId(1), wire(connections));
+        assert_eq!(a.frame().await.0, PeerId(2));
+    }
+    a.peers.send_bulk(PeerId(2), wire(9));
+    assert_eq!((b.frame().await.0, tunnels()), (PeerId(1), 2), "snapshots take the relay too");
+    b.kill();
+    assert!(matches!(a.command().await, Command::PeerClosed(PeerId(2))));
+    until(|| tunnels() == 0).await;
+}
+
+#[tokio::test]
+async fn a_relay_serves_only_members_and_only_so_many() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let (mut all, records) = nodes(&dir, 3).await;
+    all.iter_mut().for_each(|node| node.start(&records));
+    let (caller, relay) = (&all[0].peers, &all[2].peers);
+    let _taken = relay.0.tunnels.try_acquire_many(TUNNELS_MAX as u32).expect("all are free");
+    caller.set_relay(PeerId(2), Some(PeerId(3)));
+    let tunnel = caller.tunnel_to(PeerId(2)).expect("it was set");
+    for (known, reason) in
+        [(0..2, "too many"), (0..1, "must lead to another member"), (1..2, "not known here")]
+    {
+        relay.set_members(records[known].iter().cloned(), BTreeMap::new());
+        let refusal = tunnel.open().await.err().expect("it is refused").to_string();
+        assert!(refusal.contains(reason), "{refusal}");
+    }
 }
 
 /// Answers every forward with its command, in reverse order.

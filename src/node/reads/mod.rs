@@ -215,7 +215,9 @@ impl Reads {
         let here = routing.is_here(partition.group());
         if !terms.forwarded {
             let for_leader = terms.place == ReadPlace::Leader && routing.is_led_elsewhere(partition.group());
-            return Ok(here && !for_leader && !routing.is_stalled(partition.group()));
+            // A slow disk only makes an eventual read older. On a full one the replica stands still.
+            let may_lag = matches!(terms.freshness, Freshness::Eventual) && !routing.is_disk_full();
+            return Ok(here && !for_leader && (may_lag || !routing.is_stalled(partition.group())));
         }
         if here {
             return Ok(true);

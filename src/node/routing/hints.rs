@@ -75,7 +75,11 @@ impl Routing {
         let shared = self.shared();
         let is_slow =
             matches!(shared.health.borrow().sick.get(&shared.peer), Some(Cause::SlowDisk | Cause::HungDisk));
-        (is_slow || shared.disk_full.load(Relaxed)) && self.is_led_elsewhere(group)
+        (is_slow || self.is_disk_full()) && self.is_led_elsewhere(group)
+    }
+
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.shared().disk_full.load(Relaxed)
     }
 
     /// Whether this node has a replica of the group that is worth waiting for.

@@ -219,6 +219,10 @@ impl Coordinator {
         let mut last = self.routing.fault(group).unwrap_or(ClusterError::NoLeader);
         for attempt in 0..attempts {
             let Route::Peer(peer) = self.routing.route(group, attempt) else { continue };
+            // Any replica answers, so a sick one would otherwise be asked for ever.
+            if !self.handle.shared.health.borrow().is_fit(peer) {
+                self.routing.distrust(group, peer);
+            }
             let Some(address) = self.routing.address(peer) else { continue };
             match self.unless_silent(peer, Box::pin(question(address))).await {
                 Ok(answer) => return Ok(answer),

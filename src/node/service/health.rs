@@ -152,6 +152,9 @@ impl Checks<'_> {
         if coordinator.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {
             return Some("it waits for a leader of the meta group");
         }
+        if let Some(cause) = sickness {
+            return Some(cause.description());
+        }
         if *before == Condition::Ready && groups.iter().all(|group| group.fault.is_none()) {
             return None;
         }

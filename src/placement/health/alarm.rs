@@ -11,8 +11,10 @@ const SUSTAINED: u32 = 6;
 const RECOVERY_TICKS: u32 = 40;
 /// How often relapses double that.
 const DOUBLINGS_MAX: u32 = 4;
-/// What one bad sample adds to a recovery. It does not start over, or rare noise would prevent a long one.
-const SETBACK_TICKS: u32 = 20;
+/// So many of them delay a recovery.
+const LINGERING: u32 = 3;
+/// The delay, in ticks, by as many spikes as raise the alarm. A recovery does not start over, or rare noise would prevent it.
+const SETBACK_TICKS: u32 = 160;
 /// Ticks without an alarm after which the next one is no relapse: ten minutes.
 const PROBATION_TICKS: u32 = 2400;
 /// Ticks for which a bad sample counts as recent.
@@ -50,19 +52,6 @@ pub(super) struct Delay {
     pub(super) noise: Duration,
 }
 
-impl Thresholds {
-    pub(super) fn grade(&self, Delay { measured, baseline, noise }: Delay) -> Grade {
-        let excess = measured.saturating_sub(baseline.saturating_mul(3));
-        if excess < self.slow || excess < noise.saturating_mul(OUTLIER_FACTOR) {
-            Grade::Good
-        } else if excess < self.spike {
-            Grade::Slow
-        } else {
-            Grade::Spike
-        }
-    }
-}
-
 /// Rises quickly, and clears after a healthy period that doubles with each relapse.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Alarm {
@@ -77,6 +66,19 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
+    pub(super) fn grade(&self, Delay { measured, baseline, noise }: Delay, thresholds: &Thresholds) -> Grade {
+        let excess = measured.saturating_sub(baseline.saturating_mul(3));
+        // The others get noisier once they have taken over the load, which must not pass for a recovery.
+        let factor = if self.is_raised() { OUTLIER_FACTOR / 2 } else { OUTLIER_FACTOR };
+        if excess < thresholds.slow || excess < noise.saturating_mul(factor) {
+            Grade::Good
+        } else if excess < thresholds.spike {
+            Grade::Slow
+        } else {
+            Grade::Spike
+        }
+    }
+
     /// `None`: the tick had no sample.
     pub(super) fn record(&mut self, grade: Option<Grade>, thresholds: &Thresholds) {
         if let Some(grade) = grade {
@@ -88,7 +90,10 @@ impl Alarm {
         }
         self.recent = RECENT_TICKS;
         if self.is_raised() {
-            self.recovery = (self.recovery + SETBACK_TICKS).min(RECOVERY_TICKS << self.relapses);
+            if grade >= Some(Grade::Spike) || self.bad.count_ones() >= LINGERING {
+                self.recovery =
+                    (self.recovery + SETBACK_TICKS / thresholds.spikes).min(RECOVERY_TICKS << self.relapses);
+            }
         } else if grade == Some(Grade::Down)
             || self.bad.count_ones() >= SUSTAINED
             || self.spikes.count_ones() >= thresholds.spikes

@@ -45,10 +45,10 @@ impl Disk {
             DiskSample::Flush(_) if before == DiskSample::Full => Some(Grade::Good),
             DiskSample::Flush(measured) => {
                 // The cap keeps a restart from excusing a disk that was slow from the first flush on.
-                let baseline = measured.min(self.baseline.unwrap_or(thresholds.slow));
+                let baseline = measured.min(self.baseline.unwrap_or(thresholds.slow / 4));
                 (self.baseline, self.in_use) = (Some(baseline), IDLE_TICKS);
                 self.peak.record(measured.min(HUNG));
-                Some(thresholds.grade(Delay { measured: measured.min(HUNG), baseline, noise }))
+                Some(self.alarm.grade(Delay { measured: measured.min(HUNG), baseline, noise }, &thresholds))
             }
             DiskSample::Idle | DiskSample::Full | DiskSample::Failed => None,
         };

@@ -1,7 +1,8 @@
 //! A node's judgement of the direct path to one peer.
 //!
 //! The reports on the Raft stream measure that path for free, as long as the stream uses it. Probes cover the rest: a path that
-//! is being relayed around, and the connections of the node that does not dial the stream, which a firewall may treat differently.
+//! is being relayed around, a stream whose reports queue behind bulk data, and the connections of the node that does not dial the
+//! stream, which a firewall may treat differently.
 
 use core::time::Duration;
 
@@ -20,6 +21,11 @@ const CONNECT_TICKS: u32 = 10;
 /// Round trips that a probe may need to set up its connection.
 const SETUP_ROUND_TRIPS: u32 = 3;
 
+/// Ticks for which bulk data may delay a stream's reports.
+const BULK_TICKS: u32 = 16;
+/// Ticks of unanswered probes after which a peer counts as impossible to dial.
+const UNDIALLABLE_TICKS: u32 = 6;
+
 /// What happened between this node and a peer during one tick.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LinkSample {
@@ -27,6 +33,8 @@ pub(crate) struct LinkSample {
     pub(crate) report: Option<Report>,
     /// The longest round trip on the stream.
     pub(crate) round_trip: Option<Duration>,
+    /// Whether the stream carried bulk data, in either direction.
+    pub(crate) is_bulk: bool,
     pub(crate) probe: Probe,
     /// Whether this node used connections to the peer other than the stream.
     pub(crate) was_called: bool,
@@ -66,8 +74,10 @@ pub(super) struct Link {
     unconfirmed: u32,
     /// Ticks since a probe should have been answered.
     unanswered: u32,
+    /// Counts down from the last bulk data.
+    bulk: u32,
     is_stream_direct: bool,
-    has_unmeasured_calls: bool,
+    has_unmeasured_traffic: bool,
     baseline: Option<Duration>,
     /// The baseline, or that of the best detour where that is shorter.
     expected: Duration,
@@ -88,23 +98,27 @@ impl Link {
     /// `detour`: the shortest round trip through a third node.
     pub(super) fn observe(&mut self, sample: LinkSample, Ends { own, peer }: Ends, detour: Option<Duration>) {
         let count = |ticks: u32, goes_on: bool| if goes_on { ticks.saturating_add(1) } else { 0 };
-        self.unheard = count(self.unheard, sample.report.is_none());
+        let probed = if let Probe::Answered(took) = sample.probe { Some(took) } else { None };
+        self.bulk =
+            if sample.is_bulk && sample.report.is_some() { BULK_TICKS } else { self.bulk.saturating_sub(1) };
+        let is_bulk = sample.is_bulk || self.bulk > 0;
+        self.unheard = count(self.unheard, sample.report.is_none() && !(is_bulk && probed.is_some()));
         let was_heard = self.report.is_some();
         self.report = sample.report.or(self.report.take());
         let reverse = self.report.as_ref().and_then(|report| report.links.get(&own));
         self.unconfirmed = count(
             self.unconfirmed,
-            self.unheard > 0 || (was_heard && reverse.is_some_and(|link| link.is_silent)),
+            self.unheard > 0 || (was_heard && !is_bulk && reverse.is_some_and(|link| link.is_silent)),
         );
         self.is_stream_direct =
             if own < peer { self.relay } else { reverse.and_then(|link| link.relay) }.is_none();
-        self.has_unmeasured_calls = sample.was_called && own > peer;
+        self.has_unmeasured_traffic = is_bulk || (sample.was_called && own > peer);
 
         // A node that starts or stops refuses connections.
         let listens = self.relay.is_some() || self.fresh_report().is_some_and(|report| !report.is_draining);
         self.unanswered = count(self.unanswered, sample.probe == Probe::Unanswered && listens);
-        let probed = if let Probe::Answered(took) = sample.probe { Some(took) } else { None };
-        let streamed = sample.round_trip.filter(|_| self.is_stream_direct);
+
+        let streamed = sample.round_trip.filter(|_| self.is_stream_direct && !is_bulk);
         self.baseline = [self.baseline, probed, streamed].into_iter().flatten().min();
         self.expected = self.baseline.into_iter().chain(detour).min().unwrap_or_default();
 
@@ -125,7 +139,7 @@ impl Link {
         let noise = noise.or(self.alarm.is_raised().then_some(Duration::ZERO));
         let is_down = self.overdue > election_timeout.max(TICK * 2);
         let grade = self.delay.zip(noise).map(|(measured, noise)| {
-            match thresholds.grade(Delay { measured, baseline: self.expected, noise }) {
+            match self.alarm.grade(Delay { measured, baseline: self.expected, noise }, &thresholds) {
                 Grade::Spike if is_down => Grade::Down,
                 grade => grade,
             }
@@ -136,6 +150,11 @@ impl Link {
 
     pub(super) fn is_silent(&self) -> bool {
         self.unheard > self.slack()
+    }
+
+    /// Whether the peer runs, and still no direct connection to it comes about.
+    pub(super) fn is_undiallable(&self) -> bool {
+        self.unanswered >= UNDIALLABLE_TICKS && !self.is_silent()
     }
 
     pub(super) fn fresh_report(&self) -> Option<&Report> {
@@ -154,7 +173,7 @@ impl Link {
     }
 
     pub(super) fn wants_probe(&self) -> bool {
-        let is_in_doubt = !self.is_stream_direct || self.has_unmeasured_calls || self.unanswered > 0;
+        let is_in_doubt = !self.is_stream_direct || self.has_unmeasured_traffic || self.unanswered > 0;
         self.relay.is_some() || (is_in_doubt && !self.is_silent())
     }
 

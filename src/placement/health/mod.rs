@@ -28,6 +28,7 @@ use self::{
     alarm::{Peak, median},
     disk::Disk,
     link::Link,
+    report::Symptom,
 };
 use crate::raft::{BootEpoch, PeerId};
 
@@ -97,7 +98,7 @@ impl Detector {
             is_draining: measured.is_draining,
             is_starved: self.scheduling_delay.get() > link::thresholds(self.election_timeout).slow,
             flush_peak: self.disk.peak(),
-            disk: self.disk.symptom(),
+            symptom: self.disk.symptom().max(self.egress_symptom()),
             links: self.links.iter().map(|(&peer, link)| (peer, link.to_report())).collect(),
         };
         let in_reach = |voter: &&PeerId| !self.links.get(voter).is_some_and(Link::is_silent);
@@ -123,7 +124,8 @@ impl Detector {
 
     /// Whether to probe the direct path to a peer during the next tick.
     pub(crate) fn wants_probe(&self, peer: PeerId) -> bool {
-        self.links.get(&peer).is_some_and(Link::wants_probe)
+        // Where one peer cannot be dialled, probes of the others tell whose fault that is.
+        self.links.get(&peer).is_some_and(Link::wants_probe) || self.links.values().any(Link::is_undiallable)
     }
 
     /// The reports of the peers that are not silent.
@@ -158,8 +160,17 @@ impl Detector {
         }
     }
 
+    /// A node that can dial nobody looks healthy to those who dial it, and can run no statement.
+    fn egress_symptom(&self) -> Option<Symptom> {
+        let links = || self.links.values();
+        let blocked = links().filter(|link| link.is_undiallable() || link.is_silent()).count();
+        let is_cut_off = links().any(Link::is_undiallable) && blocked == links().len();
+        is_cut_off.then_some(Symptom { is_acute: true, cause: Cause::Isolated })
+    }
+
     fn grade_disk(&mut self, sample: DiskSample) {
-        let others = median(self.fresh_reports().filter_map(|(_, report)| report.flush_peak));
+        let data_nodes = self.fresh_reports().filter(|(peer, _)| !peer.is_tie_breaker());
+        let others = median(data_nodes.filter_map(|(_, report)| report.flush_peak));
         let noise = others.unwrap_or_default().max(self.scheduling_delay.get());
         self.disk.grade(sample, noise, self.election_timeout);
     }

@@ -47,7 +47,7 @@ impl Detector {
         }
         let is_down = link.grade == Grade::Down;
         let fault =
-            link.relay.map_or(if is_down { LinkFault::Down } else { LinkFault::Slow }, |relay| relay.fault);
+            if is_down { LinkFault::Down } else { link.relay.map_or(LinkFault::Slow, |relay| relay.fault) };
         let current =
             self.detours(peer).find(|detour| link.relay.is_some_and(|relay| relay.via == detour.via));
         let works = |detour: &Detour| !(detour.is_draining || (detour.has_alarm && detour.was_bad_recently));
@@ -57,7 +57,12 @@ impl Detector {
             .detours(peer)
             .filter(|detour| !detour.is_draining && !detour.was_bad_recently && is_better(detour))
             .min_by_key(|detour| (detour.has_alarm, detour.via.is_tie_breaker(), detour.round_trip));
-        let last_resort = current.filter(|_| fault == LinkFault::Down);
-        current.filter(works).or(best).or(last_resort).map(|detour| Relay { via: detour.via, fault })
+        let last_resort = link.relay.filter(|_| is_down).map(|relay| relay.via);
+        current
+            .filter(works)
+            .or(best)
+            .map(|detour| detour.via)
+            .or(last_resort)
+            .map(|via| Relay { via, fault })
     }
 }

@@ -16,7 +16,8 @@ pub(crate) struct Report {
     /// Its timers fire late.
     pub(super) is_starved: bool,
     pub(super) flush_peak: Option<Duration>,
-    pub(super) disk: Option<Symptom>,
+    /// What only the node itself can see.
+    pub(super) symptom: Option<Symptom>,
     pub(super) links: BTreeMap<PeerId, LinkReport>,
 }
 

@@ -17,6 +17,8 @@ struct Cluster {
     paths: Vec<Vec<Option<Duration>>>,
     disks: Vec<DiskSample>,
     scheduling_delays: Vec<Duration>,
+    /// The node whose streams are backlogged.
+    catching_up: Option<usize>,
     /// How often node 0's verdicts have changed.
     changes: usize,
 }
@@ -33,6 +35,7 @@ impl Cluster {
             paths: vec![vec![Some(ms(1)); size]; size],
             disks: vec![DiskSample::Flush(ms(2)); size],
             scheduling_delays: vec![ms(1); size],
+            catching_up: None,
             changes: 0,
         }
     }
@@ -64,9 +67,11 @@ impl Cluster {
     }
 
     fn measure(&self, node: usize) -> Measurements {
+        let is_bulk = |peer| self.catching_up.is_some_and(|busy| busy == node || busy == peer);
         let sample = |peer: usize| LinkSample {
             report: self.stream(node, peer).map(|_| self.nodes[peer].report().clone()),
-            round_trip: self.stream(node, peer),
+            round_trip: self.stream(node, peer).map(|took| if is_bulk(peer) { ms(400) } else { took }),
+            is_bulk: is_bulk(peer),
             probe: match self.nodes[node].wants_probe(id(peer)) {
                 true => self.paths[node][peer].map_or(Probe::Unanswered, Probe::Answered),
                 false => Probe::NotSent,
@@ -212,6 +217,33 @@ fn a_node_that_is_cut_off_blames_itself_and_a_restart_clears_its_record() {
 }
 
 #[test]
+fn a_node_that_can_dial_nobody_is_sick() {
+    for node in [1, 2] {
+        let mut cluster = Cluster::warm(3);
+        cluster.paths[node].fill(None);
+        cluster.run(16);
+        assert_eq!(cluster.sick(node), [(node as u64, Cause::Isolated)]);
+        assert_eq!(cluster.sick(0), cluster.sick(node));
+    }
+}
+
+#[test]
+fn noise_neither_prevents_nor_fakes_a_recovery() {
+    let mut cluster = Cluster::warm(3);
+    let mut run = |flushes: [u64; 3], ticks| {
+        cluster.disks = flushes.map(ms).map(DiskSample::Flush).into();
+        cluster.run(ticks);
+        cluster.changes
+    };
+    assert_eq!((run([2, 100, 2], 10), run([30, 100, 30], 100)), (1, 1));
+    for _ in 0..8 {
+        run([2, 2, 2], 9);
+        run([2, 100, 2], 1);
+    }
+    assert!(cluster.is_well());
+}
+
+#[test]
 fn each_relapse_doubles_the_recovery() {
     let mut cluster = Cluster::warm(3);
     let mut episode = |healthy_before| {
@@ -242,7 +274,7 @@ fn common_trouble_and_distance_raise_no_alarm() {
     let mut overload = Cluster::warm(5);
     (0..5).for_each(|node| overload.links_of(node, Some(ms(200 + 50 * node as u64))));
     overload.disks.fill(DiskSample::Flush(ms(800)));
-    for mut cluster in [regions, overload] {
+    for mut cluster in [regions, overload, Cluster { catching_up: Some(1), ..Cluster::warm(3) }] {
         cluster.run(400);
         assert!(cluster.changes == 0 && cluster.is_well());
     }

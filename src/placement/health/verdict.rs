@@ -16,8 +16,10 @@ impl Detector {
     pub(super) fn verdicts(&self, voters: &BTreeSet<PeerId>) -> HealthView {
         let members = self.links.keys().copied().chain([self.own]);
         let symptoms = members.filter_map(|member| Some((member, self.symptom(member, voters)?)));
-        let (voting, learning): (Vec<_>, Vec<_>) = symptoms.partition(|(member, _)| voters.contains(member));
-        let sick = worst_minority(voting, voters.len()).into_iter().chain(learning);
+        // Learners and tie-breakers lead nothing, so they take no place in the minority.
+        let (voting, others): (Vec<_>, Vec<_>) =
+            symptoms.partition(|(member, _)| voters.contains(member) && !member.is_tie_breaker());
+        let sick = worst_minority(voting, voters.len()).into_iter().chain(others);
         let mut sick: BTreeMap<_, _> =
             sick.map(|(member, symptom)| (member, self.stable_cause(member, symptom.cause))).collect();
         if self.isolated_ticks >= ISOLATED_TICKS {
@@ -32,6 +34,10 @@ impl Detector {
                 }
             }
         }
+        // The links of a node that is gone are no problem of their own.
+        let is_gone =
+            |member: &PeerId| matches!(sick.get(member), Some(Cause::Unresponsive | Cause::Isolated));
+        relayed.retain(|ends, _| !ends.iter().any(is_gone));
         HealthView {
             sick,
             relayed,
@@ -49,7 +55,7 @@ impl Detector {
         self.fresh_reports().chain([(self.own, &self.report)])
     }
 
-    /// What a member says of its disk, or most other voters of their links to it.
+    /// What a member says of itself, or most other voters of their links to it.
     fn symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
         let its_report = self.reports().find(|(from, _)| *from == member).map(|(_, report)| report);
         let boot = self.links.get(&member).map_or(self.report.boot, |link| link.boot);
@@ -66,7 +72,7 @@ impl Detector {
                 Some(_) => Cause::SlowNetwork,
             },
         });
-        observed.max(its_report.and_then(|report| report.disk))
+        observed.max(its_report.and_then(|report| report.symptom))
     }
 
     /// Keeps the cause from alternating between two readings of one fault.

@@ -22,7 +22,7 @@ pub enum Cause {
     HungDisk,
     /// A write to its log has failed.
     FailedDisk,
-    /// It reaches no majority. Only a node says this of itself; its peers find it unresponsive.
+    /// It reaches no majority, or can open no connection.
     Isolated,
     /// It is dead, paused or cut off.
     Unresponsive,
