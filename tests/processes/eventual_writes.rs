@@ -152,3 +152,44 @@ async fn what_a_partition_refuses_is_kept_until_somebody_decides() {
     cluster.command(&["refused", "forget", "n2", "1"]).await.refused(1, "KDB-0009");
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_breaks_a_constraint_is_refused_and_the_next_one_is_applied() {
+    let mut cluster = Cluster::prepare(1, PARTITIONS);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    cluster.command(&["query", "CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS NODE KEY"]).await.success();
+    cluster.command(&["node", "create", "--label=U", "--key=ann", "v:=1"]).await.success();
+    cluster.command(&["node", "create", "--label=U", "--key=bob", "v:=2"]).await.success();
+    for change in ["v:=1", "--unset=v", "age:=30"] {
+        cluster.queue_at(0, &["node", "update", "bob", change]).await.success();
+    }
+    cluster.until_delivered(2).await;
+    let listed = cluster.command(&["refused", "list", "--output", "json"]).await.success().json();
+    assert_eq!([0, 1].map(|row| &listed["refused"][row]["code"]), ["KDB-0046"; 2], "{listed}");
+    let found = cluster.command(&["node", "get", "bob", "--output", "json"]).await.success().json();
+    assert_eq!([&found["properties"]["v"], &found["properties"]["age"]], [2, 30], "{found}");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_whose_constraint_check_exceeds_the_memory_limit_is_refused() {
+    let mut cluster = Cluster::prepare(1, PARTITIONS);
+    let limits = ["--statement-memory=1MiB", "--transaction-memory=1MiB"].map(String::from);
+    cluster.launch_with(0, &[cluster.command_line(0), limits.into()].concat());
+    cluster.until_serving().await;
+    cluster.command(&["query", "CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS UNIQUE"]).await.success();
+    cluster.command(&["node", "create", "--label=U", "--key=large", "v:=1"]).await.success();
+    cluster.command(&["node", "create", "--label=U", "--key=bob", "v:=2"]).await.success();
+    for number in 0..15 {
+        let property = format!("p{number}={}", "x".repeat(100_000));
+        cluster.command(&["node", "update", "large", &property]).await.success();
+    }
+    for change in ["v:=1", "age:=30"] {
+        cluster.queue_at(0, &["node", "update", "bob", change]).await.success();
+    }
+    cluster.until_delivered(1).await;
+    let listed = cluster.command(&["refused", "list", "--output", "json"]).await.success().json();
+    assert_eq!(listed["refused"][0]["code"], "KDB-0005", "{listed}");
+    cluster.finish();
+}

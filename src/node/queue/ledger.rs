@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::record::Record;
+use super::{record::Record, refusal::is_refusal};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Cid, Command, Execute, GraphOperation, RoutingKey, routing_key},
@@ -563,21 +563,6 @@ fn entities_of(operation: &GraphOperation) -> Vec<Cid> {
         GraphOperation::CreateEdge { source, target, .. } if source == target => vec![*source],
         GraphOperation::CreateEdge { source, target, .. } => vec![*source, *target],
     }
-}
-
-/// Whether a partition said no for good: whatever else goes wrong, the write is tried again.
-fn is_refusal(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::NotFound
-            | ErrorCode::Deleted
-            | ErrorCode::WrongKind
-            | ErrorCode::EndpointMissing
-            | ErrorCode::TooLarge
-            | ErrorCode::SessionExpired
-            | ErrorCode::RequestReused
-            | ErrorCode::MalformedValue
-    )
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 
 mod ledger;
 mod record;
+mod refusal;
 
 use std::{
     collections::BTreeMap,

@@ -99,6 +99,8 @@ struct InFlight {
     sent_to: Option<PeerId>,
     /// An attempt ended without telling whether it took effect.
     uncertain: bool,
+    /// `uncertain` before the write was last handed to a transaction.
+    was_uncertain: bool,
     last: Option<ClusterError>,
     /// The answer, unless the CID turns out to be no node's.
     refused: Option<ClientResponse>,
@@ -117,6 +119,7 @@ impl InFlight {
             attempts: 0,
             sent_to: None,
             uncertain: false,
+            was_uncertain: false,
             last: None,
         }
     }
@@ -370,6 +373,15 @@ impl Pipeline {
                 in_flight.write.extras.breaks_constraint = true;
                 (in_flight.command, in_flight.last) = (None, Some(broken));
             }
+            // The constraint check exceeded a memory limit and wrote nothing. It may fit in a smaller batch; if it never does,
+            // a time-out would hide the reason and have the write retried for ever.
+            Err(failure) if failure.code() == ErrorCode::TooLarge => {
+                in_flight.uncertain = in_flight.was_uncertain;
+                if Instant::now() + self.coordinator.deadline * 3 / 4 >= in_flight.deadline {
+                    return self.give_up(token, &failure);
+                }
+                return self.again(token, Attempt::Again { failure, uncertain: false });
+            }
             Err(failure) => return self.again(token, Attempt::Again { failure, uncertain: false }),
         }
         self.resume(token);
@@ -421,7 +433,7 @@ impl Pipeline {
             return self.confirm_target(token, response);
         }
         if !response.transaction.is_empty() {
-            in_flight.uncertain = true;
+            in_flight.was_uncertain = std::mem::replace(&mut in_flight.uncertain, true);
             return self
                 .ask_for(token, Errand::CarryOut(PartitionId(response.partition), response.transaction));
         }

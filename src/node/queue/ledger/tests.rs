@@ -230,6 +230,35 @@ fn a_refused_write_is_kept_until_somebody_decides() {
 }
 
 #[test]
+fn a_refusal_frees_the_entity_and_a_fault_of_the_cluster_keeps_the_order() {
+    use crate::error::{GrpcCode, Retry};
+    let is_refused = |code| {
+        let (mut world, mut ledger) = with_writes([0]);
+        take(&mut ledger, &update(0, 2, 0)).unwrap();
+        world.save(&mut ledger, Duration::ZERO);
+        let (now, mut ledger) = (world.now(), world.disk.recover());
+        let first = ledger.deliver(now).remove(0);
+        ledger.answered(&name_of(&first), Err(ClusterError::new(code, "no")), now);
+        let next = ledger.deliver(now + PACE.later).remove(0).session.request_id;
+        assert_eq!(ledger.counts(), if next == 2 { (1, 1) } else { (2, 0) }, "{code}");
+        next == 2
+    };
+    for &code in ErrorCode::ALL {
+        let grpc = code.grpc_code();
+        if code.retry() == Retry::Same || matches!(grpc, GrpcCode::Internal | GrpcCode::DataLoss) {
+            assert!(!is_refused(code), "{code}");
+        } else if grpc == GrpcCode::InvalidArgument && code != ErrorCode::Configuration {
+            assert!(is_refused(code), "{code}");
+        }
+    }
+    for code in
+        [ErrorCode::Constraint, ErrorCode::ChangedSince, ErrorCode::Deleted, ErrorCode::SessionExpired]
+    {
+        assert!(is_refused(code), "{code}");
+    }
+}
+
+#[test]
 fn a_partition_that_takes_nothing_holds_up_its_own_writes_only() {
     let (mut world, mut ledger) = with_writes(0..6);
     let now = world.now();
