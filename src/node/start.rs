@@ -32,7 +32,7 @@ use super::{
         unwritable,
     },
     driver::{
-        Clock, Driver, DriverSettings, Parts, ReplicaSettings,
+        Clock, CommitRecorder, Driver, DriverSettings, Parts, ReplicaSettings,
         held::Held,
         threads::{obituary, snapshot_report, start_applier, wal_hooks},
     },
@@ -495,7 +495,8 @@ impl<S: GraphStore> Loaded<S> {
         let peer = membership.peer;
         let clock = Clock::start();
         let replica = ReplicaSettings::new(&tuning.raft, peer, recovery.boot)?;
-        let (pure, groups) = held.recover(&store, &mut writer, &recovery, &replica, clock)?;
+        let (commit_files, commit_points) = held.commit_points(writer.disk(), &recovery);
+        let (pure, groups) = held.recover(&store, &mut writer, &recovery, &commit_points, &replica, clock)?;
 
         let (meta, level) = (Arc::new(held.meta), held.level);
         if level > node.hello.offered() {
@@ -507,6 +508,8 @@ impl<S: GraphStore> Loaded<S> {
         let (event_sender, events) = mpsc::unbounded_channel();
         let log = LogIndex::of_recovery(&recovery, tuning.log.cache_bytes);
         let reader = LogReader::new(writer.disk().clone(), recovery.log_id);
+        let commits =
+            CommitRecorder::start(writer.disk().clone(), commit_files, commit_points, &event_sender)?;
         let spare_disk = writer.disk().clone();
         let metrics = node.metrics.clone();
         metrics.store.begin(store.clone());
@@ -591,6 +594,7 @@ impl<S: GraphStore> Loaded<S> {
             shared: Arc::clone(&shared),
             log,
             wal,
+            commits,
             applier,
             snapshots,
             builder,

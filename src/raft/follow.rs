@@ -178,6 +178,17 @@ impl Replica {
         }
     }
 
+    /// Restores a stored commit index before the first input, as far as the log is readable. There is no [`Output::Commit`]
+    /// for it: the caller applies the entries up to [`Replica::commit`].
+    #[cfg(any(feature = "node", test))]
+    pub(crate) fn restore_commit(&mut self, index: Index) {
+        if !self.settings.witness && !self.damaged {
+            self.commit = self.commit.max(index.min(self.durability.durable()));
+            self.announced = self.commit;
+            self.check_invariants();
+        }
+    }
+
     /// Lets the embedder apply what is committed and durable here. What others hold durably may be
     /// committed before our own write is done; applied then, a crash could leave a state machine
     /// that is ahead of its log.

@@ -15,8 +15,8 @@ use kotoba_db_cluster::{
 use crate::{
     backup::restore,
     command::run,
-    harness::{Cluster, PATIENCE, eventually, service},
-    load::{counter_named, seq_of},
+    harness::{Cluster, Group, PATIENCE, eventually, service},
+    load::{count_to, counter_named, seq_of},
     transfers::rows,
 };
 
@@ -145,11 +145,103 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
     cluster.finish();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crashed_learner_keeps_what_was_committed() {
+    let mut cluster = Cluster::prepare(1, 8);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    let client = connect(&cluster, 0).await;
+    let learner = cluster.add_node("far");
+    let near = cluster.nodes[learner].address.clone();
+    cluster.member(&["add", "far", &near, "--learner", "--no-wait"]).await.success();
+    cluster.launch_with_settings(learner, QUICK);
+    cluster.member(&["add", "far", &near, "--learner"]).await.success();
+    let mut counters = Vec::new();
+    for name in ["a", "b", "c", "d", "e"] {
+        counters.push(client.execute(counter_named(name), None).await.expect("a serving cluster"));
+    }
+    count_all_to(&client, 1).await;
+    // Only a recovery shows that the commit indexes are stored. The learner never stops gracefully, which would flush its store.
+    eventually("recovery that leaves nothing out", PATIENCE, async || {
+        for counter in &counters {
+            until_counted(&near, counter, 1).await;
+        }
+        until_idle(&cluster, learner).await;
+        cluster.kill(learner);
+        let said = recover(&cluster, learner, &["--consistent"]).await;
+        if said.contains(": 0 versions, and 0 log entries") {
+            return Ok(());
+        }
+        cluster.launch_with_settings(learner, QUICK);
+        cluster.until_serving().await;
+        Err(said)
+    })
+    .await;
+
+    cluster.kill(0);
+    for _ in 0..2 {
+        cluster.launch_with_settings(learner, QUICK);
+        for counter in &counters {
+            until_replayed(&near, counter, 1).await;
+        }
+        cluster.kill(learner);
+    }
+    assert_eq!(restored_counts(&mut cluster).await, [5, 1, 1].map(Value::Integer));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crashed_voter_replays_committed_entries_but_not_the_tail() {
+    let mut cluster = Cluster::prepare(2, 1);
+    // The leader must outlast its follower long enough to append an entry.
+    let settings = format!("{QUICK}[raft]\nelection_timeout = \"3s\"\n");
+    (0..2).for_each(|node| cluster.launch_with_settings(node, &settings));
+    cluster.until_serving().await;
+    let leader = cluster.leader_of(Group::Partition(0)).await;
+    let (client, address) = (connect(&cluster, leader).await, cluster.nodes[leader].address.clone());
+    let counter = client.execute(counter_named("a"), None).await.expect("a serving cluster");
+    client.execute(count_to(&counter.cid, 1), None).await.expect("a serving cluster");
+    cluster.pause(1 - leader);
+    let options = ClientOptions { deadline: Duration::from_secs(4), ..ClientOptions::default() };
+    let client = Client::connect(vec![address.clone()], options).await.expect("an address of ours");
+    client.execute(count_to(&counter.cid, 2), None).await.expect_err("there is no majority");
+    (0..2).for_each(|node| cluster.kill(node));
+
+    cluster.launch_with_settings(leader, QUICK);
+    until_replayed(&address, &counter, 1).await;
+    cluster.kill(leader);
+    let said = recover(&cluster, leader, &["--consistent"]).await;
+    assert!(!said.contains(" 0 log entries"), "the log has an uncommitted tail: {said}");
+    assert_eq!(restored_counts(&mut cluster).await, [1, 1, 1].map(Value::Integer));
+    cluster.finish();
+}
+
+/// Until a node without a leader shows this count.
+async fn until_replayed(address: &str, counter: &Receipt, seq: u64) {
+    eventually("replay", PATIENCE, async || match read_near(address, counter).await? {
+        (Some(found), _) if found == seq => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+}
+
+/// Starts the first node from the backup `recovered`: the number of counters, their lowest and their highest count.
+async fn restored_counts(cluster: &mut Cluster) -> Vec<Value> {
+    cluster.wipe(0);
+    restore(&cluster.path("recovered"), cluster, 0).await.success();
+    cluster.launch_alone(0);
+    cluster.until_serving().await;
+    let statement = "MATCH (n) RETURN count(n), min(n.seq), max(n.seq)";
+    rows(&connect(cluster, 0).await, statement, &Parameters::new()).await.expect("it serves").remove(0)
+}
+
 /// Makes the backup `recovered` from a node's directory. Returns what was said.
 async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
     let planned = run(&["recover", "plan", &cluster.nodes[node].data_dir.to_string_lossy()]).await.success();
+    let is_learner = cluster.nodes[node].id == "far";
+    let partitions = planned.json()["partitions"].as_array().expect("a list").len();
     assert!(
-        planned.stderr.contains("the learner in") && planned.stderr.contains("--consistent"),
+        planned.stderr.contains("the learner in") == is_learner && planned.stderr.contains("--consistent"),
         "{}",
         planned.stderr
     );
@@ -165,7 +257,7 @@ async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
         "--plan",
         &plan,
         "--confirm",
-        "8 partitions may lack their latest writes",
+        &format!("{partitions} partitions may lack their latest writes"),
         &backup,
     ];
     run(&[&line, options].concat()).await.success().stderr

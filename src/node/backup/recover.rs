@@ -13,6 +13,7 @@ mod consistent;
 use std::{
     collections::BTreeMap,
     fs,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
 };
 
@@ -32,13 +33,14 @@ use crate::{
             snapshots::write_snapshot,
         },
     },
-    placement::{MetaState, PartitionId, Registers},
+    placement::{MetaGroup, MetaState, PartitionId, Registers},
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
     storage::{
         graph_store::{GraphStore as _, TablesOptions, TablesStore},
         wal::{
-            DataDirLock, Entry, GatherError, LogId, LogIndex, LogReader, OsDisk, RecoveredGroup, Recovery,
-            WalOptions, WalWriter,
+            DataDirLock, Entry, EntryKind, GatherError, LogId, LogIndex, LogReader, OsDisk, RecoveredGroup,
+            Recovery, WalOptions, WalWriter,
+            commits::{CommitFiles, CommitPoints},
         },
     },
     types::config::StoreTuning,
@@ -113,6 +115,7 @@ struct Survivor {
     registers: Registers,
     store: Store,
     recovery: Recovery,
+    commits: CommitPoints,
 }
 
 impl Survivor {
@@ -127,11 +130,46 @@ impl Survivor {
         let store = Watched::new(graph_dir::open(dir, &StoreTuning::default())?);
         let options = WalOptions::new(LogId(identity.incarnation().0));
         let (writer, recovery) = WalWriter::open(OsDisk::open(&dir.join("wal"))?, options)?;
-        writer.close()?;
+        let (_, commits) = CommitFiles::open(&writer.close()?, recovery.log_id);
         finish_installs(&store, &recovery, &dir.join("snapshots"))?;
         let meta = machine::stored_meta(&store)?.map_or_else(|| membership.first_state(), Ok)?;
-        let (registers, meta) = (meta.registers().clone(), meta.into_state());
-        Ok(Self { dir: dir.into(), _lock: lock, peer: membership.peer, meta, registers, store, recovery })
+        let mut survivor = Self {
+            dir: dir.into(),
+            _lock: lock,
+            peer: membership.peer,
+            meta: meta.state().clone(),
+            registers: meta.registers().clone(),
+            store,
+            recovery,
+            commits,
+        };
+        survivor.replay_registers(meta)?;
+        Ok(survivor)
+    }
+
+    /// Brings constraints and users up to the commit index. The map stays as stored: it describes the replicas in the directory.
+    fn replay_registers(&mut self, mut meta: MetaGroup) -> Result<(), ClusterError> {
+        let group = GroupId::META;
+        let Some(committed) = self.committed(group)? else { return Ok(()) };
+        self.read(group, self.applied(group)?.next()..=committed, |entries| {
+            for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Normal) {
+                let _outcome = meta.apply(&entry.payload);
+            }
+            Ok(())
+        })?;
+        self.registers = meta.registers().clone();
+        Ok(())
+    }
+
+    fn applied(&self, group: GroupId) -> Result<Index, ClusterError> {
+        Ok(graph::applied(&self.store, group)?.map_or(Index::ZERO, |applied| applied.position.index))
+    }
+
+    /// The commit index of its replica of a group, where that is sound.
+    fn committed(&self, group: GroupId) -> Result<Option<Index>, ClusterError> {
+        let Some((replica, log)) = self.sound(group)? else { return Ok(None) };
+        let stored = self.commits.get(&group).and_then(|point| point.within(replica, log));
+        Ok(Some(self.applied(group)?.max(stored.unwrap_or_default().index)))
     }
 
     /// Its replica of a group and the end of its log, where nothing of that is damaged.
@@ -147,11 +185,11 @@ impl Survivor {
         Ok(is_whole.then_some((replica, recovered)))
     }
 
-    /// Hands over all entries behind `applied`, a few MiB at a time.
-    fn read_behind(
+    /// Hands over a range of entries, a few MiB at a time.
+    fn read(
         &self,
         group: GroupId,
-        applied: Index,
+        range: RangeInclusive<Index>,
         mut take: impl FnMut(&[Entry]) -> Result<(), ClusterError>,
     ) -> Result<(), ClusterError> {
         let log = LogIndex::of_recovery(&self.recovery, 0);
@@ -160,7 +198,7 @@ impl Survivor {
             let what = format!("the log in {} cannot be read: {problem}", self.dir.display());
             ClusterError::new(ErrorCode::DataDirDamaged, what)
         };
-        let (mut first, last) = (applied.next(), self.last(group));
+        let (mut first, last) = range.into_inner();
         while first <= last {
             let entries = match log.entries(group, first, last, READ_BYTES) {
                 Ok(entries) => entries,
@@ -172,10 +210,6 @@ impl Survivor {
             take(&entries)?;
         }
         Ok(())
-    }
-
-    fn last(&self, group: GroupId) -> Index {
-        self.recovery.groups.get(&group).map_or(Index::ZERO, |recovered| recovered.last().index)
     }
 }
 
@@ -336,18 +370,16 @@ impl Plan {
     pub(crate) fn carry_out(&self, backup: &Path, progress: impl Fn()) -> Result<(), ClusterError> {
         let survivors = self.survivors()?;
         let unfinished = Unfinished::begin(backup)?;
-        let workshop = unfinished.path().join(WORKSHOP);
-        let workbench = Watched::new(TablesStore::open(&workshop, &TablesOptions::default())?);
+        let workbench = Workbench::open(unfinished.path())?;
         let mut saved = Vec::new();
         for planned in &self.partitions {
+            let partition = PartitionId(planned.partition);
             let survivor = survivors.0.iter().find(|survivor| planned.from.as_ref() == Some(&survivor.dir));
-            saved.push(save(PartitionId(planned.partition), survivor, &workbench, unfinished.path())?);
+            let source = survivor.map(|survivor| (survivor, Index(planned.index)));
+            saved.push(save(partition, source, &workbench.store, unfinished.path())?.0);
             progress();
         }
-        drop(workbench);
-        fs::remove_dir_all(&workshop).map_err(|error| {
-            ClusterError::new(ErrorCode::File, format!("{}: {error}", workshop.display()))
-        })?;
+        workbench.remove()?;
         Manifest::new(self.cluster_id.clone(), self.replication_factor, saved)
             .with(None, &survivors.registers())
             .write(unfinished.path())?;
@@ -355,25 +387,46 @@ impl Plan {
     }
 }
 
-/// Saves a partition's state with its whole log applied, or an empty one where nothing is left of it.
-fn save(
+/// A temporary store in which logs are applied, so that the survivors' stores stay as they are.
+struct Workbench {
+    dir: PathBuf,
+    store: Store,
+}
+
+impl Workbench {
+    fn open(backup: &Path) -> Result<Self, ClusterError> {
+        let dir = backup.join(WORKSHOP);
+        Ok(Self { store: Watched::new(TablesStore::open(&dir, &TablesOptions::default())?), dir })
+    }
+
+    fn remove(self) -> Result<(), ClusterError> {
+        let Self { dir, store } = self;
+        drop(store);
+        fs::remove_dir_all(&dir)
+            .map_err(|error| ClusterError::new(ErrorCode::File, format!("{}: {error}", dir.display())))
+    }
+}
+
+/// Saves a partition's state with a survivor's log applied up to an index, or an empty one where nothing is left of it. Also
+/// returns the store that holds this state.
+fn save<'a>(
     partition: PartitionId,
-    survivor: Option<&Survivor>,
-    workbench: &Store,
+    source: Option<(&'a Survivor, Index)>,
+    workbench: &'a Store,
     dir: &Path,
-) -> Result<SavedPartition, ClusterError> {
+) -> Result<(SavedPartition, &'a Store), ClusterError> {
     let (group, path) = (partition.group(), dir.join(file_name(partition)));
     let failed =
         |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
     let write = |store: &Store| write_snapshot(store.group_view(group), group, &path).map_err(failed);
-    match survivor {
-        Some(survivor) => {
+    let store = match source {
+        Some((survivor, last)) => {
             let (applied, _) = write(&survivor.store)?;
-            if applied < survivor.last(group) {
+            if applied < last {
                 let mut file = fs::File::open(&path).map_err(|error| failed(error.to_string()))?;
                 snapshot::import(workbench, group, &mut file).map_err(|error| failed(error.to_string()))?;
                 let mut machine = Machine::open(group, workbench.clone())?;
-                survivor.read_behind(group, applied, |mut entries| {
+                survivor.read(group, applied.next()..=last, |mut entries| {
                     while !entries.is_empty() {
                         let (applied, _) = machine.apply(entries, |_, _| ())?;
                         entries = &entries[applied..];
@@ -381,16 +434,20 @@ fn save(
                     Ok(())
                 })?;
                 write(workbench)?;
+                workbench
+            } else {
+                &survivor.store
             }
         }
         None => {
             GraphMachine::create(workbench, group, GENESIS)?;
             write(workbench)?;
+            workbench
         }
-    }
+    };
     let synced = fs::File::open(&path).and_then(|file| file.sync_all());
     synced.map_err(|error| failed(error.to_string()))?;
-    inspect(dir, partition)
+    Ok((inspect(dir, partition)?, store))
 }
 
 #[cfg(test)]

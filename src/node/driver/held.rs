@@ -22,7 +22,10 @@ use crate::{
     raft::{GroupId, Index, PeerId, Replica, ReplicaId, Restored},
     storage::{
         graph_store::{GraphStore, StoreError},
-        wal::{GroupWrite, OsDisk, RecoveredGroup, Recovery, WalWriter},
+        wal::{
+            GroupWrite, OsDisk, RecoveredGroup, Recovery, WalWriter,
+            commits::{CommitFiles, CommitPoint, CommitPoints},
+        },
     },
     txn::Timestamp,
 };
@@ -84,12 +87,23 @@ impl Held {
         !known && recovery.damage.is_empty()
     }
 
+    /// Reads the stored commit points, and keeps what they prove of the logs of this node's replicas.
+    pub(crate) fn commit_points(&self, disk: &OsDisk, recovery: &Recovery) -> (CommitFiles, CommitPoints) {
+        let (files, stored) = CommitFiles::open(disk, recovery.log_id);
+        let checked = self.meta.map.living_at(self.peer).filter_map(|(group, replica)| {
+            let position = stored.get(&group)?.within(replica, recovery.groups.get(&group)?)?;
+            Some((group, CommitPoint { replica, position }))
+        });
+        (files, checked.collect())
+    }
+
     /// Restarts every replica of this node from what its disk holds.
     pub(crate) fn recover<S: GraphStore>(
         &self,
         store: &S,
         writer: &mut WalWriter<OsDisk>,
         recovery: &Recovery,
+        commits: &CommitPoints,
         settings: &ReplicaSettings,
         clock: Clock,
     ) -> Result<(Node, Vec<HeldGroup>), ClusterError> {
@@ -132,7 +146,10 @@ impl Held {
             // The log takes no write of a damaged group, and a submission that holds one is refused
             // whole: the replica must not run beside the sound ones.
             held.fault = match replica {
-                Ok(replica) => {
+                Ok(mut replica) => {
+                    if let Some(point) = commits.get(&group) {
+                        replica.restore_commit(point.position.index);
+                    }
                     if let Some(fault) = GroupFault::of_lacking(&replica) {
                         tracing::warn!("{}: {fault}", name_of(group));
                     }

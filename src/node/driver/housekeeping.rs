@@ -49,6 +49,7 @@ impl<V: Send + 'static> Driver<V> {
         self.raise_partitions();
         self.look_after_gates();
         self.persist_when_due();
+        self.record_commits();
     }
 
     /// A follower that lost entries it had acknowledged is sent them again; whoever keeps its disk should

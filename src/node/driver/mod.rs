@@ -8,6 +8,7 @@
 
 mod apply;
 mod clock;
+mod commits;
 mod evacuation;
 mod gates;
 mod groups;
@@ -37,6 +38,7 @@ use std::{
 use tokio::sync::mpsc;
 
 pub(crate) use clock::Clock;
+pub(crate) use commits::CommitRecorder;
 use groups::GroupState;
 use intake::{Intake, Turn};
 use payloads::Payloads;
@@ -62,7 +64,7 @@ use crate::{
     multiraft::{Node, NodeInput},
     placement::MetaState,
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
-    storage::wal::{GroupWrite, LogIndex, WalEvent, WalHandle},
+    storage::wal::{DiskError, GroupWrite, LogIndex, WalEvent, WalHandle},
     txn::{Reach, Timestamp},
 };
 
@@ -74,6 +76,8 @@ const HOUSEKEEPING: Duration = Duration::from_millis(500);
 pub(crate) enum Event {
     /// The log writer.
     Wal(WalEvent<u64>),
+    /// The writer of commit indexes.
+    CommitsStored(Result<(), DiskError>),
     /// The applier.
     Apply(ApplyEvent),
     /// The snapshot worker.
@@ -91,6 +95,7 @@ pub(crate) struct Parts<V> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) log: LogIndex,
     pub(crate) wal: WalHandle<u64>,
+    pub(crate) commits: CommitRecorder,
     pub(crate) applier: Worker<Job<V>>,
     pub(crate) snapshots: Worker<SnapshotJob>,
     pub(crate) builder: Worker<BuildJob<V>>,
@@ -142,6 +147,7 @@ pub(crate) struct Driver<V> {
     shared: Arc<Shared>,
     log: LogIndex,
     wal: WalHandle<u64>,
+    commits: CommitRecorder,
     applier: Worker<Job<V>>,
     snapshots: Worker<SnapshotJob>,
     builder: Worker<BuildJob<V>>,
@@ -224,6 +230,7 @@ impl<V: Send + 'static> Driver<V> {
             shared: parts.shared,
             log: parts.log,
             wal: parts.wal,
+            commits: parts.commits,
             applier: parts.applier,
             snapshots: parts.snapshots,
             builder: parts.builder,
@@ -265,6 +272,7 @@ impl<V: Send + 'static> Driver<V> {
         events: mpsc::UnboundedReceiver<Event>,
     ) {
         watcher::set(&self.node);
+        self.replay_committed();
         self.first_campaigns();
         let mut intake = Intake::new(commands, events, HOUSEKEEPING);
         loop {
@@ -378,6 +386,7 @@ impl<V: Send + 'static> Driver<V> {
                 self.full.log = full;
                 self.on_room_changed();
             }
+            Event::CommitsStored(result) => self.commits.on_stored(&result),
             Event::Apply(event) => self.on_applied(event),
             Event::Snapshot(event) => self.on_snapshot_event(event),
             Event::ThreadDied(thread) => self.on_thread_died(thread),
@@ -468,7 +477,8 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.room.give_up();
         self.applier.send(Job::Stop);
-        let Self { wal, applier, snapshots, builder, .. } = self;
+        self.record_commits();
+        let Self { wal, commits, applier, snapshots, builder, .. } = self;
         builder.join().await;
         snapshots.join().await;
         applier.join().await;
@@ -477,6 +487,7 @@ impl<V: Send + 'static> Driver<V> {
                 applied.answer();
             }
         }
+        commits.close().await;
         if let Err(error) = wal.close().await {
             tracing::error!("the log was not written to its end: {error}");
         }

@@ -18,6 +18,8 @@
 
 mod batch;
 pub mod codec;
+#[cfg(any(feature = "node", test))]
+pub(crate) mod commits;
 pub mod flushed;
 mod group_log;
 mod index;

@@ -1,25 +1,21 @@
 //! A recovery that has all of a transaction or nothing, from replicas that are behind each by its own amount.
 //!
-//! Only applied states count: the end of a log may hold a decision that a later leader has replaced. The backup names the number
+//! Only committed entries count: the end of a log may hold a decision that a later leader has replaced. The backup names the number
 //! below which all of them are complete, and `restore` leaves out the rest.
 
-use std::{fmt::Display, fs::File, io::BufReader, path::Path};
+use std::{fs::File, io::BufReader, path::Path};
 
-use super::{Plan, Survivor, Survivors};
+use super::{Plan, PlannedPartition, Survivor, Survivors, Workbench, save};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
-        self,
         cut::{Cut, complete_below},
         snapshot::ImportError,
     },
     level::FeatureLevel,
-    node::{
-        backup::{MANIFEST, Manifest, Unfinished, file_name, inspect, renew_constraints},
-        state::snapshots::write_snapshot,
-    },
+    node::backup::{MANIFEST, Manifest, Unfinished, file_name, renew_constraints},
     placement::PartitionId,
-    storage::graph_store::GraphStore as _,
+    raft::Index,
     txn::Timestamp,
 };
 
@@ -28,7 +24,7 @@ use crate::{
 pub(crate) struct LeftOut {
     /// Versions of nodes and edges.
     pub(crate) versions: u64,
-    /// Log entries that were not applied.
+    /// Log entries that are not known to be committed.
     pub(crate) entries: u64,
 }
 
@@ -43,30 +39,30 @@ impl Plan {
         progress: impl Fn(),
     ) -> Result<LeftOut, ClusterError> {
         let survivors = self.survivors()?;
-        let (mut sources, mut below) = (Vec::new(), Timestamp(u64::MAX));
-        for planned in &self.partitions {
-            let partition = PartitionId(planned.partition);
-            let source = survivors.furthest_applied(partition)?;
-            below = below.min(complete_below(&source.store, partition.group())?);
-            sources.push((partition, planned.index, source));
-        }
+        let source =
+            |planned: &PlannedPartition| survivors.furthest_committed(PartitionId(planned.partition));
+        let sources = self.partitions.iter().map(source).collect::<Result<Vec<_>, _>>()?;
         let unfinished = Unfinished::begin(backup)?;
-        let (mut saved, mut left_out) = (Vec::new(), LeftOut::default());
-        for (partition, last, source) in sources {
-            let (group, path) = (partition.group(), unfinished.path().join(file_name(partition)));
-            let failed = |problem: &dyn Display| {
-                ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()))
-            };
-            write_snapshot(source.store.group_view(group), group, &path).map_err(|error| failed(&error))?;
-            File::open(&path).and_then(|file| file.sync_all()).map_err(|error| failed(&error))?;
-            let file = inspect(unfinished.path(), partition)?;
-            left_out.entries += last.saturating_sub(file.index);
-            if file.level >= FeatureLevel::TRANSACTIONS {
-                left_out.versions +=
-                    versions_from(below, partition, &path).map_err(|error| failed(&error))?;
-            }
+        let workbench = Workbench::open(unfinished.path())?;
+        let (mut saved, mut below) = (Vec::new(), Timestamp(u64::MAX));
+        for (planned, source) in self.partitions.iter().zip(sources) {
+            let partition = PartitionId(planned.partition);
+            let (file, store) = save(partition, Some(source), &workbench.store, unfinished.path())?;
+            below = below.min(complete_below(store, partition.group())?);
             saved.push(file);
             progress();
+        }
+        workbench.remove()?;
+        let mut left_out = LeftOut::default();
+        for (planned, file) in self.partitions.iter().zip(&saved) {
+            left_out.entries += planned.index.saturating_sub(file.index);
+            if file.level >= FeatureLevel::TRANSACTIONS {
+                let partition = PartitionId(planned.partition);
+                let path = unfinished.path().join(file_name(partition));
+                let failed =
+                    |error| ClusterError::new(ErrorCode::File, format!("{}: {error}", path.display()));
+                left_out.versions += versions_from(below, partition, &path).map_err(failed)?;
+            }
         }
         let mut registers = survivors.registers();
         if left_out.versions > 0 && registers.version() > 0 {
@@ -82,15 +78,12 @@ impl Plan {
 }
 
 impl Survivors {
-    fn furthest_applied(&self, partition: PartitionId) -> Result<&Survivor, ClusterError> {
+    fn furthest_committed(&self, partition: PartitionId) -> Result<(&Survivor, Index), ClusterError> {
         let mut sound = Vec::new();
         for survivor in &self.0 {
-            if survivor.sound(partition.group())?.is_some() {
-                let applied = graph::applied(&survivor.store, partition.group())?;
-                sound.push((applied.map(|applied| applied.position.index), survivor));
-            }
+            sound.extend(survivor.committed(partition.group())?.map(|committed| (survivor, committed)));
         }
-        sound.into_iter().max_by_key(|(applied, _)| *applied).map(|(_, survivor)| survivor).ok_or_else(|| {
+        sound.into_iter().max_by_key(|(_, committed)| *committed).ok_or_else(|| {
             let what = format!(
                 "partition {} is lost with its parts of transactions: plan with more directories, or leave out --consistent",
                 partition.0

@@ -1,6 +1,7 @@
 //! The log against a naive model of itself, on a disk that breaks.
 
 mod codec;
+mod commits;
 mod crash;
 mod damage;
 mod end;
