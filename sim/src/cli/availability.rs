@@ -27,7 +27,7 @@ pub(super) struct Arguments {
     #[arg(long, default_value = "0")]
     seeds: Seeds,
     /// How long the fault lasts, in simulated seconds.
-    #[arg(long, default_value_t = FAULT_SECONDS, value_parser = clap::value_parser!(u64).range(FAULT_SECONDS..=900))]
+    #[arg(long, default_value_t = FAULT_SECONDS, value_parser = clap::value_parser!(u64).range(15..=900))]
     fault_seconds: u64,
     /// Print each run's events: faults, verdicts, changes of leader and clients' errors.
     #[arg(long)]

@@ -21,5 +21,5 @@ pub(crate) fn u32() -> Result<u32, Error> {
 
 /// Which health measurements to falsify.
 pub(crate) fn false_alarm() -> Option<u64> {
-    None
+    host().false_alarm()
 }

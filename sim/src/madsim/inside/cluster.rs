@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use super::{
     certificates::{Certificates, tls_files},
     disk::{Disks, End},
+    health::AlarmLog,
     host::Ears,
     overseer::Overseer,
     profile::Profile,
@@ -49,6 +50,7 @@ pub(super) struct Cluster {
     upgraded: Upgraded,
     /// In runs with transactions.
     pub(super) stores: Stores,
+    pub(super) alarms: AlarmLog,
     ears: Ears,
     overseer: Overseer,
 }
@@ -103,6 +105,7 @@ impl Cluster {
     ) -> Arc<Self> {
         let (troubles, upgraded, stores) = (Troubles::default(), Upgraded::default(), Stores::default());
         let addresses: Vec<SocketAddr> = (1..=profile.nodes()).map(address).collect();
+        let alarms = AlarmLog::default();
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
             let stop = Arc::new(Notify::new());
@@ -115,6 +118,7 @@ impl Cluster {
                 troubles: Arc::clone(&troubles),
                 upgraded: Arc::clone(&upgraded),
                 stores: stores.clone(),
+                alarms: alarms.clone(),
             };
             let machine =
                 handle.create_node().name(format!("n{number}")).init(move || live(plan.clone())).build();
@@ -133,6 +137,7 @@ impl Cluster {
             troubles,
             upgraded,
             stores,
+            alarms,
             ears,
             overseer,
         })
@@ -373,6 +378,7 @@ struct Plan {
     troubles: Troubles,
     upgraded: Upgraded,
     stores: Stores,
+    alarms: AlarmLog,
     stop: Arc<Notify>,
 }
 
@@ -384,6 +390,7 @@ async fn live(plan: Plan) {
                 biased;
                 () = node.until_ended() => {}
                 () = plan.stop.notified() => {}
+                () = plan.alarms.follow(plan.number, &node) => {}
             }
             node.stop().await
         }

@@ -21,7 +21,10 @@ use madsim::{
 };
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{clock::Clocks, dice::Dice, disk::Disks, overseer::Overseer, profile::Conditions, wire::Wires};
+use super::{
+    clock::Clocks, dice::Dice, disk::Disks, false_alarms::FalseAlarms, overseer::Overseer,
+    profile::Conditions, wire::Wires,
+};
 use crate::choice::Topic;
 
 /// Where everything that a run says goes: into one number that two runs can be compared by.
@@ -60,6 +63,7 @@ pub(super) struct World {
     pub(super) overseer: Overseer,
     pub(super) conditions: Conditions,
     pub(super) dice: Dice,
+    pub(super) false_alarms: FalseAlarms,
 }
 
 impl Host for World {
@@ -93,7 +97,7 @@ impl Host for World {
 
     fn job(&self, thread: &'static str) -> Waiting<()> {
         let (node, mut time) = (node(), self.conditions.job(&mut thread_rng(), thread));
-        if thread == "wal" {
+        if thread.starts_with("wal") {
             time += simulator::<Disks>().flush_delay(node, TimeHandle::current().now_instant());
         }
         Box::pin(async move {
@@ -108,6 +112,10 @@ impl Host for World {
                 sleep(stalled).await;
             }
         })
+    }
+
+    fn false_alarm(&self) -> Option<u64> {
+        self.false_alarms.bits(node(), TimeHandle::current().elapsed())
     }
 
     fn overheard(&self, what: &'static str, bytes: &[u8]) {

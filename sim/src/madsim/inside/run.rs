@@ -18,6 +18,7 @@ use super::{
     cluster,
     dice::Dice,
     disk::Disks,
+    false_alarms::FalseAlarms,
     host::{Ears, World},
     overseer::Overseer,
     profile::{Conditions, Profile},
@@ -122,11 +123,13 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
     let overseer = Overseer::default();
+    let false_alarms = FalseAlarms::new(seed);
     let world = Arc::new(World {
         ears: ears.clone(),
         overseer: overseer.clone(),
         conditions: conditions.clone(),
         dice: dice.clone(),
+        false_alarms: false_alarms.clone(),
     });
     kotoba_db_cluster::runtime::install(Arc::<World>::clone(&world));
     kotoba_db_cluster::watcher::install(world);
@@ -140,7 +143,7 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
     let scenario = {
         let (watchers, elapsed) = ((ears.clone(), overseer.clone()), Arc::clone(&elapsed));
         async move {
-            let run = Run { profile, conditions, dice, certificates, history };
+            let run = Run { profile, conditions, dice, false_alarms, certificates, history };
             let report = scenario(handle, run, watchers).await;
             *elapsed.lock().unwrap_or_else(PoisonError::into_inner) = TimeHandle::current().elapsed();
             report

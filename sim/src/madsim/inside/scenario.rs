@@ -20,6 +20,7 @@ use super::{
     cluster::Cluster,
     dice::Dice,
     disk::Disks,
+    false_alarms::FalseAlarms,
     faults::Chaos,
     host::Ears,
     operator::Operator,
@@ -51,6 +52,7 @@ pub(super) struct Run {
     pub(super) profile: Profile,
     pub(super) conditions: Conditions,
     pub(super) dice: Dice,
+    pub(super) false_alarms: FalseAlarms,
     pub(super) certificates: Certificates,
     /// A file for what clients asked and were told.
     pub(super) history: Option<PathBuf>,
@@ -113,6 +115,7 @@ fn met(cluster: &Cluster) -> BTreeMap<&'static str, u64> {
     let mut met = cluster.events();
     met.extend([
         ("segments-sent", simulator::<Wires>().segments()),
+        ("alarms-raised", cluster.alarms.all().iter().map(|alarm| u64::from(alarm.times_raised)).sum()),
         ("disk-operations", operations),
         ("flushes-failed", failed),
         ("writes-refused-full", refused),
@@ -159,7 +162,8 @@ impl Stage {
             upgrade::begin(&self.cluster, dice, profile.shared.chaos);
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
-        chaos.run().await;
+        let falsified = self.run.false_alarms.during(chaos.run()).await;
+        self.cluster.count([("measurements-falsified", falsified)].into());
         if upgrade::has_risen(&self.cluster) {
             self.cluster.note("levels-raised-among-faults", "");
         }

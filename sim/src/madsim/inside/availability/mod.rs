@@ -37,9 +37,11 @@ const GAP_MAX: Duration = Duration::from_secs(6);
 const RECOVERY_MAX: Duration = Duration::from_secs(180);
 /// Changes of one group's leader: away and back, each with one detour.
 const LEADER_CHANGES_MAX: usize = 4;
+/// How often a node may raise the same alarm: once, and one relapse.
+const ALARMS_MAX: u32 = 2;
 
 const WARM_UP: Duration = Duration::from_secs(3);
-const HEALTHY_PERIOD: Duration = Duration::from_secs(5);
+const HEALTHY_PERIOD: Duration = Duration::from_secs(3);
 /// How long the cluster must stay normal to count as recovered.
 const STABLE_PERIOD: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
@@ -95,6 +97,7 @@ pub(super) async fn play(
     cluster.tell("figure", &format!("{}{tls}", measurement.row()));
     let mut misses = measurement.misses(&trial);
     misses.extend(stage.flapping(&leaders));
+    misses.extend(stage.excess_alarm());
     misses.extend(cluster.troubles());
 
     stage.observe(async |client| verdict::serves(&client).await).await?;
@@ -192,6 +195,9 @@ impl Stage<'_> {
     }
 
     fn abnormality(&self, victim: &Machine) -> Option<String> {
+        if let Some(alarm) = self.cluster.alarms.all().into_iter().find(|alarm| alarm.is_raised) {
+            return Some(alarm.description);
+        }
         let is_idle = !self.trial.is_control() && self.groups_led_by(victim).is_empty();
         is_idle.then(|| format!("{} leads nothing", victim.name()))
     }
@@ -209,6 +215,15 @@ impl Stage<'_> {
             }
             sleep(POLL).await;
         }
+    }
+
+    fn excess_alarm(&self) -> Option<String> {
+        let alarm = self.cluster.alarms.all().into_iter().max_by_key(|alarm| alarm.times_raised)?;
+        if self.trial.is_control() {
+            return Some(format!("false alarm: {}", alarm.description));
+        }
+        let flaps = self.trial.scenario.fault != Fault::RollingRestart && alarm.times_raised > ALARMS_MAX;
+        flaps.then(|| format!("a verdict flapped: {} {} times", alarm.description, alarm.times_raised))
     }
 
     fn flapping(&self, leaders: &Leaders) -> Option<String> {
