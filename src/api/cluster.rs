@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
     pin::Pin,
     sync::Arc,
+    time::Duration,
 };
 
 use tokio::task::JoinHandle;
@@ -32,7 +33,7 @@ use crate::{
         state::graph_dir,
         writes::Session,
     },
-    placement::{PartitionId, manager::PartitionManager},
+    placement::{PartitionId, absence, manager::PartitionManager},
     raft::GroupId,
     storage::graph_store::{BufferedStore, GraphStore},
     types::{
@@ -69,6 +70,7 @@ struct Settings {
     zone: String,
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
+    rebuild_after: Option<Duration>,
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
     bolt: Option<SocketAddr>,
 }
@@ -100,6 +102,7 @@ pub struct KotobaClusterBuilder {
     zone: String,
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
+    rebuild_after: Option<Duration>,
     bolt: Option<SocketAddr>,
 }
 
@@ -167,6 +170,13 @@ impl KotobaClusterBuilder {
         self
     }
 
+    /// How long a member may be dead or sick before its replicas are rebuilt on the others: at least a second, by default five
+    /// minutes. `None` turns that off. The value of the meta group's leader counts, so give all nodes the same.
+    pub fn rebuild_after(mut self, delay: Option<Duration>) -> Self {
+        self.rebuild_after = delay;
+        self
+    }
+
     /// Serves the drivers of Neo4j at this address (port 0 takes any free one), to other machines once there are users.
     /// Without it the node does not.
     pub fn bolt(mut self, address: SocketAddr) -> Self {
@@ -185,6 +195,10 @@ impl KotobaClusterBuilder {
         }
         if !self.zone.is_empty() && !NodeId(self.zone.clone()).is_valid() {
             let what = format!("{:?} cannot be a zone: 1 to 128 printable characters", self.zone);
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
+        if let Some(delay) = self.rebuild_after.filter(|delay| *delay < absence::DELAY_MIN) {
+            let what = format!("rebuild_after is {delay:?}: give at least {:?}, or None", absence::DELAY_MIN);
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
         self.config.check()?;
@@ -215,6 +229,7 @@ impl KotobaClusterBuilder {
                 zone: self.zone,
                 limits: self.limits,
                 max_feature_level: self.max_feature_level,
+                rebuild_after: self.rebuild_after,
                 bolt: self.bolt,
             },
             network,
@@ -248,6 +263,7 @@ impl KotobaCluster {
             zone: String::new(),
             limits: ResourceLimits::default(),
             max_feature_level: FeatureLevel::CURRENT,
+            rebuild_after: Some(absence::DELAY),
             bolt: None,
         }
     }
@@ -484,7 +500,7 @@ impl KotobaCluster {
     pub async fn get_status(&self) -> ClusterStatus {
         let (factor, partitions) = self.shared.counts();
         let mut status = ClusterStatus {
-            replication: self.shared.health(),
+            replication: self.shared.health().await,
             membership: self.shared.members().stats(factor, partitions),
             ..ClusterStatus::default()
         };
@@ -496,9 +512,9 @@ impl KotobaCluster {
         status
     }
 
-    /// How far the replicas are behind, as this node sees it.
+    /// How far the replicas are behind. Asks the other nodes, and does without those that take over a second.
     pub async fn check_health(&self) -> ReplicationHealth {
-        self.shared.health()
+        self.shared.health().await
     }
 
     /// The sick nodes and broken links that this node knows of.
@@ -547,7 +563,7 @@ impl KotobaCluster {
     /// [`KotobaCluster::stop`] says why.
     pub async fn until_ended(&self) {
         while self.running.as_ref().is_some_and(|running| !running.node.has_ended()) {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
@@ -586,6 +602,7 @@ impl KotobaCluster {
             limits: self.settings.limits.clone(),
             replication: self.shared.replication.clone(),
             membership: self.shared.membership.clone(),
+            rebuild_after: self.settings.rebuild_after,
             max_feature_level: self.settings.max_feature_level,
             #[cfg(not(madsim))]
             bolt: self

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod events;
+mod failures;
 mod members;
 mod network;
 mod replication;

@@ -98,13 +98,14 @@ impl ReplicationManager {
         }
     }
 
-    /// How far the replicas are behind, as this node sees it.
+    /// How far the replicas are behind. Asks the other nodes, and does without those that take over a second.
     pub async fn check_health(&self) -> ReplicationHealth {
-        self.shared.health()
+        self.shared.health().await
     }
 
     /// What replication is doing, as this node sees it.
     pub async fn get_status(&self) -> ReplicationStatus {
+        let health = self.shared.health().await;
         let config = &self.shared.config;
         let meta =
             self.shared.services().ok().and_then(|services| {
@@ -112,13 +113,14 @@ impl ReplicationManager {
             });
         ReplicationStatus {
             membership: self.shared.members().stats(config.replication_factor, config.partition_count),
-            health: self.shared.health(),
+            health,
             map_epoch: meta.map_or(0, |meta| meta.map.epoch),
         }
     }
 
     /// Records that `node` is suspected to have failed: it counts as suspected until it is seen
-    /// again. Its partitions keep their replicas; the others go on while a majority is left.
+    /// again. If [`rebalance`](crate::PartitionManager::rebalance) follows, its replicas are rebuilt on the other nodes as soon as
+    /// gossip holds it failed, without the usual delay. A node that is alive keeps them.
     ///
     /// # Errors
     /// Where `node` is no other member of the cluster.
@@ -131,6 +133,12 @@ impl ReplicationManager {
                 let what = format!("node {} knows no other member called {node}", self.shared.node_id);
                 return Err(ClusterError::new(ErrorCode::NotFound, what));
             }
+        }
+        if let Ok(services) = self.shared.services()
+            && let Ok(serving) = services.serving()
+            && let Some(peer) = serving.coordinator.handle.meta().active_peer(node)
+        {
+            self.shared.report_failure(serving, peer);
         }
         Ok(())
     }

@@ -1,16 +1,19 @@
 //! What all handles of one [`KotobaCluster`](super::KotobaCluster) share.
 
 use std::{
-    sync::{Mutex, MutexGuard, RwLock},
+    sync::{Mutex, MutexGuard, OnceLock, RwLock},
     time::Duration,
 };
 
 use tokio::{
-    sync::broadcast,
+    sync::{broadcast, mpsc, oneshot},
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::members::{Members, Report};
+use super::{
+    failures::FailureReports,
+    members::{Members, Report},
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Change, GraphOperation, Marks, single::Extras},
@@ -40,6 +43,9 @@ pub(super) struct Shared {
     pub(super) replication: ReplicationConfig,
     pub(super) tuning: Tuning,
     pub(super) partitioning: PartitionManager,
+    pub(super) failures: FailureReports,
+    /// Set once the node is in its cluster. The node's own task measures the lag, so callers need no Tokio runtime.
+    lag_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<Duration>>>,
     members: Mutex<Members>,
     services: RwLock<Option<Services>>,
     /// `None` once the node was stopped: subscribers are told by the end of the channel.
@@ -62,6 +68,8 @@ impl Shared {
             replication,
             tuning,
             partitioning,
+            failures: FailureReports::default(),
+            lag_requests: OnceLock::new(),
             members: Mutex::default(),
             services: RwLock::default(),
             events: Mutex::new(Some(broadcast::channel(EVENTS_MAX).0)),
@@ -176,21 +184,56 @@ impl Shared {
         serving.map_or(0, |serving| serving.queue.counts().0)
     }
 
-    pub(super) fn health(&self) -> ReplicationHealth {
+    fn has_sick_member(&self) -> bool {
+        let services = self.services().ok();
+        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        serving.is_some_and(|serving| !serving.coordinator.handle.shared.health.borrow().sick.is_empty())
+    }
+
+    async fn replication_lag(&self) -> Option<Duration> {
+        let (reply, lag) = oneshot::channel();
+        self.lag_requests.get()?.send(reply).ok()?;
+        lag.await.ok()
+    }
+
+    /// Answers all waiting requests with one measurement. Never ends.
+    async fn measure_lags(&self, serving: &Serving) {
+        let ((sender, mut requests), mut waiting) = (mpsc::unbounded_channel(), Vec::new());
+        self.lag_requests.get_or_init(|| sender);
+        while requests.recv_many(&mut waiting, usize::MAX).await > 0 {
+            let lag = serving.replication_lag().await;
+            for reply in waiting.drain(..) {
+                // The caller may have given up.
+                let _ = reply.send(lag);
+            }
+        }
+    }
+
+    pub(super) async fn health(&self) -> ReplicationHealth {
+        let behind = self.replication_lag().await.unwrap_or_default();
         let members = self.members();
         let failed = members.stats(0, 0).failed_nodes;
-        let lag = members.silence(Instant::now());
+        let lag = members.silence(Instant::now()).max(behind);
         ReplicationHealth {
             total_queued_operations: self.queued(),
             failed_nodes_count: failed,
             replication_lag: lag,
-            is_healthy: failed == 0 && lag < self.replication.node_failure_timeout,
+            is_healthy: failed == 0 && !self.has_sick_member() && lag < self.replication.node_failure_timeout,
         }
     }
 
-    /// Watches the members and passes the node's events on, until it is dropped.
+    /// Does the background work of all handles, until it is dropped.
     pub(super) async fn watch(&self, services: Services) {
         let serving = services.opened().await;
+        tokio::join!(
+            self.watch_members(serving),
+            self.measure_lags(serving),
+            self.pursue_failures(&services, serving)
+        );
+    }
+
+    /// Watches the members and passes the node's events on.
+    async fn watch_members(&self, serving: &Serving) {
         let handle = &serving.coordinator.handle;
         let mut events = handle.shared.events.subscribe();
         let period = self.membership.heartbeat_interval.min(OBSERVE_MAX).max(Duration::from_millis(1));
@@ -224,9 +267,7 @@ impl Shared {
             self.tell(event);
         }
         if meta.map.epoch != *epoch {
-            if let Err(error) = self.partitioning.adopt(&meta) {
-                tracing::warn!("the partition map of epoch {} cannot be shown: {error}", meta.map.epoch);
-            }
+            self.adopt_map(serving);
             if *epoch != 0 {
                 self.tell(ClusterEvent::ConfigChanged(meta.map.epoch));
             }

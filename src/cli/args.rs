@@ -53,6 +53,9 @@ pub(super) struct NodeArgs {
     /// Joins the cluster of --peers as a node that votes and holds no data: the third vote beside two replicas.
     #[arg(long)]
     pub(super) tie_breaker: bool,
+    /// Rebuilds the replicas of a node that has been dead or sick for so long; `off`: never [default: 5m].
+    #[arg(long, value_name = "TIME")]
+    pub(super) rebuild_after: Option<String>,
     /// Holds the cluster's feature level at N, so that nodes can go back to an earlier version of the program [default:
     /// the highest this version supports].
     #[arg(long, value_name = "N")]

@@ -38,9 +38,18 @@ pub(super) async fn run(command: MemberCommand) -> Result<ExitCode, ClusterError
 }
 
 async fn list(args: MembersArgs) -> Result<ExitCode, ClusterError> {
-    let members = connect(args.connect).await?.members().await?;
+    let (mut members, absent) = connect(args.connect).await?.members_and_absent().await?;
+    let mut rows = Vec::new();
+    for member in &mut members.members {
+        let (mut row, is_absent) = (member_json(member), absent.contains(&member.id));
+        row["absent"] = is_absent.into();
+        rows.push(row);
+        if is_absent {
+            member.health.push_str(", absent");
+        }
+    }
     let json = json!({
-        "members": members.members.iter().map(member_json).collect::<Vec<_>>(),
+        "members": rows,
         "partitions": members.partition_count,
         "replication_factor": members.replication_factor,
     });

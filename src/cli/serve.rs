@@ -75,6 +75,7 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
         tie_breaker: settings.tie_breaker,
         replication: settings.replication,
         membership: settings.membership,
+        rebuild_after: settings.rebuild_after,
         max_feature_level: settings.max_feature_level,
         bolt: settings.bolt,
         without_passwords: settings.without_passwords,

@@ -23,7 +23,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     node::service::bolt::BoltConfig,
-    placement::NodeId,
+    placement::{NodeId, absence},
     types::{
         ClusterConfig, LogTuning, MembershipConfig, NetworkTuning, RaftTuning, ReplicationConfig,
         ResourceLimits, StoreTuning, TlsConfig, Tuning,
@@ -47,6 +47,8 @@ pub(super) struct Settings {
     /// Empty where nothing was said.
     pub(super) zone: String,
     pub(super) tie_breaker: bool,
+    /// `None`: off.
+    pub(super) rebuild_after: Option<Duration>,
     pub(super) max_feature_level: FeatureLevel,
     /// Where Neo4j's drivers are served, if they are.
     pub(super) bolt: Option<BoltConfig>,
@@ -74,6 +76,7 @@ struct File {
     replication_factor: Option<u32>,
     zone: Option<String>,
     tie_breaker: Option<bool>,
+    rebuild_after: Option<String>,
     max_feature_level: Option<u32>,
     bolt_address: Option<String>,
     bolt_advertised_address: Option<String>,
@@ -262,6 +265,12 @@ impl Settings {
             tls,
             zone,
             tie_breaker,
+            rebuild_after: rebuild_delay(
+                args.rebuild_after
+                    .or_else(|| variable("KOTOBA_REBUILD_AFTER"))
+                    .or(file.rebuild_after)
+                    .as_deref(),
+            )?,
             max_feature_level,
             tuning,
             limits,
@@ -302,6 +311,18 @@ fn default_data_dir(node_id: &NodeId) -> PathBuf {
     let name: String = node_id.0.chars().map(|c| if matches!(c, '/' | '\\') { '_' } else { c }).collect();
     let name = if name.chars().all(|c| c == '.') { name.replace('.', "_") } else { name };
     Path::new("kotoba-data").join(name)
+}
+
+fn rebuild_delay(text: Option<&str>) -> Result<Option<Duration>, ClusterError> {
+    let Some(text) = text.map(str::trim) else { return Ok(Some(absence::DELAY)) };
+    match text.parse() {
+        Ok(Span(delay)) if delay >= absence::DELAY_MIN => Ok(Some(delay)),
+        _ if text == "off" => Ok(None),
+        _ => Err(usage(format!(
+            "--rebuild-after is {text:?}: give a duration of at least {:?}, such as 5m, or off",
+            absence::DELAY_MIN
+        ))),
+    }
 }
 
 fn usage(what: impl Into<String>) -> ClusterError {
@@ -478,6 +499,8 @@ mod tests {
             ("[raft]\nelection_timeout = \"10ms\"", "raft.election_timeout"),
             ("[limits]\nmemory = \"lots\"", "such as 512MiB"),
             ("[limits]\nstatement_memory = 5", "statement_memory"),
+            ("rebuild_after = \"0s\"", "at least 1s"),
+            ("rebuild_after = \"never\"", "or off"),
             ("partitions = 0", "partition_count"),
             ("max_feature_level = 0", "feature levels 1 to"),
             ("partitions = -1", "line 1"),
@@ -506,6 +529,17 @@ mod tests {
     fn a_name_that_does_not_resolve_is_no_usage_error() {
         // This name fails before any name server is asked.
         assert_eq!(resolve("--address", "a\0b:80").unwrap_err().code().exit_status().number(), 1);
+    }
+
+    #[test]
+    fn the_rebuild_delay_is_a_duration_or_off() {
+        for (flag, variable, seconds) in
+            [(None, "", Some(300)), (None, "off", None), (Some("1h"), "off", Some(3600))]
+        {
+            let args = NodeArgs { rebuild_after: flag.map(str::to_owned), ..named("n") };
+            let settings = gather(args, &[("KOTOBA_REBUILD_AFTER", variable)]).unwrap();
+            assert_eq!(settings.rebuild_after, seconds.map(Duration::from_secs));
+        }
     }
 
     #[test]

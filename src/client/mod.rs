@@ -14,6 +14,8 @@
 //! [`Client`] sends one request at a time per call; [`Pipeline`] keeps thousands of writes in flight
 //! over one stream per node, and a [`Reader`] hundreds of reads.
 
+#[cfg(not(madsim))]
+mod absence;
 mod backoff;
 mod channels;
 mod codec;

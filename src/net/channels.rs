@@ -7,6 +7,7 @@ use std::{
 
 use kotoba_db_cluster_proto::v1::{
     cluster_service_client::ClusterServiceClient, read_service_client::ReadServiceClient,
+    replication_service_client::ReplicationServiceClient,
     transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
 };
 use tokio::sync::watch;
@@ -98,6 +99,14 @@ impl Channels {
         let client = TransactionServiceClient::new(self.channel(address)?);
         let client = client.max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX);
         Ok(client.max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    /// A client of the service for the condition of replicas, at `HOST:PORT`.
+    pub(crate) fn replication(
+        &self,
+        address: &str,
+    ) -> Result<ReplicationServiceClient<Signed>, ClusterError> {
+        Ok(ReplicationServiceClient::new(self.channel(address)?))
     }
 
     /// A client of the service for users, at `HOST:PORT`.

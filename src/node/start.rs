@@ -9,6 +9,7 @@
 mod shutdown;
 
 use std::{
+    collections::BTreeSet,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::{Arc, RwLock, atomic::AtomicBool},
@@ -66,6 +67,7 @@ use crate::{
     net::{channels::Channels, exposure::Exposure, serve::Listener, tls::Tls},
     node::driver::watcher,
     placement::{Incarnation, MetaGroup, NodeId, health::Detector},
+    raft::PeerId,
     runtime::{fs, scheduler::Scheduler, tasks},
     storage::{
         graph_store::{GraphStore, StoreError},
@@ -102,6 +104,8 @@ pub(crate) struct NodeConfig {
     pub(crate) tie_breaker: bool,
     pub(crate) replication: ReplicationConfig,
     pub(crate) membership: MembershipConfig,
+    /// How long a member is missing before its replicas are rebuilt; `None`: for ever.
+    pub(crate) rebuild_after: Option<Duration>,
     /// The highest feature level that the node says it can do.
     pub(crate) max_feature_level: FeatureLevel,
     /// Where it serves Neo4j's drivers, if it does.
@@ -366,6 +370,7 @@ impl BringUp {
         let upgrade =
             Upgrade::new(&self.services, &node.handle, &node.peers, &self.hello, &self.config.data_dir);
         let upgrading = tokio::spawn(upgrade.run());
+        let absences = tokio::spawn(self.services.clone().watch_absences(self.config.rebuild_after));
         let comparing = Comparing::new(&self.services, self.config.replication.full_sync_interval);
         let comparing = tokio::spawn(comparing.run());
         let drain_limit = self.config.tuning.network.shutdown_timeout;
@@ -379,6 +384,7 @@ impl BringUp {
         };
         health.abort();
         upgrading.abort();
+        absences.abort();
         comparing.abort();
         // Aborted as asked; what it was about to say would come too late.
         let _ = health.await;
@@ -438,6 +444,7 @@ struct Loaded<S> {
     writer: WalWriter<OsDisk>,
     recovery: Recovery,
     held: Held,
+    absent: BTreeSet<PeerId>,
 }
 
 impl<S: GraphStore> Loaded<S> {
@@ -470,6 +477,7 @@ impl<S: GraphStore> Loaded<S> {
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);
         let (peer, level, numbers) = (membership.peer, last.level(), last.numbers());
+        let absent = last.absent().clone();
         let held = Held {
             peer,
             begun,
@@ -479,11 +487,11 @@ impl<S: GraphStore> Loaded<S> {
             meta: last.into_state(),
         };
         held.forget_ended(&store, &mut writer, &mut recovery)?;
-        Ok(Self { store, writer, recovery, held })
+        Ok(Self { store, writer, recovery, held, absent })
     }
 
     fn launch(self, node: &BringUp, membership: &Membership) -> Result<Assembled, ClusterError> {
-        let Self { store, mut writer, recovery, held } = self;
+        let Self { store, mut writer, recovery, held, absent } = self;
         if let Some(torn) = &recovery.torn {
             tracing::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
@@ -519,6 +527,7 @@ impl<S: GraphStore> Loaded<S> {
         let (numbers_wanted, wanted) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             meta: RwLock::new(Arc::clone(&meta)),
+            absent: RwLock::new(absent),
             level: level.number().into(),
             numbers: held.numbers.into(),
             registers: watch::channel(Arc::new(held.registers)).0,

@@ -4,7 +4,8 @@
 //! of them, and sooner where a heartbeat is overdue. So a member is alive as long as somebody hears it, also for those whose link
 //! to it is broken. Only a higher count is news: rumours of a dead member end.
 //!
-//! The meta group says who is a member. No election, commit or move of a replica depends on what is found here.
+//! The meta group says who is a member. No election or commit depends on what is found here; replicas move only through
+//! [`absence`](super::absence).
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;

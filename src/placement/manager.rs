@@ -11,8 +11,8 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-use super::{HashRing, MetaState, NodeId, PartitionId, RingError, partition_of};
-use crate::limits::VIRTUAL_NODES;
+use super::{HashRing, MetaState, NodeId, PartitionId, Plan, RingError, partition_of};
+use crate::{limits::VIRTUAL_NODES, raft::PeerId};
 
 /// Which nodes are responsible for which keys.
 #[derive(Clone, Debug)]
@@ -27,6 +27,8 @@ struct View {
     ring: HashRing,
     /// The committed map: the nodes of each partition in order. `None` without a cluster.
     decided: Option<Decided>,
+    /// Calls of [`PartitionManager::rebalance`].
+    rebalances: u64,
 }
 
 #[derive(Debug)]
@@ -36,6 +38,9 @@ struct Decided {
     /// Those whose replicas vote: the ring proposes them.
     voting: BTreeSet<NodeId>,
     partitions: Vec<Vec<NodeId>>,
+    /// Where the cluster is moving each partition. Unlike the ring, this respects zones and absences.
+    targets: Vec<Vec<NodeId>>,
+    absent: BTreeSet<PeerId>,
 }
 
 /// A placement that could not be computed.
@@ -70,7 +75,13 @@ impl PartitionManager {
     pub fn new(partition_count: NonZeroU32, replication_factor: usize) -> Self {
         let ring = HashRing::default();
         Self {
-            view: Arc::new(RwLock::new(View { partition_count, replication_factor, ring, decided: None })),
+            view: Arc::new(RwLock::new(View {
+                partition_count,
+                replication_factor,
+                ring,
+                decided: None,
+                rebalances: 0,
+            })),
         }
     }
 
@@ -80,11 +91,35 @@ impl PartitionManager {
     /// # Errors
     /// Where the ring has no room for the members; then nothing changed.
     pub fn adopt(&self, state: &MetaState) -> Result<(), PlacementError> {
+        self.adopt_with_absent(state, &BTreeSet::new())
+    }
+
+    /// Whether a map and these absences are what was last adopted.
+    #[cfg(feature = "node")]
+    pub(crate) fn has_adopted(&self, epoch: u64, absent: &BTreeSet<PeerId>) -> bool {
+        self.read()
+            .decided
+            .as_ref()
+            .is_some_and(|decided| decided.epoch == epoch && decided.absent == *absent)
+    }
+
+    /// How often [`PartitionManager::rebalance`] has been called.
+    #[cfg(feature = "node")]
+    pub(crate) fn rebalances(&self) -> u64 {
+        self.read().rebalances
+    }
+
+    /// [`PartitionManager::adopt`] where some members are absent.
+    pub(crate) fn adopt_with_absent(
+        &self,
+        state: &MetaState,
+        absent: &BTreeSet<PeerId>,
+    ) -> Result<(), PlacementError> {
         let mut view = self.write();
         if view.decided.as_ref().is_some_and(|decided| decided.epoch > state.map.epoch) {
             return Ok(());
         }
-        let decided = Decided::of(state);
+        let mut decided = Decided::of(state);
         let mut ring = view.ring.clone();
         let before = view.decided.as_ref().map(|before| &before.voting);
         let left = before.into_iter().flatten().filter(|node| !decided.voting.contains(node));
@@ -94,6 +129,7 @@ impl PartitionManager {
         for node in decided.voting.iter().filter(|node| !view.ring.contains(node)) {
             ring.add(node.clone(), VIRTUAL_NODES)?;
         }
+        decided.aim(state, absent);
         view.ring = ring;
         view.partition_count = NonZeroU32::new(state.map.partition_count).unwrap_or(view.partition_count);
         view.replication_factor = state.replication_factor as usize;
@@ -163,9 +199,13 @@ impl PartitionManager {
     /// nodes come, go or stop voting: there is nothing to be started. Nodes that were put on this ring by hand
     /// and are no members are proposed, and nothing moves to them.
     ///
+    /// After `ReplicationManager::handle_node_failure` it also skips the rebuild delay: the node's replicas are in the plan, and
+    /// begin to move, as soon as gossip holds it failed.
+    ///
     /// # Errors
     /// Where the ring is empty.
     pub async fn rebalance(&self) -> Result<RebalancePlan, PlacementError> {
+        self.write().rebalances += 1;
         let view = self.read();
         if view.ring.nodes().len() == 0 {
             return Err(PlacementError::NoNodes);
@@ -232,7 +272,15 @@ impl View {
 
     fn planned_move(&self, partition: PartitionId) -> Option<PartitionMove> {
         let now = self.replicas(partition);
-        let proposed = self.proposed(partition, self.replication_factor);
+        let is_unedited = |decided: &&Decided| {
+            self.ring.nodes().eq(decided.voting.iter().map(|node| (node, VIRTUAL_NODES)))
+        };
+        let target = self
+            .decided
+            .as_ref()
+            .filter(is_unedited)
+            .and_then(|decided| decided.targets.get(partition.0 as usize));
+        let proposed = target.cloned().unwrap_or_else(|| self.proposed(partition, self.replication_factor));
         let without = |list: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
             list.iter().filter(|node| !others.contains(node)).cloned().collect()
         };
@@ -252,7 +300,21 @@ impl Decided {
             members: state.active().map(|(_, member)| member.node.clone()).collect(),
             voting: state.voting().map(|(_, member)| member.node.clone()).collect(),
             partitions: partitions.collect(),
+            targets: Vec::new(),
+            absent: BTreeSet::new(),
         }
+    }
+
+    /// Computes the targets. A ring must have accepted the members.
+    fn aim(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>) {
+        let plan = Plan::with_absent(state, absent);
+        let target = |partition| {
+            let voters =
+                plan.voters_of(PartitionId(partition)).into_iter().filter(|peer| !peer.is_tie_breaker());
+            voters.map(|peer| state.members[&peer].node.clone()).collect()
+        };
+        self.targets = (0..state.map.partition_count).map(target).collect();
+        self.absent.clone_from(absent);
     }
 }
 

@@ -17,7 +17,11 @@
 pub(super) mod members;
 mod places;
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +56,15 @@ pub struct MetaState {
 impl MetaState {
     /// Carries out a committed command.
     pub fn apply(&mut self, command: MetaCommand) -> MetaOutcome {
+        self.apply_with_absent(command, &BTreeSet::new())
+    }
+
+    /// The same where some members are absent: they do not count as nodes that can hold a copy.
+    pub(crate) fn apply_with_absent(
+        &mut self,
+        command: MetaCommand,
+        absent: &BTreeSet<PeerId>,
+    ) -> MetaOutcome {
         let done = |()| MetaOutcome::Done;
         let result = match command {
             MetaCommand::ReplaceNode { node_id, address, incarnation } => {
@@ -66,9 +79,11 @@ impl MetaState {
                 self.add_node(&node_id, address, incarnation, Kind::Data).map(MetaOutcome::Member)
             }
             MetaCommand::AssignDuty { node_id, duty, copies_min } => {
-                self.assign_duty(&node_id, duty, copies_min).map(done)
+                self.assign_duty(&node_id, duty, copies_min, absent).map(done)
             }
-            MetaCommand::Place { group, voters, learners } => self.place(group, &voters, &learners).map(done),
+            MetaCommand::Place { group, voters, learners } => {
+                self.place(group, &voters, &learners, absent).map(done)
+            }
             MetaCommand::Settled { group, voters, learners } => {
                 self.settled(group, &voters, &learners).map(done)
             }

@@ -5,14 +5,14 @@
 //! all can. Where another node was let in before it is applied it changes nothing: that is what the released program makes of
 //! an entry that it cannot read, so that old and new members still agree.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaState, NodeId, RegisterChange, Registers, codec,
-    tie_breaker::Kind,
+    DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaRefusal, MetaState, NodeId, RegisterChange,
+    Registers, codec, tie_breaker::Kind,
 };
 use crate::{level::FeatureLevel, raft::PeerId};
 
@@ -22,6 +22,8 @@ const STATE_VERSION: u8 = 4;
 const STATE_VERSION_WITH_NUMBERS: u8 = 5;
 /// The same with the registers behind the numbers. Written only where one was set.
 const STATE_VERSION_WITH_REGISTERS: u8 = 6;
+/// The same with the absent members behind the registers. Written only where there are any.
+const STATE_VERSION_WITH_ABSENT: u8 = 7;
 const COMMAND_VERSION: u8 = 2;
 
 /// The state of the meta group.
@@ -31,6 +33,7 @@ pub struct MetaGroup {
     level: FeatureLevel,
     numbers: u64,
     registers: Registers,
+    absent: BTreeSet<PeerId>,
 }
 
 /// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
@@ -70,6 +73,13 @@ pub enum LevelCommand {
         /// Its data directory.
         incarnation: Incarnation,
     },
+    /// Sets or clears a member's absence mark. The replicas of an absent member are rebuilt on the others.
+    SetAbsent {
+        /// The member.
+        peer: PeerId,
+        /// Whether it is absent from now on.
+        absent: bool,
+    },
 }
 
 /// Why the level did not allow a command. The state is unchanged.
@@ -102,13 +112,25 @@ impl MetaGroup {
     /// The state of a cluster at a level.
     #[must_use]
     pub const fn new(state: MetaState, level: FeatureLevel) -> Self {
-        Self { state, level, numbers: 0, registers: Registers::EMPTY }
+        Self { state, level, numbers: 0, registers: Registers::EMPTY, absent: BTreeSet::new() }
     }
 
     /// The same with numbers reserved up to there, and these registers.
     #[must_use]
     pub fn with(self, numbers: u64, registers: Registers) -> Self {
         Self { numbers, registers, ..self }
+    }
+
+    /// The same with these members absent, as far as the state and the level allow it.
+    pub(crate) fn with_absent(self, mut absent: BTreeSet<PeerId>) -> Self {
+        absent.retain(|peer| self.level >= FeatureLevel::AVAILABILITY && self.state.duty_of(*peer).is_some());
+        Self { absent, ..self }
+    }
+
+    /// The members that are marked absent.
+    #[must_use]
+    pub const fn absent(&self) -> &BTreeSet<PeerId> {
+        &self.absent
     }
 
     /// What it keeps for others.
@@ -161,6 +183,15 @@ impl MetaGroup {
                 let added = self.state.add_node(&node_id, address, incarnation, Kind::TieBreaker);
                 Some(Ok(added.map_or_else(MetaOutcome::Refused, MetaOutcome::Member)))
             }
+            LevelCommand::SetAbsent { .. } if self.level < FeatureLevel::AVAILABILITY => None,
+            LevelCommand::SetAbsent { peer, .. } if self.state.duty_of(peer).is_none() => {
+                Some(Ok(MetaOutcome::Refused(MetaRefusal::UnknownPeer)))
+            }
+            LevelCommand::SetAbsent { peer, absent } => {
+                let changed = if absent { self.absent.insert(peer) } else { self.absent.remove(&peer) };
+                self.state.map.epoch += u64::from(changed);
+                Some(Ok(MetaOutcome::Done))
+            }
             LevelCommand::Set(change) => {
                 self.registers.apply(change);
                 Some(Ok(MetaOutcome::Done))
@@ -177,7 +208,9 @@ impl MetaGroup {
         if lets_in(&command) && level < self.level && !mutant!(M177) {
             return Err(LevelRefusal::Joiner { needed: self.level });
         }
-        Ok(self.state.apply(command))
+        let outcome = self.state.apply_with_absent(command, &self.absent);
+        self.absent.retain(|peer| self.state.duty_of(*peer).is_some());
+        Ok(outcome)
     }
 
     fn raise(&mut self, level: FeatureLevel, able: &[PeerId]) -> Result<MetaOutcome, LevelRefusal> {
@@ -199,6 +232,10 @@ impl MetaGroup {
             return state;
         }
         let mut bytes = match self.numbers {
+            numbers if !self.absent.is_empty() => codec::encode(
+                STATE_VERSION_WITH_ABSENT,
+                &(self.level, numbers, &self.registers, &self.absent),
+            ),
             numbers if self.registers.version() > 0 => {
                 codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, numbers, &self.registers))
             }
@@ -235,6 +272,16 @@ impl MetaGroup {
                 }
                 return Ok(Self::new(MetaState::decode(state)?, level).with(numbers, registers));
             }
+            Some((&STATE_VERSION_WITH_ABSENT, body)) => {
+                let ((level, numbers, registers, absent), state): ((_, _, _, Vec<PeerId>), _) =
+                    postcard::take_from_bytes(body).map_err(malformed)?;
+                let group = Self::new(MetaState::decode(state)?, level).with(numbers, registers);
+                let group = group.with_absent(absent.iter().copied().collect());
+                if absent.is_empty() || !group.absent.iter().eq(&absent) {
+                    return Err(DecodeError::Contradiction("the list of absent members is empty or invalid"));
+                }
+                return Ok(group);
+            }
             Some(_) | None => {
                 return MetaState::decode(bytes).map(|state| Self::new(state, FeatureLevel::FIRST));
             }
@@ -267,6 +314,7 @@ impl LevelCommand {
             | Self::Raise { .. }
             | Self::Reserve { .. }
             | Self::Set(_)
+            | Self::SetAbsent { .. }
             | Self::AdmitTieBreaker { .. } => Ok(command),
         }
     }

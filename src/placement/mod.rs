@@ -12,6 +12,8 @@
 //!
 //! Everything here but `manager` is pure: no clock, no randomness, no I/O, fixed iteration order.
 
+#[cfg(feature = "node")]
+pub(crate) mod absence;
 mod codec;
 mod command;
 mod genesis;

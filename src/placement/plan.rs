@@ -6,8 +6,14 @@
 //!
 //! Consistent hashing keeps movement minimal: a node that comes takes its share from the others, a node
 //! that goes leaves its share to them, and nothing moves between the rest.
+//!
+//! An absent member keeps a vote only where the others cannot make up the number of copies or their spread over zones.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 
 use super::{
     Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
@@ -24,6 +30,7 @@ pub struct Plan<'a> {
     peers: BTreeMap<&'a NodeId, PeerId>,
     /// The members whose replicas do not vote.
     learners: Vec<PeerId>,
+    absent: BTreeSet<PeerId>,
 }
 
 /// Where a group's members should be in the end.
@@ -46,12 +53,18 @@ impl<'a> Plan<'a> {
     /// What the ring proposes for a state.
     #[must_use]
     pub fn of(state: &'a MetaState) -> Self {
+        Self::with_absent(state, &BTreeSet::new())
+    }
+
+    /// The same where some members are [absent](super::MetaGroup::absent).
+    #[must_use]
+    pub fn with_absent(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
         let names = state.voting().map(|(_, member)| member.node.clone());
         let ring = HashRing::of(names).expect("members have valid names and are few enough");
         let peers = state.voting().map(|(peer, member)| (&member.node, peer)).collect();
         let learners =
             state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
-        Self { state, ring, peers, learners }
+        Self { state, ring, peers, learners, absent: absent.clone() }
     }
 
     /// The steps that can be taken now.
@@ -106,18 +119,26 @@ impl<'a> Plan<'a> {
     }
 
     fn target(&self, group: GroupId) -> Target {
+        let (factor, tie_breaker) = (self.state.replication_factor as usize, self.tie_breaker(group));
         let peers = |nodes: Vec<&NodeId>| {
-            let tie_breaker = self.state.tie_breaker_for(group, nodes.len());
-            nodes.into_iter().map(|node| self.peers[node]).chain(tie_breaker).collect::<Vec<_>>()
+            let is_tied =
+                if group == GroupId::META { nodes.len().is_multiple_of(2) } else { nodes.len() == 2 };
+            nodes
+                .into_iter()
+                .map(|node| self.peers[node])
+                .chain(tie_breaker.filter(|_| is_tied))
+                .collect::<Vec<_>>()
         };
         match PartitionId::of_group(group) {
             Some(partition) => {
-                let factor = self.state.replication_factor as usize;
-                let voters = peers(self.apart(&partition.0.to_be_bytes(), factor));
+                let voters =
+                    peers(self.apart(&partition.0.to_be_bytes(), factor, &self.excluded(group, factor)));
                 Target { voters, learners: self.learners.clone() }
             }
             None => {
-                let voters = peers(self.apart(META_RING_KEY, META_VOTERS_MAX));
+                // Absence never leaves fewer than three votes: two tolerate no failure, even after the member has returned.
+                let needed = factor.clamp(3 - usize::from(tie_breaker.is_some()), META_VOTERS_MAX);
+                let voters = peers(self.apart(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed)));
                 // Everybody follows the meta group.
                 let others = self.state.active().map(|(peer, _)| peer).filter(|peer| !voters.contains(peer));
                 Target { learners: others.collect(), voters }
@@ -127,14 +148,66 @@ impl<'a> Plan<'a> {
 }
 
 impl Plan<'_> {
+    /// The tie-breaker that votes in a group if it is tied. Further ones are spares.
+    fn tie_breaker(&self, group: GroupId) -> Option<PeerId> {
+        let willing = self.state.active().filter(|(peer, member)| {
+            peer.is_tie_breaker()
+                && member.duty == Duty::Vote
+                && (!self.absent.contains(peer) || self.absent_holders(group).contains(peer))
+        });
+        willing.min_by_key(|(peer, member)| (self.absent.contains(peer), &member.node)).map(|(peer, _)| peer)
+    }
+
+    /// The absent members that a group of `copies` voters does without.
+    fn excluded(&self, group: GroupId, copies: usize) -> BTreeSet<PeerId> {
+        let holders = self.absent_holders(group);
+        // A drain that is under way must wait for an absent member rather than give up a copy.
+        let spare = self.peers.len().saturating_sub(copies.min(self.state.replication_factor as usize));
+        let others = self.peers.values().filter(|peer| self.absent.contains(peer) && !holders.contains(peer));
+        let mut excluded: BTreeSet<_> = others.copied().take(spare).collect();
+        for peer in holders {
+            let before = self.spread(&excluded, copies);
+            if excluded.insert(peer) && self.spread(&excluded, copies) != before {
+                excluded.remove(&peer);
+            }
+        }
+        excluded
+    }
+
+    /// The absent members whose vote a group may count on. The newest replica comes first: it is least likely to have the data.
+    fn absent_holders(&self, group: GroupId) -> Vec<PeerId> {
+        let places = self
+            .state
+            .map
+            .group(group)
+            .into_iter()
+            .flat_map(|group| group.replicas.iter().chain(&group.retired));
+        let mut places: Vec<_> = places.filter(|place| self.absent.contains(&place.peer)).collect();
+        places.sort_by_key(|place| place.replica);
+        places.into_iter().rev().map(|place| place.peer).collect()
+    }
+
+    /// The best placement of `copies` without some members: for each copy, how many earlier ones share its zone.
+    fn spread(&self, excluded: &BTreeSet<PeerId>, copies: usize) -> Vec<usize> {
+        let mut seen: BTreeMap<&String, usize> = BTreeMap::new();
+        let nodes = self.peers.iter().filter(|(_, peer)| !excluded.contains(peer));
+        let mut rank = |zone| *seen.entry(zone).and_modify(|count| *count += 1).or_default();
+        let mut ranks: Vec<_> =
+            nodes.map(|(node, _)| self.state.zones.get(*node).map_or(0, &mut rank)).collect();
+        ranks.sort_unstable();
+        ranks.truncate(copies);
+        ranks
+    }
+
     /// The nodes for a key, nearest first, over as many zones as there are: one more in a zone only when every other
     /// has as many. A node that does not say where it is stands for a zone of its own.
-    fn apart(&self, key: &[u8], count: usize) -> Vec<&NodeId> {
+    fn apart(&self, key: &[u8], count: usize, excluded: &BTreeSet<PeerId>) -> Vec<&NodeId> {
         let zones = &self.state.zones;
-        if zones.is_empty() {
+        if zones.is_empty() && excluded.is_empty() {
             return self.ring.nodes_for_key(key, count);
         }
         let mut left = self.ring.nodes_for_key(key, self.peers.len());
+        left.retain(|node| !excluded.contains(&self.peers[node]));
         let mut taken: BTreeMap<&String, usize> = BTreeMap::new();
         let mut found = Vec::with_capacity(count);
         while found.len() < count && !left.is_empty() {

@@ -7,7 +7,7 @@
 //! A witness must never be taken for a replica with a state, nor the other way round. So a data directory is a tie-breaker's for
 //! ever or never, and its number says which: whoever knows where a replica lives knows what it is, by any map of any age.
 
-use super::{Duty, GroupDescriptor, MetaState, ReplicaPlace};
+use super::{GroupDescriptor, ReplicaPlace};
 use crate::raft::{GroupId, PeerId};
 
 /// Set in the numbers of tie-breakers, from feature level 5 on. Counting never gets there.
@@ -53,15 +53,5 @@ impl GroupDescriptor {
     /// The voters that are no tie-breakers.
     pub(crate) fn data_voters(&self) -> impl Iterator<Item = &ReplicaPlace> {
         self.replicas.iter().filter(|place| !place.peer.is_tie_breaker())
-    }
-}
-
-impl MetaState {
-    /// Who should vote in a group beside so many others. Further tie-breakers are spares.
-    pub(super) fn tie_breaker_for(&self, group: GroupId, voters: usize) -> Option<PeerId> {
-        let is_tied = if group == GroupId::META { voters.is_multiple_of(2) } else { voters == 2 };
-        let willing =
-            self.active().filter(|(peer, member)| peer.is_tie_breaker() && member.duty == Duty::Vote);
-        willing.min_by_key(|(_, member)| &member.node).map(|(peer, _)| peer).filter(|_| is_tied)
     }
 }

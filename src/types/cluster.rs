@@ -116,9 +116,9 @@ pub struct ReplicationHealth {
     pub total_queued_operations: usize,
     /// Members that count as failed.
     pub failed_nodes_count: usize,
-    /// How long the replica that is furthest behind has been behind.
+    /// The longest time for which a replica has lacked a committed entry, or a suspected or failed member has been silent.
     pub replication_lag: Duration,
-    /// Whether no member has failed and no replica is far behind.
+    /// Whether no member has failed or is sick, and the lag is below `ReplicationConfig::node_failure_timeout`.
     pub is_healthy: bool,
 }
 

@@ -134,7 +134,7 @@ pub struct ReplicationConfig {
     /// How often the replicas of each partition are compared, where something was written since (5 min). One that holds
     /// another state than a majority is replaced. Zero: never.
     pub full_sync_interval: Duration,
-    /// How long a node must be silent before its replicas are reported as missing.
+    /// The replication lag from which the cluster is reported as unhealthy.
     pub node_failure_timeout: Duration,
     /// Fault injection: the share of replication messages that a simulator lets fail (`kotoba-sim run
     /// --failure-rate`). **A node ignores it**, in production and everywhere else; it is checked to be

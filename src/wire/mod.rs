@@ -1,6 +1,8 @@
 //! What nodes and clients send each other, as protobuf.
 
 #[cfg(feature = "node")]
+pub(crate) mod absence;
+#[cfg(feature = "node")]
 pub(crate) mod backup;
 pub(crate) mod consensus;
 #[cfg(feature = "node")]

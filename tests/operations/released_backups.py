@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Backups between this program and releases 0.1 and 0.2, on one node and on three. Each is restored and compared."""
+"""Backups between this program and releases 0.1 and 0.2, on one node, three, and four with one absent. Each is restored."""
 
 import contextlib
+import json
 import os
 import subprocess
 
@@ -24,8 +25,13 @@ def export(address):
     return sorted(run(TODAY, address, "export").splitlines())
 
 
+def is_last_replaced(address):
+    last = json.loads(run(TODAY, address, "member", "list", "--output=json"))["members"][-1]
+    return last["absent"] and last["voters"] == last["to_give"] == 0
+
+
 @contextlib.contextmanager
-def cluster(program, count, offset=0, backup=None):
+def cluster(program, count, offset=0, backup=None, lose_last=False):
     with Nodes(options) as nodes:
         nodes.addresses = [f"127.0.0.1:{options.port + offset + node}" for node in range(count)]
         for node, address in enumerate(nodes.addresses):
@@ -34,8 +40,13 @@ def cluster(program, count, offset=0, backup=None):
                 subprocess.run([program, "restore", backup, *flags], check=True, capture_output=True)
             flags += ["--peers=" + ",".join(nodes.addresses)] if count > 1 else []
             flags += [] if program == FIRST else ["--bolt-address=off"]
-            nodes.spawn([program, "--partitions=4", *flags], f"n{node}", stdout=subprocess.DEVNULL)
+            flags += ["--rebuild-after=2s"] if lose_last else []
+            last = nodes.spawn([program, "--partitions=4", *flags], f"n{node}", stdout=subprocess.DEVNULL)
         until("the cluster serves", lambda: nodes.status().get("serving"))
+        if lose_last:
+            until("the level has risen", lambda: nodes.status().get("feature_level", 0) >= 7)
+            last.kill()
+            until("its replicas are rebuilt", lambda: is_last_replaced(nodes.addresses[0]))
         yield nodes.addresses[0], nodes.directory
 
 
@@ -47,14 +58,14 @@ def fill(address, directory):
 def round_trip(client, address, backup, *restorers):
     run(client, address, "backup", backup)
     for program in client, *restorers:
-        with cluster(program, 1, offset=3, backup=backup) as (restored, _):
+        with cluster(program, 1, offset=4, backup=backup) as (restored, _):
             assert export(restored) == export(address) != [], (client, program)
             run(program, restored, "node", "create", "after=restore")
             run(program, restored, "verify")
 
 
-for count in 1, 3:
-    with cluster(TODAY, count) as (address, directory):
+for count in 1, 3, 4:
+    with cluster(TODAY, count, lose_last=count == 4) as (address, directory):
         fill(address, directory)
         round_trip(FIRST, address, directory / "plain")
         run(TODAY, address, "query", "MATCH (n) SET n.x = 1 WITH n LIMIT 5 DETACH DELETE n CREATE ({y: [1]})")

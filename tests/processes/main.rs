@@ -36,6 +36,7 @@ mod page;
 mod paused_node;
 mod probes;
 mod read_terms;
+mod rebuild;
 mod recover;
 mod reflection;
 mod refused_values;

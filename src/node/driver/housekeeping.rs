@@ -4,7 +4,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::time::Instant;
 
-use super::Driver;
+use super::{
+    Driver,
+    lag::{LagTracker, Progress},
+};
 use crate::{
     error::ErrorCode,
     node::{
@@ -36,13 +39,14 @@ pub(super) struct Schedule {
     segment: u64,
     /// As counted when it was last told.
     promises_broken: u64,
+    lags: LagTracker,
 }
 
 impl<V: Send + 'static> Driver<V> {
     pub(super) fn keep_house(&mut self) {
         self.full.reserve = !self.room.is_there();
         self.on_room_changed();
-        self.tell_of_broken_promises();
+        self.inspect_replicas();
         self.change_members();
         self.evacuate_if_unfit();
         self.spread_leaderships();
@@ -52,11 +56,24 @@ impl<V: Send + 'static> Driver<V> {
         self.record_commits();
     }
 
+    /// One pass over the replicas, for their lag and their counters.
+    fn inspect_replicas(&mut self) {
+        let (mut previous, mut lost) = (std::mem::take(&mut self.housekeeping.lags), 0);
+        for (group, replica) in self.node.groups() {
+            let status = replica.status();
+            lost += status.counters.acknowledged_lost;
+            self.housekeeping.lags.sample(
+                &mut previous,
+                group,
+                Progress::of(&self.meta, group, replica, &status),
+            );
+        }
+        self.tell_of_broken_promises(lost);
+    }
+
     /// A follower that lost entries it had acknowledged is sent them again; whoever keeps its disk should
     /// hear of it.
-    fn tell_of_broken_promises(&mut self) {
-        let lost: u64 =
-            self.node.groups().map(|(_, replica)| replica.status().counters.acknowledged_lost).sum();
+    fn tell_of_broken_promises(&mut self, lost: u64) {
         if lost > self.housekeeping.promises_broken {
             tracing::warn!(
                 "a follower's disk lost entries of the log that it had acknowledged, {} times since this node \
@@ -148,6 +165,7 @@ impl<V: Send + 'static> Driver<V> {
                     let node = self.node.peer_of(group, follower)?;
                     Some((node, status.last.index.0.saturating_sub(matched.0)))
                 };
+                let progress = Progress::of(&self.meta, group, replica, &status);
                 GroupStatus {
                     group,
                     role: status.role.role,
@@ -163,6 +181,7 @@ impl<V: Send + 'static> Driver<V> {
                     },
                     elections: status.counters.campaigns,
                     follower_lags: replica.followers().filter_map(lag).collect(),
+                    replication_lag: self.housekeeping.lags.lag(group, progress),
                     digest,
                     level: state.level,
                     fault,

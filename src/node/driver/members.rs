@@ -213,7 +213,7 @@ impl<V: Send + 'static> Driver<V> {
             return;
         }
         let meta = Arc::clone(&self.meta);
-        let commands = Plan::of(&meta).next_commands();
+        let commands = Plan::with_absent(&meta, &self.shared.absent()).next_commands();
         // What is proposed changes the state, or the next look proposes it again.
         self.moves.unplanned = !commands.is_empty();
         for command in commands {

@@ -15,6 +15,7 @@ mod groups;
 pub(crate) mod held;
 mod housekeeping;
 mod intake;
+mod lag;
 mod leaderships;
 mod levels;
 mod members;

@@ -12,6 +12,7 @@ mod recency;
 pub(crate) mod status;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, RwLock,
@@ -195,6 +196,8 @@ pub(crate) enum RequestError {
 pub(crate) struct Shared {
     /// The meta group's state as applied here.
     pub(crate) meta: RwLock<Arc<MetaState>>,
+    /// The members that are marked absent. Never older than `meta`.
+    pub(crate) absent: RwLock<BTreeSet<PeerId>>,
     /// The cluster's feature level, as far as it is known here. It only rises.
     pub(crate) level: AtomicU32,
     /// Up to where numbers for transactions are reserved. It only rises.
@@ -343,6 +346,11 @@ impl Shared {
         }
     }
 
+    /// The members that are marked absent.
+    pub(crate) fn absent(&self) -> BTreeSet<PeerId> {
+        self.absent.read().expect("no holder of this lock panics").clone()
+    }
+
     /// The meta group's registers.
     pub(crate) fn registers(&self) -> Arc<Registers> {
         Arc::clone(&self.registers.borrow())
@@ -364,11 +372,12 @@ impl Shared {
         self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
         self.numbers.fetch_max(meta.numbers(), Ordering::AcqRel);
         self.learn_registers(meta.registers());
-        let meta = meta.into_state();
+        let (absent, meta) = (meta.absent().clone(), meta.into_state());
         let mut known = self.meta.write().expect("no holder of this lock panics");
         if meta.map.epoch < known.map.epoch {
             return None;
         }
+        *self.absent.write().expect("no holder of this lock panics") = absent;
         *known = Arc::new(meta);
         Some(Arc::clone(&known))
     }

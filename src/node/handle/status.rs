@@ -1,6 +1,6 @@
 //! What a node reports about its groups.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -80,6 +80,8 @@ pub(crate) struct GroupStatus {
     pub(crate) elections: u64,
     /// Where it leads: the other members' nodes, and how many entries they are not known to have.
     pub(crate) follower_lags: Vec<(PeerId, u64)>,
+    /// Where it leads: the longest time for which a replica has lacked a committed entry.
+    pub(crate) replication_lag: Duration,
     /// State digest at `applied`, hex.
     pub(crate) digest: String,
     /// Feature level there.
@@ -108,6 +110,7 @@ impl GroupStatus {
             applied,
             elections: 0,
             follower_lags: Vec::new(),
+            replication_lag: Duration::ZERO,
             digest,
             level,
             fault: Some(fault),

@@ -5,7 +5,7 @@ use kotoba_db_cluster_proto::v1;
 use super::Services;
 use crate::{
     error::ClusterError,
-    node::routing::Routing,
+    node::routing::{Coordinator, Routing},
     placement::{MetaGroup, MetaState, PartitionId, ReplicaPlace},
     raft::{GroupId, PeerId},
 };
@@ -17,9 +17,11 @@ impl Services {
 }
 
 /// What one is told that is a member.
-pub(super) fn joined(routing: &Routing) -> v1::JoinResponse {
+pub(super) fn joined(coordinator: &Coordinator) -> v1::JoinResponse {
+    let routing = &coordinator.routing;
     let meta = MetaGroup::new(MetaState::clone(&routing.meta()), routing.level())
-        .with(0, (*routing.registers()).clone());
+        .with(0, (*routing.registers()).clone())
+        .with_absent(coordinator.handle.shared.absent());
     v1::JoinResponse { config: Some(config_of(routing)), meta_state: meta.encode().into() }
 }
 

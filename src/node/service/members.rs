@@ -28,7 +28,7 @@ use crate::{
         gossip::{Health, Sighting},
     },
     raft::{GroupId, PeerId, ReadMode, ReplicaId},
-    wire::{convert, errors},
+    wire::{absence, convert, errors},
 };
 
 /// How long it may take to deliver what it had when it was to leave.
@@ -79,14 +79,14 @@ impl Services {
         request: v1::JoinRequest,
         hop: Hop,
     ) -> Result<v1::JoinResponse, ClusterError> {
-        let routing = &self.serving()?.coordinator.routing;
+        let coordinator = &self.serving()?.coordinator;
         let node = request
             .node
             .as_ref()
             .ok_or_else(|| errors::malformed("the joining node does not say who it is"))?;
         let node_id = NodeId(node.id.clone());
-        if routing.meta().active_peer(&node_id).is_some() {
-            return Ok(joined(routing));
+        if coordinator.routing.meta().active_peer(&node_id).is_some() {
+            return Ok(joined(coordinator));
         }
         let duty = duty_from_wire(request.duty)?;
         let address = address_of(node);
@@ -101,7 +101,7 @@ impl Services {
         let _turn = self.0.settling.lock().await;
         let what = format!("node {node_id} cannot be announced at {address}");
         self.command(MetaCommand::AnnounceNode { node_id, address, duty }, &what).await?;
-        Ok(joined(routing))
+        Ok(joined(coordinator))
     }
 
     pub(super) async fn do_leave(
@@ -228,8 +228,12 @@ impl Services {
 
     async fn assign(&self, node: &NodeId, duty: Duty, copies_min: u32) -> Result<(), ClusterError> {
         let _turn = self.0.settling.lock().await;
-        let what = format!("node {node} cannot {duty}");
         let meta = self.latest_meta().await?;
+        let absent = self.serving()?.coordinator.handle.shared.absent();
+        let what = match meta.voting().find(|(peer, other)| absent.contains(peer) && other.node != *node) {
+            Some((_, other)) => format!("node {node} cannot {duty} (node {} is absent)", other.node),
+            None => format!("node {node} cannot {duty}"),
+        };
         let copies_min = if copies_min == 0 { u32::MAX } else { copies_min };
         let command = MetaCommand::AssignDuty { node_id: node.clone(), duty, copies_min };
         if duty != Duty::Vote
@@ -292,12 +296,12 @@ impl Services {
         what: &str,
     ) -> Result<(), ClusterError> {
         let answering = self.answering()?;
-        let mut after = meta.clone();
-        if !matches!(after.apply(command.clone()), MetaOutcome::Done) {
+        let (mut after, absent) = (meta.clone(), self.serving()?.coordinator.handle.shared.absent());
+        if !matches!(after.apply_with_absent(command.clone(), &absent), MetaOutcome::Done) {
             // The meta group says why.
             return Ok(());
         }
-        let plan = Plan::of(&after);
+        let plan = Plan::with_absent(&after, &absent);
         let concerned =
             meta.map.partitions().filter(|group| group.replicas.iter().any(|place| place.peer == peer));
         for group in concerned {
@@ -331,7 +335,7 @@ impl Services {
         Ok(coordinator.peers.connected().into_iter().chain([own]).collect())
     }
 
-    pub(super) async fn do_list_members(&self) -> Result<v1::ListMembersResponse, ClusterError> {
+    pub(super) async fn do_list_members(&self) -> Result<Response<v1::ListMembersResponse>, ClusterError> {
         let coordinator = &self.serving()?.coordinator;
         let index = coordinator.barriers.confirm(GroupId::META, coordinator.deadline).await?;
         let applied = coordinator.handle.wait_applied(GroupId::META, index);
@@ -339,7 +343,14 @@ impl Services {
             Ok(applied) => applied.map_err(|error| unavailable(&error))?,
             Err(_) => return Err(unavailable("this node is behind the meta group")),
         };
-        Ok(list_of(&coordinator.handle.meta(), &self.answering()?, &coordinator.peers.sightings()))
+        let (meta, absent) = (coordinator.handle.meta(), coordinator.handle.shared.absent());
+        let plan = Plan::with_absent(&meta, &absent);
+        let mut answer =
+            Response::new(list_of(&meta, &plan, &self.answering()?, &coordinator.peers.sightings()));
+        for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
+            absence::append(answer.metadata_mut(), &member.node);
+        }
+        Ok(answer)
     }
 
     // ------------------------------------------------------------ the meta group
@@ -419,10 +430,11 @@ fn count_of(voters: &[PeerId], answering: &BTreeSet<PeerId>) -> usize {
 
 fn list_of(
     meta: &MetaState,
+    plan: &Plan<'_>,
     answering: &BTreeSet<PeerId>,
     sightings: &BTreeMap<PeerId, Sighting>,
 ) -> v1::ListMembersResponse {
-    let outstanding = Plan::of(meta).outstanding();
+    let outstanding = plan.outstanding();
     let member = |(peer, member): (PeerId, &Member)| {
         let Outstanding { to_receive, to_give } = outstanding.get(&peer).copied().unwrap_or_default();
         let held = |places: fn(&GroupDescriptor) -> &[ReplicaPlace]| {

@@ -49,14 +49,16 @@ impl Services {
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
         match joiner.standing(&handle.meta())? {
-            Standing::Member if joiner.is_in_its_zone(&handle.meta()) => return Ok(joined(routing)),
+            Standing::Member if joiner.is_in_its_zone(&handle.meta()) => {
+                return Ok(joined(&serving.coordinator));
+            }
             // What this node has not applied yet the meta group's leader may have.
             Standing::Member | Standing::Unknown | Standing::Replacement(_) | Standing::Moved(_) => {}
         }
         match self.meta_leader(hop)? {
             None => {
                 self.settle(&joiner).await?;
-                Ok(joined(routing))
+                Ok(joined(&serving.coordinator))
             }
             Some(peer) => {
                 let join =

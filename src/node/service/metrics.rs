@@ -38,6 +38,7 @@ const PREFIX: &str = "kotoba";
 struct Sight {
     own: PeerId,
     meta: Arc<MetaState>,
+    absent: usize,
     groups: Vec<GroupStatus>,
     connected: Vec<PeerId>,
     health: HealthView,
@@ -57,6 +58,7 @@ impl Sight {
         Ok(Self {
             own: shared.peer,
             meta: routing.meta(),
+            absent: shared.absent().len(),
             groups,
             connected: coordinator.peers.connected(),
             health: shared.health.borrow().clone(),
@@ -128,6 +130,7 @@ impl Collector for Sight {
         let members = self.meta.active().count();
         figures.gauge("cluster_nodes", "Members of the cluster", members)?;
         figures.gauge("cluster_nodes_total", "The earlier name of kotoba_cluster_nodes", members)?;
+        figures.gauge("cluster_nodes_absent", "Members that are marked absent", self.absent)?;
         let active = "Members that this node has a connection to, itself included";
         figures.gauge("cluster_nodes_active", active, self.connected.len() + 1)?;
 

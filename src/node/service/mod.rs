@@ -4,6 +4,7 @@
 //! that says what it waits for, and everything else with `UNAVAILABLE`. One file per subject holds
 //! what the calls do; here is only which call is which.
 
+mod absence;
 mod backup;
 #[cfg(not(madsim))]
 pub(crate) mod bolt;
@@ -20,6 +21,7 @@ mod members;
 pub(crate) mod membership;
 pub(crate) mod metrics;
 mod reads_service;
+mod replication;
 mod slow;
 pub(crate) mod status;
 mod timing;
@@ -217,6 +219,7 @@ impl Services {
             ClusterError::new(ErrorCode::Internal, error.to_string())
         };
         routes
+            .add_service(v1::replication_service_server::ReplicationServiceServer::new(self.clone()))
             .add_service(UserServiceServer::new(self.clone()))
             .add_service(reflection().build_v1().map_err(broken)?)
             // What older clients ask for; it answers the same.
@@ -385,7 +388,7 @@ impl ClusterService for Services {
         &self,
         _request: Request<v1::ListMembersRequest>,
     ) -> Result<Response<v1::ListMembersResponse>, Status> {
-        answer(self.do_list_members().await)
+        self.do_list_members().await.map_err(|error| refused(&error))
     }
 
     async fn request_vote(

@@ -106,6 +106,7 @@ impl Services {
                 "this tie-breaker votes in no partition: one is used where there are two replicas".into(),
             );
         }
+        node.warnings.extend(serving.absence_warnings());
         let leader = coordinator.routing.leader(GroupId::META);
         Ok(v1::StatusResponse {
             cluster_id: meta.cluster_id.to_string(),

@@ -32,6 +32,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
         tie_breaker: false,
         replication: ReplicationConfig::default(),
         membership: MembershipConfig::default(),
+        rebuild_after: None,
         max_feature_level: FeatureLevel::CURRENT,
         bolt: None,
         without_passwords: false,

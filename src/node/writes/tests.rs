@@ -163,6 +163,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         log: Arc::default(),
         events: broadcast::channel(1).0,
         changes: watch::channel(0).0,
+        absent: std::sync::RwLock::default(),
         stirred: 0.into(),
         growth: std::sync::Mutex::default(),
         disk_full: AtomicBool::new(false),

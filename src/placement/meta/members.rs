@@ -1,6 +1,6 @@
 //! Who comes, who goes, and what each node is there for.
 
-use alloc::string::String;
+use alloc::{collections::BTreeSet, string::String};
 
 use super::{MetaState, check_address};
 use crate::{
@@ -159,13 +159,22 @@ impl MetaState {
         node: &NodeId,
         duty: Duty,
         copies_min: u32,
+        absent: &BTreeSet<PeerId>,
     ) -> Result<(), MetaRefusal> {
         let Some(peer) = self.active_peer(node) else { return self.change_announcement(node, duty) };
         let before = self.members[&peer].duty;
         check_duty(Kind::of(peer), duty)?;
         if before == Duty::Vote && duty != Duty::Vote && !peer.is_tie_breaker() {
-            let left = self.voting().count() as u32 - 1;
-            let copies = copies_min.min(self.replication_factor);
+            let left =
+                self.voting().filter(|(other, _)| *other != peer && !absent.contains(other)).count() as u32;
+            // With too few nodes every voter gets every partition, and that would wait for an absent one.
+            let would_wait = |other: PeerId| {
+                absent.contains(&other)
+                    && self.map.partitions().any(|group| group.replica_at(other).is_none())
+            };
+            let may_shrink = absent.contains(&peer) || !self.voting().any(|(other, _)| would_wait(other));
+            let copies =
+                if may_shrink { copies_min.min(self.replication_factor) } else { self.replication_factor };
             if left == 0 {
                 return Err(MetaRefusal::LastNode);
             }

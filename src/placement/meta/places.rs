@@ -1,6 +1,6 @@
 //! Where a group's replicas should be, changed one step at a time.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::MetaState;
 use crate::{
@@ -14,6 +14,7 @@ impl MetaState {
         group: GroupId,
         voters: &[PeerId],
         learners: &[PeerId],
+        absent: &BTreeSet<PeerId>,
     ) -> Result<(), MetaRefusal> {
         let descriptor = self.map.group(group).ok_or(MetaRefusal::UnknownGroup)?;
         if peers(&descriptor.replicas) == sorted(voters) && peers(&descriptor.learners) == sorted(learners) {
@@ -23,7 +24,7 @@ impl MetaState {
             return Err(MetaRefusal::GroupMoving);
         }
         self.check_places(descriptor, voters, learners)?;
-        self.check_step(descriptor, voters)?;
+        self.check_step(descriptor, voters, absent)?;
         self.check_moves(descriptor, voters, learners)?;
         self.set_places(group, voters, learners);
         Ok(())
@@ -59,7 +60,12 @@ impl MetaState {
     }
 
     /// One voter comes, one goes, and there are as many as there can be.
-    fn check_step(&self, descriptor: &GroupDescriptor, voters: &[PeerId]) -> Result<(), MetaRefusal> {
+    fn check_step(
+        &self,
+        descriptor: &GroupDescriptor,
+        voters: &[PeerId],
+        absent: &BTreeSet<PeerId>,
+    ) -> Result<(), MetaRefusal> {
         let before = peers(&descriptor.replicas);
         let come = voters.iter().filter(|peer| !before.contains(peer)).count();
         let go = before.iter().filter(|peer| !voters.contains(peer)).count();
@@ -70,7 +76,7 @@ impl MetaState {
             GroupId::META => META_VOTERS_MAX,
             _ => self.replication_factor as usize,
         };
-        let possible = self.voting().count().min(most);
+        let possible = self.voting().filter(|(peer, _)| !absent.contains(peer)).count().min(most);
         let copies = voters.iter().filter(|peer| !peer.is_tie_breaker()).count();
         if copies < possible.min(descriptor.data_voters().count()).max(1) {
             return Err(MetaRefusal::TooFewVoters { voters: copies as u32, possible: possible as u32 });

@@ -132,3 +132,30 @@ fn a_tie_breaker_waits_for_its_level_and_stays_one_without_its_disk() {
         assert_eq!(MetaGroup::decode(&group.encode()).as_ref(), Ok(&group));
     }
 }
+
+#[test]
+fn an_absence_mark_waits_for_its_level_and_ends_with_its_member() {
+    let mark = |absent| LevelCommand::SetAbsent { peer: PeerId(2), absent }.encode();
+    assert_eq!(mark(true), [2, 5, 2, 1]);
+    let mut group = MetaGroup::new(cluster().into_state(), FeatureLevel::NEW_NODES);
+    assert_eq!(group.apply(&mark(true)), None);
+    group.apply(&raise(1..=3));
+    for (absent, epoch) in [(true, 2), (true, 2), (false, 3), (true, 4)] {
+        assert_eq!(group.apply(&mark(absent)), Some(Ok(MetaOutcome::Done)));
+        assert_eq!((group.absent().contains(&PeerId(2)), group.state().map.epoch), (absent, epoch));
+        assert_eq!(MetaGroup::decode(&group.encode()).as_ref(), Ok(&group));
+    }
+    for (level, list, is_valid) in [
+        (7, &[1, 2][..], true),
+        (6, &[1, 2], false),
+        (7, &[0], false),
+        (7, &[1, 9], false),
+        (7, &[2, 2, 1], false),
+    ] {
+        let bytes = [&[7, level, 0, 0, 0, 0], list, &group.state().encode()].concat();
+        assert_eq!(MetaGroup::decode(&bytes).is_ok(), is_valid, "{level} {list:?}");
+    }
+    group.apply(&admit(replace(2)));
+    assert_eq!(group.apply(&mark(true)), Some(Ok(MetaOutcome::Refused(MetaRefusal::UnknownPeer))));
+    assert!(group.absent().is_empty());
+}

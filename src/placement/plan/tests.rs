@@ -20,6 +20,7 @@ struct Cluster {
     copies: BTreeSet<ReplicaId>,
     /// Nodes that receive nothing.
     dead: BTreeSet<PeerId>,
+    absent: BTreeSet<PeerId>,
 }
 
 impl Cluster {
@@ -27,11 +28,11 @@ impl Cluster {
         let state = MetaState::genesis(&members(nodes), partitions, factor).expect("a plain cluster");
         let groups: Vec<_> = state.map.groups.iter().map(GroupDescriptor::desired).collect();
         let copies = groups.iter().flat_map(Configuration::members).collect();
-        Self { state, groups, copies, dead: BTreeSet::new() }
+        Self { state, groups, copies, dead: BTreeSet::new(), absent: BTreeSet::new() }
     }
 
     fn apply(&mut self, command: MetaCommand) -> MetaOutcome {
-        let outcome = self.state.apply(command);
+        let outcome = self.state.apply_with_absent(command, &self.absent);
         // A node keeps a replica for as long as the map says that it lives there.
         let lives =
             |replica: &ReplicaId| self.state.map.groups.iter().any(|group| group.peer_of(*replica).is_some());
@@ -53,7 +54,7 @@ impl Cluster {
 
     /// The leader of the meta group proposes what the plan says.
     fn propose(&mut self) -> usize {
-        let commands = Plan::of(&self.state).next_commands();
+        let commands = Plan::with_absent(&self.state, &self.absent).next_commands();
         for command in &commands {
             let outcome = self.apply(command.clone());
             assert_eq!(outcome, MetaOutcome::Done, "{command:?} was proposed for {:?}", self.state);
@@ -133,6 +134,28 @@ impl Cluster {
         let outstanding = Plan::of(&self.state).outstanding();
         assert!(outstanding.values().all(|rest| *rest == Outstanding::default()), "{outstanding:?}");
         assert!(self.state.active().all(|(_, member)| member.duty != Duty::Leave), "who leaves is gone");
+    }
+
+    fn assign_zones(&mut self, letters: &str) {
+        for (number, zone) in (1..).zip(letters.chars()) {
+            self.apply(MetaCommand::AssignZone {
+                node_id: NodeId(format!("node-{number}")),
+                zone: zone.into(),
+            });
+        }
+        self.run_to_rest();
+    }
+
+    fn lose(&mut self, peer: PeerId) {
+        self.dead.insert(peer);
+        self.absent.insert(peer);
+    }
+
+    fn bring_all_back(&mut self) {
+        self.dead.clear();
+        self.absent.clear();
+        self.run_to_rest();
+        self.check_rest();
     }
 
     fn loads(&self) -> Vec<usize> {
@@ -363,4 +386,131 @@ fn copies_are_spread_over_zones_as_evenly_as_there_are_nodes() {
         (1..=2).contains(&a)
     };
     assert!(cluster.state.map.partitions().all(two_and_one));
+}
+
+#[test]
+fn an_absent_node_is_replaced_where_factor_and_zones_allow() {
+    for (nodes, factor, zones, is_replaced, meta_voters) in [
+        (3, 3, "", false, 3),
+        (3, 1, "", true, 3),
+        (4, 3, "", true, 3),
+        (5, 5, "", false, 5),
+        (9, 3, "", true, 7),
+        (4, 3, "aabc", true, 3),
+        (4, 3, "abbc", false, 4),
+        (4, 3, "aabb", true, 3),
+        (4, 3, "abbb", false, 4),
+    ] {
+        let mut cluster = Cluster::new(nodes, 32, factor);
+        cluster.assign_zones(zones);
+        let (before, loads) = (cluster.state.clone(), cluster.loads());
+        cluster.lose(PeerId(1));
+        cluster.run_to_rest();
+        let expected = (if is_replaced { 0 } else { loads[0] }, meta_voters);
+        assert_eq!(
+            (cluster.loads()[0], cluster.groups[0].voters.len()),
+            expected,
+            "{nodes} {factor} {zones}"
+        );
+        for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
+            assert!(is.is_settled() && is.replicas.len() == was.replicas.len(), "{is:?}");
+            assert!(was.replica_at(PeerId(1)).is_some() || was == is, "other partitions stay");
+        }
+        cluster.bring_all_back();
+        assert_eq!(cluster.loads(), loads);
+    }
+}
+
+#[test]
+fn an_absent_node_counts_as_no_copy_when_another_leaves() {
+    let mut cluster = Cluster::new(4, 8, 3);
+    cluster.lose(PeerId(1));
+    cluster.run_to_rest();
+    assert_ne!(cluster.apply(assign(2, Duty::Leave, 3)), MetaOutcome::Done);
+    assert_ne!(cluster.apply(assign(2, Duty::Leave, 2)), MetaOutcome::Done);
+    assert_eq!(cluster.apply(assign(1, Duty::Leave, 3)), MetaOutcome::Done);
+    assert_eq!(cluster.apply(assign(2, Duty::Leave, 2)), MetaOutcome::Done);
+    cluster.run_to_rest();
+    assert_eq!(cluster.loads(), [8, 8]);
+}
+
+#[test]
+fn an_absence_during_a_drain_costs_no_copy() {
+    let mut cluster = Cluster::new(4, 8, 3);
+    cluster.apply(assign(2, Duty::Rest, 3));
+    cluster.lose(PeerId(1));
+    cluster.run_to_rest();
+    assert!(cluster.groups.iter().all(|group| group.voters.len() == 3));
+    cluster.bring_all_back();
+}
+
+#[test]
+fn a_spare_takes_over_from_an_absent_tie_breaker() {
+    let mut cluster = Cluster::new(2, 8, 2);
+    let first = cluster.add_tie_breaker(7).expect("a new name");
+    cluster.run_to_rest();
+    cluster.lose(first);
+    assert_eq!(cluster.propose(), 0);
+    cluster.add_tie_breaker(8);
+    cluster.run_to_rest();
+    assert_eq!(cluster.loads(), [8, 8, 0, 8]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// Members go and return in the middle of moves.
+    #[test]
+    fn absence_costs_no_copy_and_uses_the_zones_that_are_left(
+        zones in "[a-d]{3,8}",
+        factor in 1_u32..4,
+        list in prop::collection::vec((0..5, 0_usize..7), 0..120),
+    ) {
+        let mut cluster = Cluster::new(zones.len() as u8, 6, factor);
+        cluster.assign_zones(&zones);
+        let loads = cluster.loads();
+        for (event, number) in list {
+            let peer = PeerId(number as u64 + 2);
+            match event {
+                0 if cluster.absent.remove(&peer) => { cluster.dead.remove(&peer); }
+                0 => cluster.lose(peer),
+                1 => { cluster.propose(); }
+                _ => { cluster.step(number); }
+            }
+            cluster.check();
+            prop_assert!(cluster.groups[1..].iter().all(|group| group.voters.len() >= factor as usize));
+        }
+        cluster.run_to_rest();
+        let count = |peers: Vec<PeerId>| {
+            peers.iter().map(|peer| zones.as_bytes()[peer.0 as usize - 1]).collect::<BTreeSet<_>>().len()
+        };
+        let present = cluster.state.voting().map(|(peer, _)| peer).filter(|peer| !cluster.absent.contains(peer));
+        let possible = count(present.collect()).min(factor as usize);
+        if cluster.state.map.partitions().all(GroupDescriptor::is_settled) {
+            prop_assert!(cluster.state.map.partitions().all(|group| count(peers_of(&group.replicas)) >= possible));
+        }
+        cluster.bring_all_back();
+        prop_assert_eq!(cluster.loads(), loads);
+    }
+
+    #[test]
+    fn operators_and_absences_together_come_to_rest(
+        nodes in 1_u8..6,
+        factor in 1_u32..4,
+        list in prop::collection::vec(events(), 0..120),
+    ) {
+        let mut cluster = Cluster::new(nodes, 6, factor);
+        for event in list {
+            match event {
+                Event::Operator(command) => { cluster.apply(command); }
+                Event::Step(group) => { cluster.step(group); }
+                Event::Plan => { cluster.propose(); }
+                Event::TieBreaker(node) => { cluster.add_tie_breaker(node); }
+                Event::Die(peer) => [Kind::Data, Kind::TieBreaker].into_iter().for_each(|kind| cluster.lose(kind.peer(peer))),
+            }
+            cluster.check();
+        }
+        cluster.run_to_rest();
+        cluster.bring_all_back();
+    }
 }

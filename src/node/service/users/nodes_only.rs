@@ -15,7 +15,7 @@ fn is_between_nodes(path: &str) -> bool {
     matches!(
         path.strip_prefix("/kotoba.cluster.v1.").and_then(|call| call.split_once('/')),
         Some(
-            ("PeerService" | "RelayService" | "ReadService", _)
+            ("PeerService" | "RelayService" | "ReadService" | "ReplicationService", _)
                 | ("ClusterService", "RequestVote" | "AppendEntries" | "Heartbeat")
                 | ("TransactionService", "Draw" | "SetRegister" | "Look")
         )
