@@ -22,6 +22,8 @@ const LOOK: Duration = Duration::from_millis(50);
 /// The pause after the first report of a group's members; each further one doubles it.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How long the removal of a connected node waits for it to drain its clients.
+const DRAIN_WAIT_MAX: Duration = Duration::from_secs(6);
 /// Groups reported in one turn.
 const REPORTS_MAX: usize = 512;
 
@@ -75,6 +77,8 @@ pub(super) struct Moves {
     reports: Reports,
     /// Why the last change of a group's members was refused, where its leader has to wait for others.
     waiting: BTreeMap<GroupId, ReconfigurationRefusal>,
+    /// When the removal of each leaving node was first planned.
+    removals: BTreeMap<PeerId, Instant>,
 }
 
 impl Moves {
@@ -216,10 +220,21 @@ impl<V: Send + 'static> Driver<V> {
         let commands = Plan::with_absent(&meta, &self.shared.absent()).next_commands();
         // What is proposed changes the state, or the next look proposes it again.
         self.moves.unplanned = !commands.is_empty();
+        self.moves.removals.retain(|&peer, _| commands.contains(&MetaCommand::RemoveNode { peer }));
         for command in commands {
+            if matches!(command, MetaCommand::RemoveNode { peer } if self.awaits_drain(peer)) {
+                continue;
+            }
             tracing::debug!(?command, "proposing");
             self.propose_to_meta(&command);
         }
+    }
+
+    /// A removed node is cut off at once, so it first gets time to answer its clients. It reports `draining` when it has.
+    fn awaits_drain(&mut self, peer: PeerId) -> bool {
+        self.moves.removals.entry(peer).or_insert_with(Instant::now).elapsed() < DRAIN_WAIT_MAX
+            && self.peers.is_connected(peer)
+            && !self.shared.health.borrow().draining.contains(&peer)
     }
 
     fn propose_to_meta(&mut self, command: &MetaCommand) {
