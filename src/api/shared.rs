@@ -106,6 +106,7 @@ impl Shared {
     ) -> Result<Receipt, ClusterError> {
         let services = self.services()?;
         let serving = self.opened(&services).await?;
+        let _work = serving.transactions.drain.admit()?;
         let response = serving.own_session.execute(&serving.coordinator, operation, partition).await?;
         receipt_from_wire(response)
     }
@@ -120,6 +121,7 @@ impl Shared {
         crate::wire::marks::check(&extras, &operation)?;
         let services = self.services()?;
         let serving = self.opened(&services).await?;
+        let _work = serving.transactions.drain.admit()?;
         let turn = serving.own_session.turn().await?;
         let write = Write { session: turn.session(), operation, hint: None, extras };
         let response = serving.coordinator.execute_write(write).await;
@@ -137,6 +139,7 @@ impl Shared {
         session.check()?;
         let services = self.services()?;
         let serving = self.opened(&services).await?;
+        let _work = serving.transactions.drain.admit()?;
         let write = Write::new(session, operation, partition);
         receipt_from_wire(serving.coordinator.execute_write(write).await)
     }
