@@ -159,7 +159,7 @@ impl<V: ReadView> Export<V> {
             last.extend_from_slice(key);
             if counts(key) {
                 let substitute = self.substitute.as_ref().filter(|row| row.0 == key);
-                let value = substitute.map_or(&value[..], |row| &row.1[..]);
+                let value = substitute.map_or(value, |row| &row.1[..]);
                 put_row(&mut frame, &key[4..], value);
                 digest = digest.wrapping_add(state.sum(key, value));
                 rows += 1;
