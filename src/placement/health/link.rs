@@ -18,6 +18,8 @@ use crate::raft::{BootEpoch, PeerId};
 const SLACK_TICKS: u32 = 2;
 /// The same before a peer's first report, which waits for the reconnect backoff.
 const CONNECT_TICKS: u32 = 10;
+/// Ticks for which the last report of a silent peer is kept in mind.
+const STALE_TICKS: u32 = 40;
 /// Round trips that a probe may need to set up its connection.
 const SETUP_ROUND_TRIPS: u32 = 3;
 
@@ -87,6 +89,10 @@ pub(super) struct Link {
     overdue: Duration,
     peak: Peak,
     alarm: Alarm,
+    /// The same for probes alone, compared with the stream that the peer dialled.
+    probe_delay: Option<Duration>,
+    stream_peak: Peak,
+    pub(super) egress: Alarm,
 }
 
 impl Link {
@@ -128,6 +134,10 @@ impl Link {
         let setup = self.expected.saturating_mul(SETUP_ROUND_TRIPS);
         self.overdue = (TICK * stream_ticks).max((TICK * self.unanswered).saturating_sub(setup));
         self.delay = probed.max(streamed).max(Some(self.overdue).filter(|wait| !wait.is_zero()));
+        let unanswered = Some((TICK * self.unanswered).saturating_sub(setup)).filter(|wait| !wait.is_zero());
+        self.probe_delay =
+            probed.max(unanswered).filter(|_| own > peer && self.is_stream_direct && !self.is_silent());
+        self.stream_peak.record(sample.round_trip.unwrap_or_default().saturating_sub(self.expected));
         // The cap lets the link serve as a reference soon after a long outage.
         self.peak.record(self.delay.unwrap_or_default().saturating_sub(self.expected).min(TICK * 8));
     }
@@ -146,6 +156,12 @@ impl Link {
         });
         self.grade = grade.unwrap_or_default();
         self.alarm.record(grade, &thresholds);
+        let probed = self.probe_delay.map(|measured| Delay {
+            measured,
+            baseline: self.expected,
+            noise: self.stream_peak.get(),
+        });
+        self.egress.record(probed.map(|delay| self.egress.grade(delay, &thresholds)), &thresholds);
     }
 
     pub(super) fn is_silent(&self) -> bool {
@@ -159,6 +175,20 @@ impl Link {
 
     pub(super) fn fresh_report(&self) -> Option<&Report> {
         self.report.as_ref().filter(|_| !self.is_silent())
+    }
+
+    /// The last report, unless the peer has been silent for long.
+    pub(super) fn recent_report(&self) -> Option<&Report> {
+        self.report.as_ref().filter(|_| self.unheard <= STALE_TICKS)
+    }
+
+    /// Whether either end has found fault with the link.
+    pub(super) fn is_impaired(&self, own: PeerId) -> bool {
+        let reverse = self.fresh_report().and_then(|report| report.links.get(&own));
+        self.is_silent()
+            || self.alarm.is_raised()
+            || self.egress.is_raised()
+            || reverse.is_some_and(|link| link.has_alarm)
     }
 
     /// The recent extra delay, where other links may be compared with this one.

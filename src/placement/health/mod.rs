@@ -124,8 +124,9 @@ impl Detector {
 
     /// Whether to probe the direct path to a peer during the next tick.
     pub(crate) fn wants_probe(&self, peer: PeerId) -> bool {
-        // Where one peer cannot be dialled, probes of the others tell whose fault that is.
-        self.links.get(&peer).is_some_and(Link::wants_probe) || self.links.values().any(Link::is_undiallable)
+        // Where connections to one peer are bad, probes of the others tell whose fault that is.
+        self.links.get(&peer).is_some_and(Link::wants_probe)
+            || self.links.values().any(|link| link.egress.is_raised())
     }
 
     /// The reports of the peers that are not silent.
@@ -160,12 +161,15 @@ impl Detector {
         }
     }
 
-    /// A node that can dial nobody looks healthy to those who dial it, and can run no statement.
+    /// A node whose outgoing connections are all bad looks healthy to those who dial it.
     fn egress_symptom(&self) -> Option<Symptom> {
         let links = || self.links.values();
-        let blocked = links().filter(|link| link.is_undiallable() || link.is_silent()).count();
-        let is_cut_off = links().any(Link::is_undiallable) && blocked == links().len();
-        is_cut_off.then_some(Symptom { is_acute: true, cause: Cause::Isolated })
+        let is_bad =
+            links().any(|link| link.egress.is_raised()) && links().all(|link| link.is_impaired(self.own));
+        is_bad.then(|| Symptom {
+            is_acute: links().any(|link| link.egress.was_bad_recently()),
+            cause: if links().any(Link::is_undiallable) { Cause::Isolated } else { Cause::SlowNetwork },
+        })
     }
 
     fn grade_disk(&mut self, sample: DiskSample) {

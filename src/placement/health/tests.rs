@@ -228,6 +228,22 @@ fn a_node_that_can_dial_nobody_is_sick() {
 }
 
 #[test]
+fn a_node_with_a_bad_network_is_steadily_sick_in_its_own_eyes() {
+    for node in 0..3 {
+        let mut cluster = Cluster::warm(3);
+        cluster.paths[node].fill(Some(ms(100)));
+        cluster.run(10);
+        assert_eq!(cluster.sick(node), [(node as u64, Cause::SlowNetwork)]);
+    }
+    let mut cluster = Cluster::warm(3);
+    for tick in 0..100 {
+        cluster.links_of(1, (tick % 12 >= 8).then_some(ms(1)));
+        cluster.run(1);
+        assert!(tick < 8 || !cluster.nodes[1].view().is_fit(id(1)), "tick {tick}");
+    }
+}
+
+#[test]
 fn noise_neither_prevents_nor_fakes_a_recovery() {
     let mut cluster = Cluster::warm(3);
     let mut run = |flushes: [u64; 3], ticks| {

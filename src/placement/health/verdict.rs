@@ -59,7 +59,11 @@ impl Detector {
     fn symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
         let its_report = self.reports().find(|(from, _)| *from == member).map(|(_, report)| report);
         let boot = self.links.get(&member).map_or(self.report.boot, |link| link.boot);
-        let observers = self.reports().filter(|(from, _)| *from != member && voters.contains(from));
+        // A bad network also withholds the reports that say so.
+        let overdue = self.links.iter().filter(|(_, link)| member == self.own && link.is_silent());
+        let overdue = overdue.filter_map(|(&peer, link)| Some((peer, link.recent_report()?)));
+        let observers =
+            self.reports().chain(overdue).filter(|(from, _)| *from != member && voters.contains(from));
         // One observer cannot tell a bad node from a bad link.
         let quorum = (observers.clone().count() / 2 + 1).max(2);
         let links = observers.filter_map(|(_, report)| report.links.get(&member));
