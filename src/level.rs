@@ -31,6 +31,7 @@ impl FeatureLevel {
     /// Members that vote and hold no data.
     pub(crate) const TIE_BREAKERS: Self = Self(5);
     /// Single writes wait for a node that a transaction is creating.
+    #[cfg(any(feature = "graph", test))]
     pub(crate) const NEW_NODES: Self = Self(6);
     /// Health reports, relayed links and absent members.
     pub(crate) const AVAILABILITY: Self = Self(7);
