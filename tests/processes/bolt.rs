@@ -26,12 +26,29 @@ pub(crate) struct Driver(TcpStream);
 
 impl Driver {
     pub(crate) fn log_on(address: &str, user: &str, password: &str) -> Result<Self, String> {
+        Self::greet(
+            address,
+            map(&[("scheme", text("basic")), ("principal", text(user)), ("credentials", text(password))]),
+        )
+    }
+
+    /// A connection of a driver that follows routing tables.
+    pub(crate) fn routed(address: &str) -> Self {
+        Self::greet(address, map(&[("scheme", text("none")), ("routing", map(&[]))]))
+            .expect("there are no users")
+    }
+
+    /// Reads to the end of the connection, and tells whether only keep-alives came.
+    pub(crate) fn ends_unanswered(mut self) -> bool {
+        let mut rest = Vec::new();
+        self.0.read_to_end(&mut rest).is_ok() && rest.iter().all(|byte| *byte == 0)
+    }
+
+    fn greet(address: &str, hello: Vec<u8>) -> Result<Self, String> {
         let mut stream = TcpStream::connect(address).expect("it listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         stream.write_all(&GREETING.concat()).expect("it reads");
         stream.read_exact(&mut [0; 4]).expect("a version");
-        let hello =
-            map(&[("scheme", text("basic")), ("principal", text(user)), ("credentials", text(password))]);
         let mut driver = Self(stream);
         driver.ask(0x01, &[hello]).map(|_| driver)
     }

@@ -1,6 +1,6 @@
 //! Clients of a node that stops, leaves or hangs learn every outcome, and go on elsewhere.
 
-use std::cell::Cell;
+use std::{cell::Cell, time::Duration};
 
 use futures_util::future::join_all;
 use kotoba_db_cluster::{Parameters, client::Client, error::ErrorCode, query::Value};
@@ -103,5 +103,21 @@ async fn routing_tables_lose_a_paused_node_until_it_resumes() {
         .await;
         assert_rows(&client, 0).await;
     }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_was_paused_drops_a_commit_that_its_driver_has_given_up() {
+    let mut cluster = Cluster::start(4).await;
+    let mut bolt = Driver::routed(&bolt_address(&cluster, 0).await);
+    bolt.ask(BEGIN, &[map(&[])]).and(bolt.run(WRITE, &[])).unwrap();
+    (1..3).for_each(|node| cluster.pause(node));
+    bolt.send(COMMIT, &[]);
+    bolt.await_keep_alive();
+    cluster.pause(0);
+    // Any pause beyond the drivers' time-out will do.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    (0..3).for_each(|node| cluster.resume(node));
+    assert!(bolt.ends_unanswered());
     cluster.finish();
 }

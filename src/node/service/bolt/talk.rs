@@ -105,6 +105,7 @@ pub(super) async fn serve(
         lacks_tls,
         log_on_by,
         heard: Instant::now(),
+        commit_abandoned_at: None,
     };
     Box::new(talk).run(&custody, closing).await
 }
@@ -172,6 +173,8 @@ struct Talk {
     log_on_by: Instant,
     /// Since when the client could have sent more.
     heard: Instant,
+    /// When a routed driver gives up on the COMMIT under way, unless it is sent something.
+    commit_abandoned_at: Option<Instant>,
 }
 
 impl Talk {
@@ -220,6 +223,10 @@ impl Talk {
 
     /// Polls the work once. Also returns whether to wait for a wake-up before the next poll.
     async fn advance(mut self: Box<Self>, custody: &Custody) -> io::Result<(Box<Self>, bool)> {
+        // After a pause of this node the driver may have repeated the transaction elsewhere, so it must not begin or retry here.
+        if self.commit_abandoned_at.is_some_and(|at| Instant::now() > at) {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         let mut work = self.work.take().expect("there is work");
         custody.replace(Some(Holder::Parked(self)));
         let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
@@ -340,6 +347,10 @@ impl Talk {
             Err(failure) => return self.connection.failure(failure.code, &failure.message),
         };
         let (pass, routing) = (self.pass.clone(), Routing::of(self.connection.client()));
+        let is_timed = matches!(request, Request::Commit)
+            && routing == Routing::Full
+            && !serving.transactions.is_alone();
+        self.commit_abandoned_at = is_timed.then(|| Instant::now() + ROUTED_SILENCE);
         let mut requests = self
             .idle
             .take()
@@ -460,6 +471,11 @@ impl Talk {
                 );
             })??;
             self.heard += began.elapsed();
+            if let Some(at) = &mut self.commit_abandoned_at
+                && began <= *at
+            {
+                *at = Instant::now() + ROUTED_SILENCE;
+            }
         }
         Ok(())
     }
