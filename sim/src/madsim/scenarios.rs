@@ -27,6 +27,8 @@ pub(crate) enum Fault {
     Killed,
     /// The machine loses power, so nobody resets its connections.
     Unplugged,
+    /// The victim stays dead until its replicas are rebuilt on the others.
+    Rebuild,
     /// Every node restarts gracefully, the victim first.
     RollingRestart,
     /// No node is worse off than the others, so any alarm is false.
@@ -90,6 +92,7 @@ const OTHER_FAULTS: &[(Fault, &str)] = &[
     (Fault::Paused, "paused"),
     (Fault::Killed, "killed"),
     (Fault::Unplugged, "unplugged"),
+    (Fault::Rebuild, "rebuild"),
     (Fault::RollingRestart, "rolling-restart"),
     (Fault::Control(Control::Healthy), "control/healthy"),
     (Fault::Control(Control::SlowDisks), "control/all-disks-slow"),
@@ -118,7 +121,9 @@ impl Scenario {
     pub(crate) fn all() -> Vec<Self> {
         let mut all = Vec::new();
         for (fault, _) in faults() {
-            for nodes in [3, 5] {
+            // Three nodes have no spare one.
+            let fewest = if fault == Fault::Rebuild { 4 } else { 3 };
+            for nodes in [fewest, 5] {
                 all.push(Self { fault, nodes, victim: Victim::Leader });
                 if !matches!(fault, Fault::Control(_)) {
                     all.push(Self { fault, nodes, victim: Victim::Follower });

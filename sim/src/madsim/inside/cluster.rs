@@ -417,6 +417,9 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     if plan.profile.regions {
         builder = builder.zone(format!("{:?}", Region::of_node(plan.number)));
     }
+    if let Some(delay) = plan.profile.trial.and_then(|trial| trial.rebuild_delay()) {
+        builder = builder.rebuild_after(Some(delay));
+    }
     if plan.profile.tls {
         builder = builder.tls(tls_files());
     }

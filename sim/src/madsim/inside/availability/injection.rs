@@ -24,6 +24,8 @@ use crate::madsim::{
 
 /// How long a graceful stop may take.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a rebuild may outlast the trial's duration.
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Stage<'_> {
     /// `peer` is the other end of a single link.
@@ -44,6 +46,7 @@ impl Stage<'_> {
                 return Ok(format!("{name}, {}", self.slow_disks(one, &[100, 300, 1_000, 3_000]).await));
             }
             Fault::Starved => return Ok(format!("{name}, {}", self.starve(one, &[100, 300, 1_000]).await)),
+            Fault::Rebuild => return self.kill_until_rebuilt(victim).await,
             Fault::RollingRestart => return self.restart_all(victim).await,
             Fault::Control(control) => return Ok(self.control(control).await),
             Fault::HungDisk if self.trial.draw("severity", &[false, true]) => {
@@ -136,6 +139,30 @@ impl Stage<'_> {
             sleep(period / 10).await;
         }
         format!("runs {:?} in {period:?}", period / 10)
+    }
+
+    async fn kill_until_rebuilt(&self, victim: &Machine) -> Result<String, Failure> {
+        let placement = async || self.observe(async |client| client.refresh().await).await.map_err(miss);
+        let (before, name, killed) = (placement().await?.partitions, victim.name(), now());
+        let lost = before.iter().filter(|partition| partition.nodes.contains(&name)).count();
+        self.cluster.kill(victim, End::Killed);
+        sleep(self.trial.duration).await;
+        loop {
+            let after = placement().await?.partitions;
+            let mut pairs = before.iter().zip(&after);
+            let Some((_, left)) =
+                pairs.find(|(old, new)| new.nodes.contains(&name) || new.nodes.len() < old.nodes.len())
+            else {
+                return Ok(format!("{name}, {lost} replicas rebuilt within {:.0?}", now() - killed));
+            };
+            if now() >= killed + self.trial.duration + REBUILD_TIMEOUT {
+                let (time, partition, nodes) = (now() - killed, left.partition, &left.nodes);
+                return Err(miss(format!(
+                    "{time:.0?} after {name} died, partition {partition} is on {nodes:?}"
+                )));
+            }
+            sleep(POLL).await;
+        }
     }
 
     /// Restarts node after node, each a moment after the cluster is whole again, for at least one round.

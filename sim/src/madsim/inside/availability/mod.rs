@@ -62,6 +62,15 @@ impl Trial {
         values[(hash % values.len() as u64) as usize]
     }
 
+    /// The rebuild delay, where the default would hide what the trial is about.
+    pub(super) fn rebuild_delay(&self) -> Option<Duration> {
+        if self.is_control() {
+            return Some(self.duration / 10);
+        }
+        // The rate is measured while replicas move.
+        (self.scenario.fault == Fault::Rebuild).then(|| self.duration * 2 / 3)
+    }
+
     const fn is_control(&self) -> bool {
         matches!(self.scenario.fault, Fault::Control(_))
     }
