@@ -16,7 +16,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         transaction.rollback().await?;
     }
 
-    let (count, pause): (i64, _) = (var("CLIENTS")?.parse()?, Duration::from_millis(var("PAUSE_MS")?.parse()?));
+    let (count, pause): (i64, _) =
+        (var("CLIENTS")?.parse()?, Duration::from_millis(var("PAUSE_MS")?.parse()?));
     let input = Arc::new(thread::spawn(|| stdin().lines().count()));
     let mut clients = tokio::task::JoinSet::new();
     for client in 0..count {
@@ -27,7 +28,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 match graph.run(query(if writes { &write } else { &read }).param("number", number)).await {
                     Ok(_) if writes => println!("wrote {number}"),
                     Ok(_) => println!("read"),
-                    Err(error) => println!("{} {error}", if is_unknown(&error) { "unknown" } else { "error" }),
+                    Err(error) => {
+                        println!("{} {error}", if is_unknown(&error) { "unknown" } else { "error" })
+                    }
                 }
                 tokio::time::sleep(pause).await;
             }

@@ -69,7 +69,7 @@ class Cluster:
         return run(self.home / "program", *arguments, f"--endpoints={self.peers}")
 
     def status(self) -> dict[str, Any]:
-        return json.loads(self.command("status", "--output=json"))
+        return dict(json.loads(self.command("status", "--output=json")))
 
     def replicas(self) -> set[tuple[str, int]]:
         return {(node["id"], row["partition"]) for node in self.status()["nodes"] for row in node["partitions"]}

@@ -82,7 +82,7 @@ class Trial:
             time.sleep(WARM_UP_SECONDS)
             before = cluster.cpu_seconds()
             time.sleep(self.options.seconds)
-            return 1000 * (cluster.cpu_seconds() - before) / self.options.seconds
+            return 1000 * (cluster.cpu_seconds() - before) / float(self.options.seconds)
 
         with self.cluster(program) as cluster:
             idle = measure()
