@@ -85,6 +85,7 @@ impl HealthProblem {
     }
 
     /// Whether a warning was made by [`Self::to_warning`].
+    #[cfg(not(madsim))]
     pub(crate) fn is_warning(warning: &str) -> bool {
         warning.starts_with(SICK) || warning.starts_with(BROKEN_LINK)
     }
