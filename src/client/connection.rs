@@ -18,6 +18,7 @@ use super::{
     backoff::Backoff,
     channels::{Channels, Service, check_address},
     failure::{self, Purpose, RequestName, Trace},
+    health::PROBE_INTERVAL,
     options::ClientOptions,
     routes::Routes,
     session::{RequestIds, random_client_id},
@@ -90,6 +91,8 @@ pub(crate) fn no_marks() -> ClusterError {
 /// A connection to a cluster. Cheap to clone; the clones are one session.
 #[derive(Clone, Debug)]
 pub struct Client {
+    /// Shared by the handles that the application holds, and not by probes, which would keep each other alive.
+    _owner: Option<Arc<()>>,
     session: Arc<Session>,
     pub(super) shared: Arc<Shared>,
 }
@@ -125,6 +128,9 @@ pub(super) struct Shared {
     routes: Mutex<Routes>,
     /// The cluster is being asked for its nodes.
     refreshing: AtomicBool,
+    owner: std::sync::Weak<()>,
+    /// A task probes the nodes in the background.
+    is_probing: AtomicBool,
     takes_marks: AtomicBool,
 }
 
@@ -180,14 +186,17 @@ impl Client {
         let channels = Channels::new(options.connect_timeout, options.tls.as_ref(), signature)?;
         let routes = Routes::new(endpoints);
         let refreshing = AtomicBool::new(false);
+        let owner = Arc::new(());
         let shared = Shared {
+            owner: Arc::downgrade(&owner),
             options,
             channels,
             routes: Mutex::new(routes),
             refreshing,
+            is_probing: AtomicBool::new(false),
             takes_marks: AtomicBool::new(false),
         };
-        Ok(Self { session: Arc::new(session), shared: Arc::new(shared) })
+        Ok(Self { _owner: Some(owner), session: Arc::new(session), shared: Arc::new(shared) })
     }
 
     /// Another session over the same connections: of this name, else of a random one.
@@ -195,7 +204,7 @@ impl Client {
     /// # Errors
     /// Where the name is empty or too long.
     pub fn session(&self, client_id: Option<String>) -> Result<Self, ClusterError> {
-        Ok(Self { session: Arc::new(Session::new(client_id)?), shared: Arc::clone(&self.shared) })
+        Ok(Self { session: Arc::new(Session::new(client_id)?), ..self.clone() })
     }
 
     /// The session's name.
@@ -574,6 +583,27 @@ impl Client {
             // Where no node answers, what is known stays.
             let _ = client.refresh().await;
             client.shared.refreshing.store(false, Ordering::Release);
+        });
+    }
+
+    pub(super) fn for_probe(&self) -> Self {
+        Self { _owner: None, ..self.clone() }
+    }
+
+    /// Brings an idle client back too: its first endpoint may be much nearer than the other nodes.
+    pub(super) fn probe_while_away(&self) {
+        if !self.routes().is_away() || self.shared.is_probing.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let client = self.for_probe();
+        tokio::spawn(async move {
+            sleep(PROBE_INTERVAL).await;
+            if client.shared.owner.strong_count() == 0 {
+                return;
+            }
+            client.shared.is_probing.store(false, Ordering::Release);
+            client.start_probes();
+            client.probe_while_away();
         });
     }
 

@@ -1,6 +1,7 @@
 //! Which node a call goes to: the client leaves sick and silent nodes, and returns when they have recovered.
 //!
-//! Calls trigger the probes, so an idle client sends nothing. While all is well only the preferred node is probed.
+//! Calls trigger the probes, so an idle client sends none unless it is away from its first endpoint.
+//! While all is well only the preferred node is probed.
 
 use std::time::Duration;
 
@@ -49,6 +50,7 @@ impl Client {
     /// After a failed attempt: the next one goes elsewhere.
     pub(super) fn avoid(&self, address: &str) {
         self.routes().distrust(address, Instant::now());
+        self.probe_while_away();
     }
 
     pub(super) async fn config_at(&self, address: &str) -> Result<(v1::ClusterConfig, Health), ClusterError> {
@@ -60,13 +62,14 @@ impl Client {
         self.ask_node(address, &call).await
     }
 
-    fn start_probes(&self) {
+    pub(super) fn start_probes(&self) {
         let due = self.routes().begin_probes(Instant::now());
         for (address, before) in due {
-            let client = self.clone();
+            let client = self.for_probe();
             tokio::spawn(async move {
                 let found = client.probe(&address, before).await;
                 client.routes().end_probe(&address, before, found, Instant::now());
+                client.probe_while_away();
             });
         }
     }

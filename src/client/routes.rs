@@ -100,7 +100,7 @@ impl Routes {
     pub(super) fn hear(&mut self, address: &str, health: Health) {
         let node = self.index_of(address.to_owned());
         if !matches!(self.nodes[node].health, Health::Failed(_)) {
-            self.nodes[node].health = health;
+            self.set_health(node, health, Instant::now());
         }
     }
 
@@ -143,7 +143,7 @@ impl Routes {
         node.next_probe = Some(now + PROBE_INTERVAL);
         match (found, before) {
             _ if node.health != before => {}
-            (Some(health), _) => node.health = health,
+            (Some(health), _) => self.set_health(index, health, now),
             (None, Health::Failed(_)) => {}
             (None, _) => node.health = Health::Failed(now),
         }
@@ -152,6 +152,26 @@ impl Routes {
     /// An address may be another cluster's by now.
     pub(super) fn is_same_cluster(&self, config: &v1::ClusterConfig) -> bool {
         self.cluster_id.is_empty() || self.cluster_id == config.cluster_id
+    }
+
+    /// Whether several nodes were fit when last heard from.
+    pub(super) fn has_fit_alternative(&self) -> bool {
+        self.nodes.iter().filter(|node| node.health == Health::Fit).count() > 1
+    }
+
+    /// Whether calls go to another node than the first endpoint.
+    pub(super) fn is_away(&self) -> bool {
+        self.best() != 0
+    }
+
+    fn set_health(&mut self, index: usize, health: Health, now: Instant) {
+        if (self.nodes[index].health, health) == (Health::Fit, Health::Unfit) && index == self.best() {
+            // The others have not been probed lately. This node may be unfit because they are gone.
+            for node in self.nodes.iter_mut().filter(|node| node.health == Health::Fit) {
+                *node = Node { health: Health::Untried, next_probe: node.next_probe.map(|_| now) };
+            }
+        }
+        self.nodes[index].health = health;
     }
 
     fn best(&self) -> usize {
@@ -218,6 +238,7 @@ mod tests {
             (fit, fit, 2, "h:2"),
             (None, fit, 1, "h:1"),
             (fit, fit, 2, "h:2"),
+            (unfit, None, 1, "h:2"),
         ] {
             now += PROBE_INTERVAL;
             let due = routes.begin_probes(now);

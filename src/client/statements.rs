@@ -167,10 +167,11 @@ impl Client {
     /// Where no node does.
     pub async fn statements(&self) -> Result<Statements, ClusterError> {
         let (mut last, mut fallback) = (None, None);
+        let has_alternative = self.routes().has_fit_alternative();
         for address in self.addresses_to_try() {
             match self.statements_at(&address).await {
                 // The node has just said that it is sick, and a better one is known.
-                Ok((statements, Health::Unfit)) if fallback.is_none() && self.target(None) != address => {
+                Ok((statements, Health::Unfit)) if fallback.is_none() && has_alternative => {
                     fallback = Some(statements);
                     continue;
                 }
