@@ -155,7 +155,7 @@ impl AbsenceDetector {
             } else if seen.presence_of(peer) == Presence::Healthy {
                 timers.missing = timers.missing.saturating_sub(elapsed);
                 timers.healthy += elapsed;
-                if timers.healthy >= probation_max {
+                if !is_marked && timers.healthy >= probation_max {
                     timers.returns = 0;
                 }
             } else {

@@ -79,6 +79,21 @@ async fn a_commit_that_comes_after_the_stop_fails_as_retryable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_waits_until_the_result_of_a_committed_write_is_fetched() {
+    let mut cluster = Cluster::start(4).await;
+    let mut bolt = Driver::log_on(&bolt_address(&cluster, 0).await, "", "").unwrap();
+    bolt.run("UNWIND range(1, 5) AS i CREATE (:Row) RETURN 'row' + i", &[]).unwrap();
+    let fetching = async {
+        // An idle node has stopped by then.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        bolt.ask(0x3F, &[map(&[])])
+    };
+    let (status, rest) = tokio::join!(cluster.terminate(0), fetching);
+    assert!(status == 0 && rest.unwrap().contains("row5"));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routing_tables_lose_a_paused_node_until_it_resumes() {
     let mut cluster = Cluster::start(4).await;
     let (client, victim) = (cluster.client(PATIENCE).await, bolt_address(&cluster, 0).await);

@@ -72,10 +72,19 @@ impl Routing {
 
     /// Whether the group goes on without the replica here, whose disk is full, hung or slow.
     pub(crate) fn is_stalled(&self, group: GroupId) -> bool {
+        (self.is_disk_slow() && !self.leads(group) && !self.replicas(group).is_empty())
+            || (self.is_disk_full() && self.is_led_elsewhere(group))
+    }
+
+    fn is_disk_slow(&self) -> bool {
         let shared = self.shared();
-        let is_slow =
-            matches!(shared.health.borrow().sick.get(&shared.peer), Some(Cause::SlowDisk | Cause::HungDisk));
-        (is_slow || self.is_disk_full()) && self.is_led_elsewhere(group)
+        matches!(shared.health.borrow().sick.get(&shared.peer), Some(Cause::SlowDisk | Cause::HungDisk))
+    }
+
+    /// This node's replica, if it can tell who leads. One that cannot write answers no leader, which then hibernates without it.
+    fn informed(&self, group: GroupId) -> Option<Arc<GroupHint>> {
+        self.own(group)
+            .filter(|hint| hint.leader().is_some() || !(self.is_disk_slow() || self.is_disk_full()))
     }
 
     pub(crate) fn is_disk_full(&self) -> bool {
@@ -110,7 +119,7 @@ impl Routing {
 
     /// The node believed to lead the group.
     pub(crate) fn leader(&self, group: GroupId) -> Option<PeerId> {
-        match self.own(group) {
+        match self.informed(group) {
             Some(hint) if hint.leads() => Some(self.shared().peer),
             Some(hint) => hint.leader(),
             None => self.heard_of(group),
@@ -131,7 +140,7 @@ impl Routing {
     /// Where to send the given attempt (counted from 0) of a request.
     pub(crate) fn route(&self, group: GroupId, attempt: u32) -> Route {
         let own = self.shared().peer;
-        if let Some(hint) = self.own(group) {
+        if let Some(hint) = self.informed(group) {
             return match hint.leader() {
                 _ if hint.leads() => Route::Here,
                 // The hint's two halves are read apart: a leader that is this node but does not
@@ -174,7 +183,7 @@ impl Routing {
 
     /// Remembers what another node said about the leader of a group.
     pub(crate) fn learn(&self, group: GroupId, leader_address: &str) {
-        if leader_address.is_empty() || self.is_here(group) {
+        if leader_address.is_empty() || self.informed(group).is_some() {
             return;
         }
         let meta = self.meta();
@@ -186,7 +195,7 @@ impl Routing {
 
     /// Remembers a node that answered as the leader of a group.
     pub(crate) fn trust(&self, group: GroupId, peer: PeerId) {
-        if !self.is_here(group) {
+        if self.informed(group).is_none() {
             self.learnt().insert(group, peer);
         }
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kotoba_db_cluster_proto::v1;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 use super::{Services, Serving, members::Hop, status::NODE_TIMEOUT};
 use crate::{
@@ -29,7 +29,7 @@ impl Services {
         let handle = &serving.coordinator.handle;
         let mut detector = AbsenceDetector::new(delay);
         loop {
-            sleep(TICK).await;
+            sleep_until(serving.coordinator.peers.next_tick(TICK)).await;
             let meta = handle.meta();
             let seen = serving.observe(&meta);
             detector.tick(TICK, &seen);

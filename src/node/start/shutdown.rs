@@ -12,18 +12,16 @@ use std::{
 
 use tokio::{
     sync::{oneshot, watch},
-    time::{sleep, timeout},
+    time::{sleep_until, timeout},
 };
 
 use super::Assembled;
-use crate::node::handle::Command;
+use crate::{node::handle::Command, placement::health::TICK};
 
 /// How long a stopping node waits for others to lead what it led.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 /// The time for all steps of a stop that `shutdown_timeout` does not limit.
 const OTHER_STEPS_MAX: Duration = Duration::from_secs(10);
-/// How often a node checks whether it is about to be removed.
-const REMOVAL_POLL: Duration = Duration::from_millis(200);
 
 /// The hard deadline of a stop. `shutdown_timeout` limits both the drain and the last gRPC calls.
 pub(super) fn deadline(shutdown_timeout: Duration) -> Duration {
@@ -56,6 +54,19 @@ impl Assembled {
         loop {
             self.until_removable(true).await;
             self.transactions.drain_clients(drain_limit).await;
+            // Queued writes would leave with the node.
+            let delivered = async {
+                while self.queue.counts().0 > 0 {
+                    sleep_until(self.peers.next_tick(TICK)).await;
+                }
+            };
+            let _ = timeout(drain_limit, delivered).await;
+            let (queued, refused) = self.queue.counts();
+            if queued + refused > 0 {
+                tracing::error!(
+                    "this node leaves with {queued} undelivered and {refused} refused queued writes; next: keep its data directory"
+                );
+            }
             // The meta group's leader waits for this.
             self.handle.shared.draining.store(true, Relaxed);
             self.until_removable(false).await;
@@ -73,7 +84,7 @@ impl Assembled {
                 return;
             }
             while Arc::ptr_eq(&meta, &self.handle.meta()) {
-                sleep(REMOVAL_POLL).await;
+                sleep_until(self.peers.next_tick(TICK)).await;
             }
         }
     }

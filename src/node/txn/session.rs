@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 use super::{
     Transaction, Transactions,
     activity::{Activity, Client},
+    drain::WorkGuard,
     reservation::LARGE_BYTES,
     results::{Batch, Buffer, Rows, Stream},
     statements::{context, reserve_parameters},
@@ -42,6 +43,8 @@ struct Open {
     terms: Terms,
     /// By the names that the client has for them.
     results: BTreeMap<u64, Rows>,
+    /// A stop waits until the client has the result of a statement that has committed.
+    committed: Option<WorkGuard>,
     has_statements: bool,
     /// The transaction's statement, its parameters and their memory, while it has only one and that one writes.
     sole: Option<(String, Map, Option<Share>)>,
@@ -87,7 +90,9 @@ impl Session {
         parameters: Map,
     ) -> Result<Vec<Arc<str>>, Error> {
         let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let work = self.transactions.drain.guard();
         let (rows, number) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+        self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
         // What is committed cannot be given up any more.
         self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
         self.number = Some(number);
@@ -125,6 +130,7 @@ impl Session {
 
     /// Ends a result. What its statement writes is written, even where its rows are not wanted.
     pub(crate) async fn close(&mut self, result: u64) -> Result<Summary, Error> {
+        self.open.committed = None;
         let stream = match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
             Rows::Buffered(buffer) if buffer.bytes <= LARGE_BYTES => return Ok(buffer.summary),
             Rows::Buffered(buffer) => {

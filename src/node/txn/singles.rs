@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::{Transactions, conflict, constraints::unique, values};
 use crate::{
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::{
         Cid,
         guard::{Deferred, Terms},
@@ -73,13 +73,12 @@ pub(super) async fn run(
             }
         }
         while running < AT_ONCE
-            && let Some((partition, mut batch)) = waiting.pop_front()
+            && let Some((partition, batch)) = waiting.pop_front()
         {
             running += 1;
             let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
             tokio::spawn(async move {
-                let done = transactions.carry_out(partition, &mut batch).await;
-                tell(batch.into_iter().map(|(_, reply)| reply), &done);
+                transactions.answer_batch(partition, batch).await;
                 let _ = ended.send(());
             });
         }
@@ -97,6 +96,25 @@ fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError
 }
 
 impl Transactions {
+    /// A memory error refuses a queued write for good, so only a write gets it that fails alone, on a node with memory to spare.
+    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<(Deferred, Reply)>) {
+        let mut batches = vec![batch];
+        while let Some(mut batch) = batches.pop() {
+            let mut done = self.carry_out(partition, &mut batch).await;
+            if let Err(error) = &done
+                && error.code() == ErrorCode::TooLarge
+            {
+                if self.pool.held_bytes() > self.budget.query_bytes / 4 {
+                    done = Err(ClusterError::new(ErrorCode::Busy, error.what()));
+                } else if batch.len() > 1 {
+                    batches.extend([batch.split_off(batch.len() / 2), batch]);
+                    continue;
+                }
+            }
+            tell(batch.into_iter().map(|(_, reply)| reply), &done);
+        }
+    }
+
     /// Answers those that cannot be a part of the transaction, and commits the rest.
     async fn carry_out(
         self: &Arc<Self>,
@@ -125,13 +143,13 @@ impl Transactions {
             }
         }
         let (mut writes, mut operations) = (Vec::new(), Vec::new());
-        for ((mut deferred, reply), refusal) in std::mem::take(batch).into_iter().zip(refusals) {
+        for ((deferred, reply), refusal) in std::mem::take(batch).into_iter().zip(refusals) {
             if let Some(refusal) = refusal {
                 tell([reply], &Err(refusal));
                 continue;
             }
             let place = Place::node(Cid::from_digest(deferred.operation.identity));
-            writes.push(Write { place, block: std::mem::take(&mut deferred.block), then: None });
+            writes.push(Write { place, block: deferred.block.clone(), then: None });
             operations.push(deferred.operation.clone());
             batch.push((deferred, reply));
         }

@@ -373,7 +373,7 @@ impl Pipeline {
                 in_flight.write.extras.breaks_constraint = true;
                 (in_flight.command, in_flight.last) = (None, Some(broken));
             }
-            // The constraint check exceeded a memory limit and wrote nothing. It may fit in a smaller batch; if it never does,
+            // The constraint check exceeded a memory limit and wrote nothing. It may fit a moment later; if it never does,
             // a time-out would hide the reason and have the write retried for ever.
             Err(failure) if failure.code() == ErrorCode::TooLarge => {
                 in_flight.uncertain = in_flight.was_uncertain;

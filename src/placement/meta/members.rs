@@ -172,7 +172,7 @@ impl MetaState {
                 absent.contains(&other)
                     && self.map.partitions().any(|group| group.replica_at(other).is_none())
             };
-            let may_shrink = absent.contains(&peer) || !self.voting().any(|(other, _)| would_wait(other));
+            let may_shrink = would_wait(peer) || !self.voting().any(|(other, _)| would_wait(other));
             let copies =
                 if may_shrink { copies_min.min(self.replication_factor) } else { self.replication_factor };
             if left == 0 {
