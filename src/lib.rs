@@ -96,4 +96,4 @@ pub use self::{
     },
 };
 #[cfg(feature = "node")]
-pub use crate::types::{Cause, HealthProblem, LinkFault};
+pub use crate::types::{HealthProblem, LinkFault, Sickness};

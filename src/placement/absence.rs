@@ -9,7 +9,7 @@ use core::{fmt, time::Duration};
 use super::{
     Duty, GroupDescriptor, MetaState,
     gossip::{Health, Sighting},
-    health::Cause,
+    health::Sickness,
 };
 use crate::raft::PeerId;
 
@@ -33,16 +33,16 @@ pub(crate) enum Presence {
 
 impl Presence {
     /// By the health verdict alone.
-    pub(crate) const fn of(sickness: Option<Cause>) -> Self {
+    pub(crate) const fn of(sickness: Option<Sickness>) -> Self {
         match sickness {
             None => Self::Healthy,
-            Some(Cause::SlowNetwork | Cause::Starved | Cause::SlowDisk) => Self::Slow,
+            Some(Sickness::SlowNetwork | Sickness::Starved | Sickness::SlowDisk) => Self::Slow,
             Some(_) => Self::Down,
         }
     }
 
     /// Of another node. Gossip presumes a member alive at first; that must not clear a mark.
-    pub(crate) fn of_peer(sighting: &Sighting, sickness: Option<Cause>) -> Self {
+    pub(crate) fn of_peer(sighting: &Sighting, sickness: Option<Sickness>) -> Self {
         if sighting.health == Health::Alive && sighting.heard.is_some() {
             Self::of(sickness)
         } else {

@@ -5,7 +5,7 @@ use std::fmt;
 use super::NodeId;
 use crate::placement::{
     MetaState,
-    health::{Cause, HealthView, LinkFault},
+    health::{HealthView, LinkFault, Sickness},
 };
 
 /// How the two kinds of problem begin among the warnings of `status`.
@@ -21,7 +21,7 @@ pub enum HealthProblem {
         /// The node.
         node: NodeId,
         /// What is wrong with it.
-        cause: Cause,
+        cause: Sickness,
     },
     /// Traffic between two nodes goes through a third.
     BrokenLink {
@@ -60,12 +60,14 @@ impl HealthProblem {
     pub const fn advice(&self) -> &'static str {
         match self {
             Self::SickNode { cause, .. } => match cause {
-                Cause::SlowNetwork | Cause::Isolated => "check its network, and that the other nodes run",
-                Cause::Starved => "check its CPU quota, swap and the other processes on its machine",
-                Cause::SlowDisk | Cause::HungDisk => "check the disk and what else uses it",
-                Cause::FullDisk => "make room on the disk",
-                Cause::FailedDisk => "replace the disk and restart the node",
-                Cause::Unresponsive => "start it, or check its machine and network",
+                Sickness::SlowNetwork | Sickness::Isolated => {
+                    "check its network, and that the other nodes run"
+                }
+                Sickness::Starved => "check its CPU quota, swap and the other processes on its machine",
+                Sickness::SlowDisk | Sickness::HungDisk => "check the disk and what else uses it",
+                Sickness::FullDisk => "make room on the disk",
+                Sickness::FailedDisk => "replace the disk and restart the node",
+                Sickness::Unresponsive => "start it, or check its machine and network",
             },
             Self::BrokenLink { .. } => "check the network and firewalls between the two",
         }

@@ -26,4 +26,4 @@ pub use self::{
     resources::ResourceLimits,
     table::Table,
 };
-pub use crate::placement::health::{Cause, LinkFault};
+pub use crate::placement::health::{LinkFault, Sickness};

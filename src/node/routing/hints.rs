@@ -13,7 +13,7 @@ use crate::{
     error::ClusterError,
     level::FeatureLevel,
     node::handle::{GroupHint, NodeHandle, Shared},
-    placement::{MetaState, PartitionId, health::Cause},
+    placement::{MetaState, PartitionId, health::Sickness},
     raft::{GroupId, Index, PeerId},
 };
 
@@ -78,7 +78,7 @@ impl Routing {
 
     fn is_disk_slow(&self) -> bool {
         let shared = self.shared();
-        matches!(shared.health.borrow().sick.get(&shared.peer), Some(Cause::SlowDisk | Cause::HungDisk))
+        matches!(shared.health.borrow().sick.get(&shared.peer), Some(Sickness::SlowDisk | Sickness::HungDisk))
     }
 
     /// This node's replica, if it can tell who leads. One that cannot write answers no leader, which then hibernates without it.

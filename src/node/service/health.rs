@@ -21,7 +21,7 @@ use super::{
 use crate::{
     error::ErrorCode,
     node::handle::status::GroupStatus,
-    placement::{PartitionId, health::Cause},
+    placement::{PartitionId, health::Sickness},
     raft::{GroupId, ReadMode},
 };
 
@@ -146,7 +146,7 @@ impl Checks<'_> {
         }
         let sickness =
             coordinator.handle.shared.health.borrow().sick.get(&coordinator.handle.shared.peer).copied();
-        if let Some(cause) = sickness.filter(|cause| *cause != Cause::Isolated) {
+        if let Some(cause) = sickness.filter(|cause| *cause != Sickness::Isolated) {
             return Some(cause.description());
         }
         if coordinator.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{
-    Cause,
+    Sickness,
     alarm::{Alarm, Delay, Grade, Peak, Thresholds},
     report::Symptom,
 };
@@ -62,11 +62,11 @@ impl Disk {
 
     pub(super) fn symptom(&self) -> Option<Symptom> {
         let (cause, is_acute) = match self.sample {
-            DiskSample::Failed => (Cause::FailedDisk, true),
-            DiskSample::Full => (Cause::FullDisk, true),
+            DiskSample::Failed => (Sickness::FailedDisk, true),
+            DiskSample::Full => (Sickness::FullDisk, true),
             _ if !self.alarm.is_raised() => return None,
-            DiskSample::Flush(took) if took >= HUNG => (Cause::HungDisk, true),
-            DiskSample::Flush(_) | DiskSample::Idle => (Cause::SlowDisk, self.alarm.was_bad_recently()),
+            DiskSample::Flush(took) if took >= HUNG => (Sickness::HungDisk, true),
+            DiskSample::Flush(_) | DiskSample::Idle => (Sickness::SlowDisk, self.alarm.was_bad_recently()),
         };
         Some(Symptom { is_acute, cause })
     }

@@ -38,7 +38,7 @@ pub(crate) use self::{
     report::Report,
     view::HealthView,
 };
-pub use view::{Cause, LinkFault};
+pub use view::{LinkFault, Sickness};
 
 /// The interval of measurements and reports.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
@@ -168,7 +168,7 @@ impl Detector {
             links().any(|link| link.egress.is_raised()) && links().all(|link| link.is_impaired(self.own));
         is_bad.then(|| Symptom {
             is_acute: links().any(|link| link.egress.was_bad_recently()),
-            cause: if links().any(Link::is_undiallable) { Cause::Isolated } else { Cause::SlowNetwork },
+            cause: if links().any(Link::is_undiallable) { Sickness::Isolated } else { Sickness::SlowNetwork },
         })
     }
 

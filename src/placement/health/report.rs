@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cause, view::Relay};
+use super::{Sickness, view::Relay};
 use crate::raft::{BootEpoch, PeerId};
 
 /// A node's own observations, never hearsay. It may be lost or late.
@@ -40,5 +40,5 @@ pub(super) struct LinkReport {
 pub(super) struct Symptom {
     /// False during the healthy period that precedes recovery.
     pub(super) is_acute: bool,
-    pub(super) cause: Cause,
+    pub(super) cause: Sickness,
 }

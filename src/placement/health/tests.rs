@@ -100,7 +100,7 @@ impl Cluster {
         }
     }
 
-    fn sick(&self, viewer: usize) -> Vec<(u64, Cause)> {
+    fn sick(&self, viewer: usize) -> Vec<(u64, Sickness)> {
         self.nodes[viewer].view().sick.iter().map(|(peer, cause)| (peer.0, *cause)).collect()
     }
 
@@ -178,7 +178,7 @@ fn a_dead_relay_is_replaced() {
 
 #[test]
 fn all_nodes_name_the_sick_one_and_the_cause_within_two_seconds() {
-    use Cause::{FailedDisk, FullDisk, HungDisk, SlowDisk, SlowNetwork, Starved};
+    use Sickness::{FailedDisk, FullDisk, HungDisk, SlowDisk, SlowNetwork, Starved};
     for size in [3, 5] {
         for cause in [SlowNetwork, Starved, SlowDisk, HungDisk, FullDisk, FailedDisk] {
             let mut cluster = Cluster::warm(size);
@@ -207,7 +207,7 @@ fn a_node_that_is_cut_off_blames_itself_and_a_restart_clears_its_record() {
     cluster.run(100);
     assert_eq!(
         (cluster.sick(0), cluster.sick(1)),
-        (vec![(1, Cause::Unresponsive)], vec![(1, Cause::Isolated)])
+        (vec![(1, Sickness::Unresponsive)], vec![(1, Sickness::Isolated)])
     );
     cluster.nodes[1] = Detector::new(id(1), BootEpoch(2), ms(500));
     cluster.link(1, 2, Some(ms(1)));
@@ -222,7 +222,7 @@ fn a_node_that_can_dial_nobody_is_sick() {
         let mut cluster = Cluster::warm(3);
         cluster.paths[node].fill(None);
         cluster.run(16);
-        assert_eq!(cluster.sick(node), [(node as u64, Cause::Isolated)]);
+        assert_eq!(cluster.sick(node), [(node as u64, Sickness::Isolated)]);
         assert_eq!(cluster.sick(0), cluster.sick(node));
     }
 }
@@ -233,7 +233,7 @@ fn a_node_with_a_bad_network_is_steadily_sick_in_its_own_eyes() {
         let mut cluster = Cluster::warm(3);
         cluster.paths[node].fill(Some(ms(100)));
         cluster.run(10);
-        assert_eq!(cluster.sick(node), [(node as u64, Cause::SlowNetwork)]);
+        assert_eq!(cluster.sick(node), [(node as u64, Sickness::SlowNetwork)]);
     }
     let mut cluster = Cluster::warm(3);
     for tick in 0..100 {
@@ -279,7 +279,7 @@ fn an_acute_fault_displaces_a_node_that_is_recovering() {
     cluster.run(10);
     cluster.disks[1..].copy_from_slice(&[2, 200].map(ms).map(DiskSample::Flush));
     cluster.run(8);
-    assert_eq!(cluster.sick(0), [(2, Cause::SlowDisk)]);
+    assert_eq!(cluster.sick(0), [(2, Sickness::SlowDisk)]);
 }
 
 #[test]
@@ -326,7 +326,7 @@ proptest! {
             cluster.paths[a][b] = delay;
             cluster.run(ticks);
             for viewer in 0..size {
-                let sick = cluster.sick(viewer).iter().filter(|(_, cause)| *cause != Cause::Isolated).count();
+                let sick = cluster.sick(viewer).iter().filter(|(_, cause)| *cause != Sickness::Isolated).count();
                 prop_assert!(2 * sick < size);
             }
         }

@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::cmp::Reverse;
 
-use super::{Cause, Detector, HealthView, Report, report::Symptom};
+use super::{Detector, HealthView, Report, Sickness, report::Symptom};
 use crate::raft::PeerId;
 
 /// Ticks without a majority after which a node calls itself isolated.
@@ -23,7 +23,7 @@ impl Detector {
         let mut sick: BTreeMap<_, _> =
             sick.map(|(member, symptom)| (member, self.stable_cause(member, symptom.cause))).collect();
         if self.isolated_ticks >= ISOLATED_TICKS {
-            sick.insert(self.own, Cause::Isolated);
+            sick.insert(self.own, Sickness::Isolated);
         }
         let mut relayed = BTreeMap::new();
         for (from, report) in self.reports() {
@@ -34,10 +34,9 @@ impl Detector {
                 }
             }
         }
-        // The links of a node that is gone are no problem of their own.
-        let is_gone =
-            |member: &PeerId| matches!(sick.get(member), Some(Cause::Unresponsive | Cause::Isolated));
-        relayed.retain(|ends, _| !ends.iter().any(is_gone));
+        // A fault of all of a node's links is reported once, as that of the node.
+        relayed
+            .retain(|ends, _| !ends.iter().any(|end| sick.get(end).is_some_and(|cause| !cause.is_of_disk())));
         HealthView {
             sick,
             relayed,
@@ -71,19 +70,25 @@ impl Detector {
         let observed = (alarms.clone().count() >= quorum).then(|| Symptom {
             is_acute: alarms.clone().any(|link| link.was_bad_recently),
             cause: match its_report {
-                None => Cause::Unresponsive,
-                Some(report) if report.is_starved => Cause::Starved,
-                Some(_) => Cause::SlowNetwork,
+                None => Sickness::Unresponsive,
+                Some(report) if report.is_starved => Sickness::Starved,
+                Some(_) => Sickness::SlowNetwork,
             },
         });
         observed.max(its_report.and_then(|report| report.symptom))
     }
 
     /// Keeps the cause from alternating between two readings of one fault.
-    fn stable_cause(&self, member: PeerId, cause: Cause) -> Cause {
+    fn stable_cause(&self, member: PeerId, cause: Sickness) -> Sickness {
+        let was_heard_recently = self.links.get(&member).is_some_and(|link| link.recent_report().is_some());
         match (self.view.sick.get(&member), cause) {
-            (Some(Cause::Starved), Cause::SlowNetwork) => Cause::Starved,
-            (Some(Cause::HungDisk), Cause::SlowDisk) => Cause::HungDisk,
+            (Some(&before @ (Sickness::SlowNetwork | Sickness::Starved)), Sickness::Unresponsive)
+                if was_heard_recently =>
+            {
+                before
+            }
+            (Some(Sickness::Starved), Sickness::SlowNetwork) => Sickness::Starved,
+            (Some(Sickness::HungDisk), Sickness::SlowDisk) => Sickness::HungDisk,
             _ => cause,
         }
     }

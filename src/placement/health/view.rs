@@ -9,7 +9,7 @@ use crate::raft::PeerId;
 /// Why a node is sick, from mild to severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum Sickness {
     /// Most of its links are slow or lossy.
     SlowNetwork,
     /// It answers late, and its own timers fire late.
@@ -28,7 +28,7 @@ pub enum Cause {
     Unresponsive,
 }
 
-impl Cause {
+impl Sickness {
     /// The label in metrics and JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -42,6 +42,10 @@ impl Cause {
             Self::Isolated => "isolated",
             Self::Unresponsive => "unresponsive",
         }
+    }
+
+    pub(super) const fn is_of_disk(self) -> bool {
+        matches!(self, Self::SlowDisk | Self::FullDisk | Self::HungDisk | Self::FailedDisk)
     }
 
     /// Completes "the node is sick: …".
@@ -91,7 +95,7 @@ pub(crate) struct Relay {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HealthView {
     /// At most a minority of the voters, and any learners.
-    pub(crate) sick: BTreeMap<PeerId, Cause>,
+    pub(crate) sick: BTreeMap<PeerId, Sickness>,
     /// Broken links, by their ends in ascending order.
     pub(crate) relayed: BTreeMap<[PeerId; 2], Relay>,
     /// Members that are stopping.

@@ -9,7 +9,7 @@ use crate::{
     bolt::{Client, RoutingTable},
     error::{ClusterError, ErrorCode},
     node::service::{Services, Serving},
-    placement::health::Cause,
+    placement::health::Sickness,
 };
 
 /// How long drivers may use a table. Refreshes should be rare: one that meets a hanging node stalls all of a driver's sessions.
@@ -59,7 +59,7 @@ pub(super) fn admit(services: &Services, serving: &Serving, routing: Routing) ->
     if choose(&servers(services, serving), cause).iter().any(|server| server.is_own) {
         return Ok(());
     }
-    let why = cause.map_or("it is stopping or leaving the cluster", Cause::description);
+    let why = cause.map_or("it is stopping or leaving the cluster", Sickness::description);
     let what = format!("node {} sends its clients to other nodes: {why}", services.node_id());
     Err(ClusterError::new(ErrorCode::Unavailable, what))
 }
@@ -98,7 +98,7 @@ pub(super) fn table(
     }
 }
 
-fn own_sickness(serving: &Serving) -> Option<Cause> {
+fn own_sickness(serving: &Serving) -> Option<Sickness> {
     let shared = &serving.coordinator.handle.shared;
     shared.health.borrow().sick.get(&shared.peer).copied()
 }
@@ -122,8 +122,8 @@ fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
 }
 
 /// The servers that clients should use: the fit ones, or else this one. An isolated node cannot judge the others, and names all.
-fn choose(servers: &[Server], own_sickness: Option<Cause>) -> Vec<&Server> {
-    let is_isolated = own_sickness == Some(Cause::Isolated);
+fn choose(servers: &[Server], own_sickness: Option<Sickness>) -> Vec<&Server> {
+    let is_isolated = own_sickness == Some(Sickness::Isolated);
     let chosen: Vec<_> =
         servers.iter().filter(|server| if is_isolated { !server.is_own } else { server.is_fit }).collect();
     if chosen.is_empty() { servers.iter().filter(|server| server.is_own).collect() } else { chosen }
@@ -160,10 +160,10 @@ mod tests {
     fn a_table_has_the_fit_nodes_and_is_never_empty() {
         for (fitness, cause, ports) in [
             (&[true, false, true][..], None, "13"),
-            (&[false, true, true], Some(Cause::SlowDisk), "23"),
-            (&[false, false, false], Some(Cause::SlowDisk), "1"),
-            (&[false, false, false], Some(Cause::Isolated), "23"),
-            (&[false], Some(Cause::Isolated), "1"),
+            (&[false, true, true], Some(Sickness::SlowDisk), "23"),
+            (&[false, false, false], Some(Sickness::SlowDisk), "1"),
+            (&[false, false, false], Some(Sickness::Isolated), "23"),
+            (&[false], Some(Sickness::Isolated), "1"),
         ] {
             let chosen: String = choose(&cluster(fitness), cause)
                 .iter()
