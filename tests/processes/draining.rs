@@ -107,9 +107,9 @@ async fn routing_tables_lose_a_paused_node_until_it_resumes() {
 
     for is_listed in [false, true] {
         if is_listed {
-            cluster.resume(0)
+            cluster.resume(0);
         } else {
-            cluster.pause(0)
+            cluster.pause(0);
         }
         eventually("new table", PATIENCE, async || {
             let table = table(&[]);
