@@ -262,9 +262,10 @@ impl Stage<'_> {
         Ok(())
     }
 
-    /// B and C do not reach each other: B hears of C through A, until C is gone.
+    /// The link between B and C is cut: B reaches C through A, until C is gone.
     async fn gossip_over_a_broken_link(&self) -> Result<(), Failure> {
-        // The client is to ask the node in B again.
+        // A call makes the client probe the node in B, and return to it.
+        self.read(B, v1::Consistency::Eventual).await?;
         sleep(Duration::from_secs(5)).await;
         let (b, c) = (self.cluster.nodes()[3].id, self.cluster.nodes()[4].id);
         simulator::<Wires>().cut(b, c);
@@ -281,7 +282,7 @@ impl Stage<'_> {
             }
         };
         for _ in 0..60 {
-            after(200, ["unreachable", "alive"]).await?;
+            after(200, ["up", "alive"]).await?;
         }
         self.switch_off(C);
         after(4_000, ["unreachable", "suspected"]).await?;
