@@ -161,11 +161,14 @@ impl Detector {
         }
     }
 
-    /// A node whose outgoing connections are all bad looks healthy to those who dial it.
+    /// A node whose outgoing connections are bad looks healthy to those who dial it.
     fn egress_symptom(&self) -> Option<Symptom> {
         let links = || self.links.values();
-        let is_bad =
-            links().any(|link| link.egress.is_raised()) && links().all(|link| link.is_impaired(self.own));
+        // Once it is raised, the links recover one by one.
+        let was_bad = self.report.symptom.is_some_and(|symptom| !symptom.cause.is_of_disk());
+        let quorum = if was_bad { 2 } else { (links().len() / 2 + 1).max(2) };
+        let is_bad = links().any(|link| link.egress.is_raised())
+            && links().filter(|link| link.is_impaired(self.own)).count() >= quorum;
         is_bad.then(|| Symptom {
             is_acute: links().any(|link| link.egress.was_bad_recently()),
             cause: if links().any(Link::is_undiallable) { Sickness::Isolated } else { Sickness::SlowNetwork },

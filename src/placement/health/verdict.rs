@@ -75,7 +75,8 @@ impl Detector {
                 Some(_) => Sickness::SlowNetwork,
             },
         });
-        observed.max(its_report.and_then(|report| report.symptom))
+        let last_report = its_report.or_else(|| self.links.get(&member)?.recent_report());
+        observed.max(last_report.and_then(|report| report.symptom))
     }
 
     /// Keeps the cause from alternating between two readings of one fault.
