@@ -26,7 +26,8 @@ impl Detector {
             sick.insert(self.own, Sickness::Isolated);
         }
         let mut relayed = BTreeMap::new();
-        for (from, report) in self.reports() {
+        let recent = self.links.iter().filter_map(|(&peer, link)| Some((peer, link.recent_report()?)));
+        for (from, report) in recent.chain([(self.own, &self.report)]) {
             for (to, relay) in report.links.iter().filter_map(|(&to, link)| Some((to, link.relay?))) {
                 // The two ends may differ: the one that dials the stream is shown.
                 if from < to || !relayed.contains_key(&[to, from]) {
