@@ -474,7 +474,8 @@ impl Talk {
             if let Some(at) = &mut self.commit_abandoned_at
                 && began <= *at
             {
-                *at = Instant::now() + ROUTED_SILENCE;
+                // The process may have been paused since the write.
+                *at = began + ROUTED_SILENCE;
             }
         }
         Ok(())
