@@ -15,6 +15,7 @@
 
 mod alarm;
 mod disk;
+mod isolation;
 mod link;
 mod relay;
 mod report;
@@ -27,6 +28,7 @@ use core::time::Duration;
 use self::{
     alarm::{Peak, median},
     disk::Disk,
+    isolation::Isolation,
     link::Link,
     report::Symptom,
 };
@@ -66,8 +68,7 @@ pub(crate) struct Detector {
     links: BTreeMap<PeerId, Link>,
     disk: Disk,
     scheduling_delay: Peak,
-    /// Consecutive ticks without a meta leader and without a majority in reach.
-    isolated_ticks: u32,
+    isolation: Isolation,
     report: Report,
     view: HealthView,
 }
@@ -80,7 +81,7 @@ impl Detector {
             links: BTreeMap::new(),
             disk: Disk::default(),
             scheduling_delay: Peak::default(),
-            isolated_ticks: 0,
+            isolation: Isolation::default(),
             report: Report { boot, ..Report::default() },
             view: HealthView::default(),
         }
@@ -98,13 +99,12 @@ impl Detector {
             is_draining: measured.is_draining,
             is_starved: self.scheduling_delay.get() > link::thresholds(self.election_timeout).slow,
             flush_peak: self.disk.peak(),
-            symptom: self.disk.symptom().max(self.egress_symptom()),
+            symptom: self.disk.symptom().max(self.egress_symptom()).max(self.isolation.symptom()),
             links: self.links.iter().map(|(&peer, link)| (peer, link.to_report())).collect(),
         };
         let in_reach = |voter: &&PeerId| !self.links.get(voter).is_some_and(Link::is_silent);
         let has_majority = 2 * measured.voters.iter().filter(in_reach).count() > measured.voters.len();
-        let is_isolated = !has_majority && !measured.knows_meta_leader;
-        self.isolated_ticks = if is_isolated { self.isolated_ticks.saturating_add(1) } else { 0 };
+        self.isolation.record(!has_majority && !measured.knows_meta_leader);
         self.view = self.verdicts(&measured.voters);
     }
 

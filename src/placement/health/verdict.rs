@@ -9,9 +9,6 @@ use core::cmp::Reverse;
 use super::{Detector, HealthView, Report, Sickness, report::Symptom};
 use crate::raft::PeerId;
 
-/// Ticks without a majority after which a node calls itself isolated.
-const ISOLATED_TICKS: u32 = 3;
-
 impl Detector {
     pub(super) fn verdicts(&self, voters: &BTreeSet<PeerId>) -> HealthView {
         let members = self.links.keys().copied().chain([self.own]);
@@ -22,7 +19,7 @@ impl Detector {
         let sick = worst_minority(voting, voters.len()).into_iter().chain(others);
         let mut sick: BTreeMap<_, _> =
             sick.map(|(member, symptom)| (member, self.stable_cause(member, symptom.cause))).collect();
-        if self.isolated_ticks >= ISOLATED_TICKS {
+        if self.isolation.is_isolated() {
             sick.insert(self.own, Sickness::Isolated);
         }
         let mut relayed = BTreeMap::new();
