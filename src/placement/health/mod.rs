@@ -101,7 +101,13 @@ impl Detector {
             flush_peak: self.disk.peak(),
             symptom: self.disk.symptom().max(self.egress_symptom()).max(self.isolation.symptom()),
             links: self.links.iter().map(|(&peer, link)| (peer, link.to_report())).collect(),
+            accused: BTreeMap::new(),
         };
+        self.report.accused = self
+            .links
+            .keys()
+            .filter_map(|&peer| Some((peer, self.observed_symptom(peer, &measured.voters)?)))
+            .collect();
         let in_reach = |voter: &&PeerId| !self.links.get(voter).is_some_and(Link::is_silent);
         let has_majority = 2 * measured.voters.iter().filter(in_reach).count() > measured.voters.len();
         self.isolation.record(!has_majority && !measured.knows_meta_leader);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Sickness, view::Relay};
 use crate::raft::{BootEpoch, PeerId};
 
-/// A node's own observations, never hearsay. It may be lost or late.
+/// A node's observations. It may be lost or late.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(super) boot: BootEpoch,
@@ -19,6 +19,8 @@ pub(crate) struct Report {
     /// What only the node itself can see.
     pub(super) symptom: Option<Symptom>,
     pub(super) links: BTreeMap<PeerId, LinkReport>,
+    /// The peers that most voters complain of. One that accepts no connections may hear it from nobody else.
+    pub(super) accused: BTreeMap<PeerId, Symptom>,
 }
 
 /// The direct path from the reporter to one peer.

@@ -244,6 +244,21 @@ fn a_node_with_a_bad_network_is_steadily_sick_in_its_own_eyes() {
 }
 
 #[test]
+fn a_node_that_accepts_no_connections_learns_that_it_is_sick() {
+    for (size, node) in [(3, 0), (3, 1), (3, 2), (5, 2), (5, 3)] {
+        let mut cluster = Cluster::warm(size);
+        cluster.paths.iter_mut().for_each(|paths| paths[node] = None);
+        for ticks in [10, 100] {
+            cluster.run(ticks);
+            assert!(
+                cluster.nodes.iter().all(|viewer| viewer.view().sick.keys().eq([&id(node)])),
+                "{node} of {size}"
+            );
+        }
+    }
+}
+
+#[test]
 fn noise_neither_prevents_nor_fakes_a_recovery() {
     let mut cluster = Cluster::warm(3);
     let mut run = |flushes: [u64; 3], ticks| {

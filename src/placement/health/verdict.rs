@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::cmp::Reverse;
 
-use super::{Detector, HealthView, Report, Sickness, report::Symptom};
+use super::{Detector, HealthView, Report, Sickness, link::Link, report::Symptom};
 use crate::raft::PeerId;
 
 impl Detector {
@@ -25,10 +25,13 @@ impl Detector {
         let mut relayed = BTreeMap::new();
         let recent = self.links.iter().filter_map(|(&peer, link)| Some((peer, link.recent_report()?)));
         for (from, report) in recent.chain([(self.own, &self.report)]) {
-            for (to, relay) in report.links.iter().filter_map(|(&to, link)| Some((to, link.relay?))) {
+            for (&to, link) in &report.links {
+                let ends = [from.min(to), from.max(to)];
+                // A relay that only outlasts its node's sickness is no news.
+                let is_shown = link.was_bad_recently || self.view.relayed.contains_key(&ends);
                 // The two ends may differ: the one that dials the stream is shown.
-                if from < to || !relayed.contains_key(&[to, from]) {
-                    relayed.insert([from.min(to), from.max(to)], relay);
+                if is_shown && (from < to || !relayed.contains_key(&ends)) {
+                    relayed.extend(link.relay.map(|relay| (ends, relay)));
                 }
             }
         }
@@ -52,8 +55,26 @@ impl Detector {
         self.fresh_reports().chain([(self.own, &self.report)])
     }
 
-    /// What a member says of itself, or most other voters of their links to it.
+    /// What a member says of itself, or others of it.
     fn symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
+        let told = match self.links.get(&member) {
+            Some(link) => link.recent_report().and_then(|report| report.symptom),
+            None => self.report.symptom.max(self.accusation()),
+        };
+        told.max(self.observed_symptom(member, voters))
+    }
+
+    /// What peers have concluded about this run of this node.
+    fn accusation(&self) -> Option<Symptom> {
+        let reports = self.links.values().filter_map(Link::recent_report);
+        let current = reports
+            .filter(|report| report.links.get(&self.own).is_some_and(|link| link.boot == self.report.boot));
+        let worst = current.filter_map(|report| report.accused.get(&self.own)).max()?;
+        Some(Symptom { cause: slowness(&self.report), ..*worst })
+    }
+
+    /// What most other voters say of their links to a member.
+    pub(super) fn observed_symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
         let its_report = self.reports().find(|(from, _)| *from == member).map(|(_, report)| report);
         let boot = self.links.get(&member).map_or(self.report.boot, |link| link.boot);
         // A bad network also withholds the reports that say so.
@@ -65,16 +86,10 @@ impl Detector {
         let quorum = (observers.clone().count() / 2 + 1).max(2);
         let links = observers.filter_map(|(_, report)| report.links.get(&member));
         let alarms = links.filter(|link| link.has_alarm && link.boot == boot);
-        let observed = (alarms.clone().count() >= quorum).then(|| Symptom {
+        (alarms.clone().count() >= quorum).then(|| Symptom {
             is_acute: alarms.clone().any(|link| link.was_bad_recently),
-            cause: match its_report {
-                None => Sickness::Unresponsive,
-                Some(report) if report.is_starved => Sickness::Starved,
-                Some(_) => Sickness::SlowNetwork,
-            },
-        });
-        let last_report = its_report.or_else(|| self.links.get(&member)?.recent_report());
-        observed.max(last_report.and_then(|report| report.symptom))
+            cause: its_report.map_or(Sickness::Unresponsive, slowness),
+        })
     }
 
     /// Keeps the cause from alternating between two readings of one fault.
@@ -91,6 +106,11 @@ impl Detector {
             _ => cause,
         }
     }
+}
+
+/// Why a node that runs answers late.
+const fn slowness(report: &Report) -> Sickness {
+    if report.is_starved { Sickness::Starved } else { Sickness::SlowNetwork }
 }
 
 /// The sickest voters, short of half of all. None is singled out while one just as sick has to stay in service.
