@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use super::{
     ForwardReplier, HelloRefusal, LocalHello, Peers, count,
     outbound::HELLO_METADATA,
+    probe,
     queue::{ConnectionId, FrameStream, PeerQueue},
     reports::REPORT_ID,
 };
@@ -78,7 +79,9 @@ impl PeerService for PeerServer {
         {
             return Err(refusal.status());
         }
-        Ok(Response::new(self.hello.current()))
+        let mut hello = self.hello.current();
+        probe::echo_padding(request.into_inner(), &mut hello);
+        Ok(Response::new(hello))
     }
 
     async fn peer_stream(
@@ -116,8 +119,13 @@ impl PeerService for PeerServer {
         let inbound = request.into_inner();
         // Nothing is said on the way back; the channel closes when reading is over.
         let (open, answers) = mpsc::channel(1);
+        let sender_gone = member.dropped();
         tokio::spawn(async move {
-            receive_bulk(&peers, peer, inbound).await;
+            tokio::select! {
+                biased;
+                () = receive_bulk(&peers, peer, inbound) => {}
+                () = sender_gone => {}
+            }
             drop(open);
         });
         Ok(Response::new(ReceiverStream::new(answers)))

@@ -161,6 +161,14 @@ struct Member {
     was_relayed_to: AtomicBool,
 }
 
+impl Member {
+    /// Resolves when the member has left, or this node stops.
+    fn dropped(&self) -> impl Future<Output = ()> + use<> {
+        let mut relay = self.relay.subscribe();
+        async move { while relay.changed().await.is_ok() {} }
+    }
+}
+
 impl Drop for Member {
     fn drop(&mut self) {
         if let Some(dialer) = self.dialer.get() {

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_db_cluster_proto::v1::peer_service_client::PeerServiceClient;
+use kotoba_db_cluster_proto::v1::{Hello, peer_service_client::PeerServiceClient};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -17,6 +17,8 @@ use crate::placement::health::Probe;
 
 /// How long the connection stays open without a probe.
 const IDLE_MAX: Duration = Duration::from_secs(5);
+/// Added in both directions while the link is relayed. A throttled link would answer small probes promptly once it is unused.
+const PADDING_BYTES: usize = 8 << 10;
 
 /// Calls one address on a connection of its own, one call at a time.
 #[derive(Debug)]
@@ -34,7 +36,7 @@ impl Prober {
         tokio::spawn(async move {
             while requested.recv().await.is_some() {
                 let Ok(mut client) = connect(&peers, &address, None).await else { continue };
-                while let Some(took) = call(&peers, &mut client).await {
+                while let Some(took) = call(&peers, &address, &mut client).await {
                     *result.lock().expect("no holder of this lock panics") = Some(took);
                     // That answer also serves a request made meanwhile.
                     let _ = requested.try_recv();
@@ -62,8 +64,19 @@ impl Prober {
     }
 }
 
-async fn call(peers: &Peers, client: &mut PeerServiceClient<Channel>) -> Option<Duration> {
+async fn call(peers: &Peers, address: &str, client: &mut PeerServiceClient<Channel>) -> Option<Duration> {
+    let mut hello = peers.0.config.hello.brief();
+    if peers.tunnel_at(address).is_some() {
+        hello.peers = vec![" ".repeat(PADDING_BYTES)];
+    }
     let sent = Instant::now();
-    timeout(HELLO_TIMEOUT, client.handshake(peers.0.config.hello.brief())).await.ok()?.ok()?;
+    timeout(HELLO_TIMEOUT, client.handshake(hello)).await.ok()?.ok()?;
     Some(sent.elapsed())
+}
+
+/// Pads the answer to a padded probe. No address is that long.
+pub(super) fn echo_padding(probe: Hello, answer: &mut Hello) {
+    if matches!(&probe.peers[..], [padding] if padding.len() == PADDING_BYTES) {
+        answer.peers = probe.peers;
+    }
 }

@@ -114,10 +114,8 @@ impl RelayService for PeerServer {
         let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let socket = socket.map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
         let (outbound, chunks) = mpsc::channel(CHUNKS_QUEUED_MAX);
-        let mut membership = caller.relay.subscribe();
+        let caller_gone = caller.dropped();
         tokio::spawn(async move {
-            // The sender goes with the member: when it leaves, or this node stops.
-            let caller_gone = async { while membership.changed().await.is_ok() {} };
             tokio::select! {
                 biased;
                 () = splice(socket, request.into_inner(), outbound) => {}
