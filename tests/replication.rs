@@ -119,3 +119,18 @@ async fn rebalance_redistributes_the_partitions_of_a_reported_node_once_it_has_f
         node.stop().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_restarts_in_its_process_right_after_a_stop() {
+    let (dir, membership) = (TempDir::new().unwrap(), MembershipConfig::default());
+    let mut nodes = cluster(&dir, 3, 1, &membership).await;
+    // At the first stop the connection that brought its snapshots is still open.
+    for _ in 0..3 {
+        nodes.pop().unwrap().stop().await.unwrap();
+        nodes.push(start(&dir, &nodes, 1, &membership).await);
+        assert_eq!(nodes[2].get_status().await.nodes.len(), 3);
+    }
+    for node in &mut nodes {
+        node.stop().await.unwrap();
+    }
+}

@@ -11,6 +11,9 @@ use std::{
 };
 
 const LOCK_FILE: &str = "lock";
+/// How long a lock that is held is waited for: longer than a request may take.
+const LOCK_ATTEMPTS: u32 = 300;
+const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 const UNFINISHED: &str = "new";
 
 /// The directory of a store, locked.
@@ -47,14 +50,22 @@ pub(super) fn any(path: &Path) -> io::Result<bool> {
 
 impl Generations {
     /// Locks the directory of a store; creates it where it does not exist.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "tables are opened on a blocking thread, and never simulated"
+    )]
     pub(super) fn lock(path: &Path) -> io::Result<Self> {
         fs::create_dir_all(path)?;
         let lock = File::create(path.join(LOCK_FILE))?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self { path: path.into(), _lock: lock }),
-            Err(TryLockError::WouldBlock) => Err(io::Error::other("it is open elsewhere")),
-            Err(TryLockError::Error(error)) => Err(error),
+        // A node that was stopped in this process keeps the store until its last tasks have ended.
+        for _ in 0..LOCK_ATTEMPTS {
+            match lock.try_lock() {
+                Ok(()) => return Ok(Self { path: path.into(), _lock: lock }),
+                Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
         }
+        Err(io::Error::other("it is open elsewhere"))
     }
 
     /// The latest generation, or the first where there is none. Removes all others.
