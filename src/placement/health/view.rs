@@ -94,7 +94,7 @@ pub(crate) struct Relay {
 /// One node's opinion of all members, itself included. A wrong one costs speed, never safety.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HealthView {
-    /// At most a minority of the voters, and any learners.
+    /// At most a minority of the voters, and any learners and tie-breakers.
     pub(crate) sick: BTreeMap<PeerId, Sickness>,
     /// Broken links, by their ends in ascending order.
     pub(crate) relayed: BTreeMap<[PeerId; 2], Relay>,
