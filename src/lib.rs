@@ -27,10 +27,31 @@ macro_rules! mutant {
     };
 }
 
+/// An internal bound that a simulation may shrink (see `bounds.rs`).
+#[cfg(not(all(feature = "model", feature = "graph")))]
+#[allow(unused_macros, reason = "some sets of features have no such bound")]
+macro_rules! bound {
+    ($name:expr $(, $least:expr)?) => {
+        $name
+    };
+}
+#[cfg(all(feature = "model", feature = "graph"))]
+macro_rules! bound {
+    ($name:expr) => {
+        bound!($name, 1)
+    };
+    ($name:expr, $least:expr) => {
+        $crate::bounds::value(const { $crate::bounds::hash(stringify!($name)) }, $name, $least)
+    };
+}
+
 #[cfg(feature = "node")]
 pub mod api;
 #[cfg(feature = "query")]
 pub mod bolt;
+#[cfg(all(feature = "model", feature = "graph"))]
+#[doc(hidden)]
+pub mod bounds;
 #[cfg(all(feature = "node", not(madsim)))]
 pub mod cli;
 #[cfg(feature = "node")]
