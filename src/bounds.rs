@@ -23,6 +23,12 @@ pub fn shrink(seed: u64) -> Guard {
     Guard(SEED.replace(seed))
 }
 
+/// Whether this thread's bounds are shrunk. A node then also accepts a tiny log segment and cache.
+#[must_use]
+pub fn are_shrunk() -> bool {
+    SEED.get() != 0
+}
+
 impl Drop for Guard {
     fn drop(&mut self) {
         SEED.set(self.0);

@@ -638,6 +638,18 @@ mutants! {
         "a lost checkpoint";
     M244 Raft Liveness "a late report of a stored chunk takes back a later one",
         "reports that overtake each other while nobody leads";
+    M300 Raft Liveness "the repair timer is not restarted while a repaired entry is written",
+        "a timeout during that write";
+    M301 Log Durability "the flush mark is not flushed when a segment begins",
+        "a power loss that also takes the newest segment";
+    M302 Log Liveness "new segments are missing from the list of files to delete",
+        "a purge of a whole segment";
+    M303 Log Durability "a node purges its log before the store's flush has finished",
+        "a store that flushes lazily";
+    M304 Log Safety "a node stores the index after its commit index",
+        "an uncommitted entry during housekeeping";
+    M305 Log Durability "a node does not flush the name of a received snapshot",
+        "a power loss during the installation";
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@
 //! | [`members_in_force`] | the members that count are those of the newest configuration in the log (thesis, 4.1) | every change of members, every start |
 //! | [`member_changes`] | a leader changes members one committed step at a time (thesis, 4.1) | every change of members |
 //! | [`recovery`] | a restart finds what the disk was told, or says what is damaged | every restart |
+//! | `durability` | what a replica counts as durable is on its disk (reported as `promise`) | every completed write |
+//! | `log_forks` | a copy of the log survives crashes, I/O errors and losses (`recovery`), and frees old segments (`bounds`) | a sample of the batches |
 //! | [`lost_acknowledgements`] | an acknowledgement stands, unless a disk forgot what it was about (5.4) | every answer to an append |
 //! | [`replay`] | a core given the same inputs does the same | every run of the whole program |
 //! | [`resending`] | what was sent is sent again at a pace | every part of a snapshot, all entries |
@@ -44,6 +46,7 @@ pub mod answers;
 pub mod commit_durability;
 pub mod convergence;
 pub mod current_term_commit;
+pub(crate) mod durability;
 pub mod election_safety;
 pub mod exactly_once;
 pub mod hearing;
@@ -53,6 +56,7 @@ pub mod leader_completeness;
 pub mod lease;
 pub mod linearizability;
 pub mod liveness;
+pub(crate) mod log_forks;
 pub mod log_matching;
 pub mod lost_acknowledgements;
 pub mod member_changes;

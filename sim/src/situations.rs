@@ -281,13 +281,30 @@ impl Situation {
     }
 }
 
+/// Faults of the world that are counted like a [`Situation`], which is exhaustive and cannot grow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Probe {
+    LogForked,
+    FaultInRepair,
+    DelayedAcrossTerms,
+}
+
+impl Probe {
+    /// Their names in reports, and the number of full-length runs from which each is required.
+    pub(crate) const EXPECTED: [(&str, u64); 3] = [
+        ("faults-on-forked-logs", 200),
+        ("faults-during-repair", 1_000),
+        ("messages-delayed-across-terms", 1_000),
+    ];
+}
+
 /// How often each situation was met.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Situations([u64; Situation::ALL.len()]);
+pub struct Situations([u64; Situation::ALL.len() + Probe::EXPECTED.len()]);
 
 impl Default for Situations {
     fn default() -> Self {
-        Self([0; Situation::ALL.len()])
+        Self([0; _])
     }
 }
 
@@ -295,6 +312,10 @@ impl Situations {
     /// Counts one.
     pub fn count(&mut self, situation: Situation) {
         self.0[situation as usize] += 1;
+    }
+
+    pub(crate) fn note(&mut self, probe: Probe) {
+        self.0[Situation::ALL.len() + probe as usize] += 1;
     }
 
     /// How often it was met.
@@ -313,7 +334,11 @@ impl Situations {
     /// Faults by name.
     #[must_use]
     pub fn faults(&self) -> BTreeMap<&'static str, u64> {
+        let probes = Probe::EXPECTED.iter().zip(&self.0[Situation::ALL.len()..]);
         self.named(Situation::is_fault)
+            .into_iter()
+            .chain(probes.map(|((name, _), count)| (*name, *count)))
+            .collect()
     }
 
     /// What was met besides faults, by name.

@@ -456,8 +456,9 @@ impl<S: GraphStore> Loaded<S> {
         open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError>,
     ) -> Result<Self, ClusterError> {
         let store = Watched::new(open_store(&config.data_dir, &config.tuning.store)?);
-        let options =
-            WalOptions { segment_bytes: config.tuning.log.segment_bytes, ..WalOptions::new(log_id) };
+        let (defaults, segment_bytes) = (WalOptions::new(log_id), config.tuning.log.segment_bytes);
+        let rewrite_bytes_max = bound!(defaults.rewrite_bytes_max, 2048).min(segment_bytes / 2);
+        let options = WalOptions { segment_bytes, rewrite_bytes_max, ..defaults };
         let log_dir = config.data_dir.join("wal");
         let disk = OsDisk::open(&log_dir)?.with_reserve(config.tuning.log.disk_reserve_bytes);
         let known = machine::stored_meta(&store)?;

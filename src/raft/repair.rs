@@ -186,7 +186,9 @@ impl Replica {
         let (wanted, others) = (self.last_lacking(), self.who_may_have());
         let pause = self.settings.timing.heartbeat;
         let Some(lacking) = self.durability.lacking_mut() else { return };
-        lacking.next = now.monotonic + pause.max(Duration::from_millis(1));
+        if !mutant!(M300) || lacking.returning.is_empty() {
+            lacking.next = now.monotonic + pause.max(Duration::from_millis(1));
+        }
         // What is being written is not asked for again, and what stands before it is written after it.
         let Some(wanted) = wanted.filter(|_| lacking.returning.is_empty()) else { return };
         let next = lacking.questions % others.len().max(1);

@@ -311,10 +311,19 @@ impl Default for LogTuning {
     }
 }
 
+/// The lower limit of a size, which a simulation with shrunk bounds waives.
+fn minimum(bytes: u64) -> u64 {
+    #[cfg(feature = "model")]
+    if crate::bounds::are_shrunk() {
+        return 1;
+    }
+    bytes
+}
+
 impl LogTuning {
     fn check(&self) -> Result<(), ConfigError> {
-        in_bytes("log.segment_bytes", self.segment_bytes, 4 << 20, 1 << 30)?;
-        in_bytes("log.cache_bytes", self.cache_bytes, 1 << 20, 1 << 40)?;
+        in_bytes("log.segment_bytes", self.segment_bytes, minimum(4 << 20), 1 << 30)?;
+        in_bytes("log.cache_bytes", self.cache_bytes, minimum(1 << 20), 1 << 40)?;
         in_bytes(
             "log.disk_budget_bytes",
             self.disk_budget_bytes,

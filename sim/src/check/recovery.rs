@@ -43,10 +43,13 @@ impl Durable {
         if let Some(from) = write.truncate_from {
             self.entries.truncate(from);
         }
+        let place = Place { segment: None, offset: 0, length: 0 };
         for entry in &write.entries {
             // One that another replica gives back stands where it stood.
             if entry.index > self.entries.last().index {
-                self.entries.push(entry.term, Place { segment: None, offset: 0, length: 0 });
+                self.entries.push(entry.term, place);
+            } else {
+                self.entries.locate(entry.position(), place);
             }
         }
         if let Some(meta) = &write.purge {
@@ -78,6 +81,11 @@ impl Kept {
             let (start, entries) = (found.start.clone(), found.index.clone());
             self.groups.insert(group, Durable { hard_state: found.hard_state, start, entries });
         }
+    }
+
+    /// The groups that are held.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.keys().copied()
     }
 
     /// These writes are carried out.

@@ -2,9 +2,9 @@
 
 use super::{engines::Engine, machines::MachineName, program, subject::Subject};
 use crate::{
-    madsim::outcome::{EXPECTED, EXPECTED_OF_TRANSACTIONS},
+    madsim::outcome::{EXPECTED, EXPECTED_OF_DRILLS, EXPECTED_OF_TRANSACTIONS},
     profile::{Scale, Setup},
-    situations::Situation,
+    situations::{Probe, Situation},
     transactions,
 };
 
@@ -39,10 +39,15 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
             transactions::EXPECTED.map(|(situation, seeds)| (situation.name(), seeds * MARGIN)).to_vec()
         }
         Engine::World => {
-            Situation::ALL.iter().filter_map(|&situation| world_threshold(subject, situation)).collect()
+            let situations =
+                Situation::ALL.iter().filter_map(|&situation| world_threshold(subject, situation));
+            situations.chain(Probe::EXPECTED.into_iter().filter(|_| !subject.short)).collect()
         }
         Engine::Madsim => {
             let mut table = EXPECTED.to_vec();
+            if !subject.has_transactions() && !subject.upgrade {
+                table.extend(EXPECTED_OF_DRILLS.map(|name| (name, 10)));
+            }
             table.extend(EXPECTED_OF_TRANSACTIONS.iter().filter(|_| subject.has_transactions()));
             table.extend(subject.upgrade.then_some(("levels-raised-among-faults", 10)));
             table.into_iter().map(|(name, seeds)| (name, seeds * MARGIN)).collect()

@@ -107,6 +107,20 @@ pub const EXPECTED: [(&str, u64); 28] = [
     ("truncations", 100),
 ];
 
+/// The same, of the storage drills. Runs with transactions or an upgrade have none.
+pub(crate) const EXPECTED_OF_DRILLS: [&str; 10] = [
+    "faults-during-repair",
+    "faults-in-housekeeping",
+    "faults-in-snapshots",
+    "leaders-isolated",
+    "logs-audited",
+    "nodes-self-repaired",
+    "payloads-damaged",
+    "records-lost",
+    "restarts-without-a-leader",
+    "states-damaged",
+];
+
 /// The same, of clients that run transactions.
 pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("accounts-stamped", 10),

@@ -168,7 +168,7 @@ pub(super) fn mirrored_bytes(writes: &[GroupWrite]) -> u64 {
 }
 
 /// About as many bytes as these writes take up in a segment.
-fn bytes_of(writes: &[GroupWrite]) -> u64 {
+pub(super) fn bytes_of(writes: &[GroupWrite]) -> u64 {
     let entries = writes.iter().flat_map(|write| &write.entries);
     let records: usize = entries.map(|entry| aligned(RECORD_HEADER_BYTES + entry.payload.len())).sum();
     (BATCH_HEADER_BYTES + records + 2 * writes.len() * RECORD_HEADER_BYTES) as u64 + mirrored_bytes(writes)

@@ -50,12 +50,7 @@ impl<M: StateMachine> World<M> {
                 self.say(Kind::Disk, Some(at), || format!("its disk stalls for {} ms", length / 1_000_000));
             }
             Some(Fault::Full(at, length)) => self.fill_disk(at, length),
-            Some(Fault::FailedFlush(at)) => {
-                if let Some(process) = &mut self.hosts[at].process {
-                    process.storage.log.writer.disk_mut().fail_sync_after(0);
-                    self.situations.count(Situation::FlushFailed);
-                }
-            }
+            Some(Fault::FailedFlush(at)) => self.fail_flush(at),
             Some(Fault::Damage(at))
                 if self.choices.below(Topic::Spoil, 0, 2) == 1 || self.profile.disk.spoils_only =>
             {
@@ -71,6 +66,13 @@ impl<M: StateMachine> World<M> {
                 self.rewake(at);
             }
             Some(Fault::Resize) => self.resize(),
+        }
+    }
+
+    pub(super) fn fail_flush(&mut self, at: usize) {
+        if let Some(process) = &mut self.hosts[at].process {
+            process.storage.log.writer.disk_mut().fail_sync_after(0);
+            self.situations.count(Situation::FlushFailed);
         }
     }
 
@@ -114,7 +116,7 @@ impl<M: StateMachine> World<M> {
 
     /// A leader loses its followers: they hear that its connections are closed, and what is said
     /// between it and them is held for a while. Somebody goes on asking it.
-    fn depose(&mut self, Deposition { group, leader, held, length, begin }: Deposition) {
+    pub(super) fn depose(&mut self, Deposition { group, leader, held, length, begin }: Deposition) {
         self.situations.count(Situation::Deposed);
         self.say(Kind::Fault, Some(leader), || format!("{group}: followers are told that it is gone"));
         let about = self.hosts[leader].peer;

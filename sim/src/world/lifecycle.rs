@@ -219,6 +219,7 @@ impl<M: StateMachine> World<M> {
         self.configurations.extend(configurations);
         for group in self.genesis.keys().copied().collect::<Vec<_>>() {
             self.check_members(at, group);
+            self.audit_replica(at, group);
             self.check_state(at, group);
             if let applied @ Index(1..) = self.process(at).applied(group) {
                 self.check_durable_state(at, group, applied);

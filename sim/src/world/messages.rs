@@ -148,6 +148,9 @@ impl<M: StateMachine> World<M> {
             self.situations.count(Situation::MessageLost);
             return self.show_packet(Kind::Lost, (from, to), self.now, &packet);
         }
+        if self.maybe_hold((from, to), &packet) {
+            return;
+        }
         let fate = self.network.send(self.now, &mut self.choices, &self.profile.network, (from, to));
         match fate {
             Fate::Lost => {
@@ -277,6 +280,7 @@ impl<M: StateMachine> World<M> {
         if self.counted(at, group, from) == Some(counted) {
             return;
         }
+        self.audit_match(at, group, from);
         let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         let Some(leader) = replica else { return };
         let forgot = self.forgetful.contains(&(group, from));

@@ -22,15 +22,19 @@
 //! | `clients`, `outcomes` | who asks, and what they are told |
 //! | `faults`, `members` | what goes wrong, and what operators do |
 //! | `phases` | a run from beginning to end |
+//! | `drills` | sequences of faults after the last phase |
+//! | `audit`, `work` | comparisons with the disks, the work limit |
 //! | `picture` | what a picture of the run shows |
 
 mod adapter;
 mod agenda;
 mod aimed;
 mod apply;
+mod audit;
 mod clients;
 mod clock;
 mod damage;
+mod drills;
 mod event;
 mod faults;
 mod harm;
@@ -50,6 +54,7 @@ mod spoilt;
 mod storage;
 mod tasks;
 mod witnesses;
+mod work;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -82,7 +87,7 @@ use crate::{
     faults::FIRST_FAULT,
     history::{History, TrueTime},
     machine::StateMachine,
-    profile::{Profile, Setup},
+    profile::{Profile, Scale, Setup},
     situations::Situations,
     trace::{Detail, Kind, Line, Trace},
 };
@@ -94,11 +99,6 @@ use event::Event;
 use host::Host;
 use network::Network;
 use tasks::Hosting;
-
-/// Steps of one run, at most: beyond it something spins.
-const STEPS_MAX: u64 = 2_000_000;
-/// Or so many for each operation, where clients are that busy. One takes about five.
-const STEPS_PER_OPERATION_MAX: u64 = 20;
 
 /// When a client first wakes.
 pub(crate) const fn first_wake(client: u32) -> TrueTime {
@@ -131,6 +131,14 @@ pub struct World<M: StateMachine> {
     now: TrueTime,
     /// Moments at which something happened.
     steps: u64,
+    /// The latest instant, and the work done in it.
+    instant_work: (TrueTime, u64),
+    /// Bytes of logs that audits have copied.
+    forked_bytes: u64,
+    /// Short runs and benchmarks have none.
+    has_drills: bool,
+    /// Messages that wait for a later term, during such a drill.
+    held: Option<Vec<Event<M>>>,
     agenda: Agenda<Event<M>>,
     /// What happens next, at the same moment.
     at_once: VecDeque<Event<M>>,
@@ -192,12 +200,17 @@ pub struct World<M: StateMachine> {
 impl<M: StateMachine> World<M> {
     /// A world at its beginning.
     pub fn new(mut choices: Chooser, setup: impl Into<Setup>, trace: Trace) -> Self {
-        let mut profile = Profile::of(&mut choices, setup.into());
+        let setup = setup.into();
+        let mut profile = Profile::of(&mut choices, setup);
         let hosting = if M::HOST_FAULTS { Hosting::draw(&mut choices, &mut profile) } else { Hosting::PLAIN };
         let spare = if profile.administration.resizes > 0 { 2 } else { 0 };
         let mut world = Self {
             now: 0,
             steps: 0,
+            instant_work: (0, 0),
+            forked_bytes: 0,
+            has_drills: setup.scale == Scale::Drawn,
+            held: None,
             agenda: Agenda::default(),
             at_once: VecDeque::new(),
             hosts: Vec::new(),
@@ -305,11 +318,7 @@ impl<M: StateMachine> World<M> {
     /// Runs until a moment, or until a check fails.
     pub fn run_until(&mut self, until: TrueTime) {
         while self.violation.is_none() {
-            self.steps += 1;
-            let most = STEPS_MAX.max(self.clients.history.operations.len() as u64 * STEPS_PER_OPERATION_MAX);
-            if self.steps > most {
-                self.fail(Check::Bounds, format!("more than {most} steps: something spins"));
-            }
+            self.count_step();
             if let Some(event) = self.at_once.pop_front() {
                 self.happen(event);
                 continue;

@@ -37,6 +37,13 @@ impl<M: StateMachine> World<M> {
         self.run_core();
         self.run_healed();
         self.finish();
+        if self.run_drills() {
+            // One search for a linearization is enough: the other checks of the history are repeated.
+            let judged = std::mem::take(&mut self.profile.judged);
+            self.run_healed();
+            self.finish();
+            self.profile.judged = judged;
+        }
     }
 
     /// Faults.
@@ -104,7 +111,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// The first member of a group, on these hosts, that has not applied the log up to the group's mark.
-    fn first_behind(&self, core: &[usize], marks: &[(GroupId, Index)]) -> Option<(GroupId, u32)> {
+    pub(super) fn first_behind(&self, core: &[usize], marks: &[(GroupId, Index)]) -> Option<(GroupId, u32)> {
         marks.iter().find_map(|&(group, mark)| {
             let ledger = &self.ledgers[&group];
             let members = ledger.configuration_at(ledger.last().index)?.members();
@@ -206,7 +213,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Runs until a condition ends or time is up. Returns whether it ended.
-    fn run_while(&mut self, longest: TrueTime, condition: impl Fn(&Self) -> bool) -> bool {
+    pub(super) fn run_while(&mut self, longest: TrueTime, condition: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + longest;
         while condition(self) {
             if self.now >= end || self.violation.is_some() {

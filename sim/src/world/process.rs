@@ -365,6 +365,9 @@ impl<M: StateMachine> World<M> {
             let follows = self.checks.election_safety.follows(group, report.term, replica, leader);
             self.judge(follows);
         }
+        if matches!(report.role, RoleKind::Candidate | RoleKind::Leader) {
+            self.release_held(at);
+        }
         if report.role != RoleKind::Leader {
             if self.leaders.get(&group) == Some(&(at, report.term)) {
                 self.situations.count(Situation::SteppedDown);

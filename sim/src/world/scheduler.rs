@@ -69,6 +69,7 @@ impl<M: StateMachine> World<M> {
         // The engine's assertions would only repeat a violation that is known.
         while let Some(output) = self.process(at).engine.next_output() {
             if self.violation.is_none() {
+                self.count_work();
                 self.on_output(at, output);
             }
         }
@@ -171,6 +172,7 @@ impl<M: StateMachine> World<M> {
     pub(super) fn run_step(&mut self, at: usize, step: Step) {
         let (group, input) = parts_of(&step);
         let mut compacted = None;
+        let is_completion = matches!(step, Step::Persisted(..));
         match (&step, input) {
             (&Step::Apply(group), _) => return self.apply(at, group),
             (&Step::Expire(group), _) => return self.expire(at, group),
@@ -193,6 +195,9 @@ impl<M: StateMachine> World<M> {
             self.check_room(at);
             return self.look_at_groups(at);
         };
+        if is_completion {
+            self.audit_replica(at, group);
+        }
         if let (Some((index, most_bytes)), Some(replica)) =
             (compacted, self.process(at).node().replica(group))
         {

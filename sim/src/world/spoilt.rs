@@ -38,6 +38,23 @@ impl<M: StateMachine> World<M> {
         {
             return;
         }
+        self.flip_payload(at, group, position, place);
+        if self.choices.below(Topic::Spoil, number, 3) == 1 {
+            self.situations.count(Situation::Forgotten);
+            (0..self.hosts.len())
+                .filter(|&other| other != at)
+                .for_each(|other| self.forget_log(other, group));
+        }
+        if std::mem::replace(&mut self.hosts[at].damage, Damage::Spoilt) == Damage::None {
+            // Found by a restart, mostly.
+            let wait = self.choices.below(Topic::Spoil, number, SPOILT_LIFE);
+            let life = self.hosts[at].life;
+            self.agenda.plan(self.now + wait, Event::Kill { host: at, life });
+        }
+    }
+
+    pub(super) fn flip_payload(&mut self, at: usize, group: GroupId, position: Position, place: Place) {
+        let number = self.hosts[at].number;
         let name = place.segment.map(segment_name).expect("it is durable");
         let within = self.choices.below(Topic::Spoil, number, u64::from(place.length));
         let offset = u64::from(place.offset) + RECORD_HEADER_BYTES as u64 + within;
@@ -54,22 +71,10 @@ impl<M: StateMachine> World<M> {
             self.situations.count(Situation::SpoiltTogether);
         }
         self.say(Kind::Fault, Some(at), || format!("{group}: what is in {position} is spoilt"));
-        if self.choices.below(Topic::Spoil, number, 3) == 1 {
-            self.situations.count(Situation::Forgotten);
-            (0..self.hosts.len())
-                .filter(|&other| other != at)
-                .for_each(|other| self.forget_log(other, group));
-        }
-        if std::mem::replace(&mut self.hosts[at].damage, Damage::Spoilt) == Damage::None {
-            // Found by a restart, mostly.
-            let wait = self.choices.below(Topic::Spoil, number, SPOILT_LIFE);
-            let life = self.hosts[at].life;
-            self.agenda.plan(self.now + wait, Event::Kill { host: at, life });
-        }
     }
 
     /// A host makes its state durable, and forgets the whole log that led to it.
-    fn forget_log(&mut self, at: usize, group: GroupId) {
+    pub(super) fn forget_log(&mut self, at: usize, group: GroupId) {
         let host = &mut self.hosts[at];
         let process = host.process.as_mut().filter(|_| host.paused_until <= self.now);
         let Some(process) = process else { return };
@@ -80,7 +85,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// A command that a host's log holds, so many entries before the last, and not in its last batch.
-    fn entry_to_spoil(&self, at: usize, group: GroupId, back: u64) -> Option<(Position, Place)> {
+    pub(super) fn entry_to_spoil(&self, at: usize, group: GroupId, back: u64) -> Option<(Position, Place)> {
         let host = &self.hosts[at];
         let process = host.process.as_ref()?;
         let (_, start, entries) = process.storage.log.writer.durable(group)?;
@@ -100,7 +105,7 @@ impl<M: StateMachine> World<M> {
 
     /// Whether an entry may be spoilt: where all that the host holds may be lost, or another member has it, or the state
     /// behind it, and nobody's disk has lost more.
-    fn may_spoil(&self, at: usize, group: GroupId, position: Position) -> bool {
+    pub(super) fn may_spoil(&self, at: usize, group: GroupId, position: Position) -> bool {
         if self.may_harm(at) {
             return true;
         }
@@ -125,7 +130,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Whether something is spoilt that is not back yet.
-    fn any_spoilt(&self) -> bool {
+    pub(super) fn any_spoilt(&self) -> bool {
         self.hosts.iter().any(|host| matches!(host.damage, Damage::Spoilt | Damage::Mending))
     }
 

@@ -118,7 +118,7 @@ impl<V: Send + 'static> Driver<V> {
         let durations = &self.shared.metrics.commits;
         let mut waiters = state.take_committed(index, |at| log.term_at(group, at), durations);
         while first <= index {
-            let (entries, last) = match self.log.entries(group, first, index, APPLY_BYTES_MAX) {
+            let (entries, last) = match self.log.entries(group, first, index, bound!(APPLY_BYTES_MAX, 2048)) {
                 Ok(entries) => {
                     let last = entries.last().map(|entry| entry.index);
                     (Committed::Entries(entries), last)

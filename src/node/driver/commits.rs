@@ -96,10 +96,11 @@ impl<V: Send + 'static> Driver<V> {
         // The log of a failed replica may hold other entries than those it applied.
         for (&group, state) in self.groups.iter().filter(|(_, state)| state.fault().is_none()) {
             let recorded = recorder.points.get(&group).map_or(Position::ZERO, |point| point.position);
-            if state.committed > recorded.index
-                && let Some(term) = self.log.term_at(group, state.committed)
+            let committed = if mutant!(M304) { state.committed.next() } else { state.committed };
+            if committed > recorded.index
+                && let Some(term) = self.log.term_at(group, committed)
             {
-                let position = Position::new(state.committed, term);
+                let position = Position::new(committed, term);
                 recorder.points.insert(group, CommitPoint { replica: state.id, position });
                 recorder.is_dirty = true;
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::{
     error::{ClusterError, ErrorCode},
+    limits::SNAPSHOT_CHUNK_BYTES,
     raft::{BootEpoch, GroupId, LeaseKind, LeaseTerms, Limits, PeerId, Promise, ReplicaId, Settings, Timing},
     runtime::random,
     types::RaftTuning,
@@ -55,7 +56,7 @@ impl ReplicaSettings {
             boot: self.boot,
             seed: self.seed ^ (u64::from(group.0) << 32),
             timing: self.timing,
-            limits: Limits::default(),
+            limits: Limits { snapshot_chunk_bytes: bound!(SNAPSHOT_CHUNK_BYTES, 4096), ..Limits::default() },
             witness: self.peer.is_witness_of(group),
         }
     }

@@ -330,11 +330,13 @@ impl<S: GraphStore> Applier<S> {
             Err(error) => return self.fail_all(error),
         };
         // The oldest marks are the first to be reached, and the newest one tells most.
-        self.marks.truncate(MARKS_KEPT);
+        self.marks.truncate(bound!(MARKS_KEPT));
         let reached = self.applied.iter().map(|(&group, &index)| (group, index)).collect();
         self.marks.push_back((progress.committed, reached));
         let mut durable = Vec::new();
-        while let Some((_, reached)) = self.marks.pop_front_if(|(mark, _)| *mark <= progress.durable) {
+        while let Some((_, reached)) =
+            self.marks.pop_front_if(|(mark, _)| *mark <= progress.durable || mutant!(M303))
+        {
             durable = reached;
         }
         self.report(ApplyEvent::Persisted(durable));

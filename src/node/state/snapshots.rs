@@ -354,7 +354,7 @@ fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportE
         return Err(ImportError::Damaged(OTHER_POSITION));
     }
     fs::patiently(|| File::open(path))?.sync_all()?;
-    if let Some(dir) = path.parent() {
+    if let Some(dir) = path.parent().filter(|_| !mutant!(M305)) {
         fs::patiently(|| File::open(dir))?.sync_all()?;
     }
     Ok(())

@@ -20,7 +20,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Batch, Change, GraphStore, KeyRange, Known, Order, ReadView, StoreError, Visitor};
+use super::{Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, Visitor};
 use crate::{
     limits::{STORE_BUFFER_BYTES_MAX, STORE_BUFFER_GROUP_BYTES_MAX},
     raft::GroupId,
@@ -114,6 +114,18 @@ impl<S: GraphStore> BufferedStore<S> {
         let maps = Arc::make_mut(&mut buffer.groups);
         for group in groups {
             buffer.bytes -= maps.remove(group).map_or(0, |rows| rows.bytes);
+        }
+        Ok(())
+    }
+
+    fn flush_all(&self) -> Result<(), StoreError> {
+        let groups: Vec<_> = self.read().groups.keys().copied().collect();
+        // One by one: reads are served between them.
+        for group in groups {
+            self.flush(&mut self.write(), &[group])?;
+        }
+        if let Some(error) = &self.read().failed {
+            return Err(error.clone());
         }
         Ok(())
     }
@@ -305,14 +317,12 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
     }
 
     fn persist(&self) -> Result<(), StoreError> {
-        let groups: Vec<_> = self.read().groups.keys().copied().collect();
-        // One by one: reads are served between them.
-        for group in groups {
-            self.flush(&mut self.write(), &[group])?;
-        }
-        if let Some(error) = &self.read().failed {
-            return Err(error.clone());
-        }
+        self.flush_all()?;
         self.below.persist()
+    }
+
+    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+        self.flush_all()?;
+        self.below.begin_persist(all)
     }
 }

@@ -231,7 +231,11 @@ pub fn clear_prefix<S: GraphStore>(store: &S, prefix: &[u8]) -> Result<(), Store
         let mut batch = Batch::new();
         store.scan(&range, Order::Ascending, &mut |key, _| {
             batch.remove(key.to_vec());
-            if batch.len() < CLEAR_KEYS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if batch.len() < bound!(CLEAR_KEYS, 32) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
         let Some(last) = batch.changes().last() else { return Ok(()) };
         // A scan from the start would pass the tombstones of all earlier steps.

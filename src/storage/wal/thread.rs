@@ -272,7 +272,7 @@ impl<D: Disk, T> Shift<D, T> {
         let mut next = Some(first);
         while let Some(request) = next {
             bytes += bytes_of(&request.writes);
-            if bytes > BATCH_BYTES_MAX && !tags.is_empty() {
+            if bytes > bound!(BATCH_BYTES_MAX, 2048) && !tags.is_empty() {
                 self.carried.push_front(request);
                 break;
             }

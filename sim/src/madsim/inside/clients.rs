@@ -128,7 +128,7 @@ fn properties(value: &str) -> HashMap<String, v1::Value> {
     HashMap::from([(PROPERTY.to_owned(), v1::Value { kind: Some(kind) })])
 }
 
-fn create(key: &str, value: &str) -> v1::Operation {
+pub(super) fn create(key: &str, value: &str) -> v1::Operation {
     let kind =
         v1::operation::Kind::CreateNode(v1::CreateNode { properties: properties(value), key: key.into() });
     v1::Operation { kind: Some(kind) }

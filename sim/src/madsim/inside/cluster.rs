@@ -12,7 +12,13 @@ use kotoba_db_cluster::{
     ClusterConfig, FeatureLevel, KotobaCluster, NodeId, RaftTuning, ReplicationConfig, Tuning,
     error::ClusterError, storage::graph_store::RedbStore,
 };
-use madsim::{plugin::simulator, runtime::Handle, task::NodeId as MachineId, time::TimeHandle};
+use madsim::{
+    plugin::simulator,
+    rand::{Rng as _, thread_rng},
+    runtime::Handle,
+    task::NodeId as MachineId,
+    time::TimeHandle,
+};
 use tokio::sync::Notify;
 
 use super::{
@@ -23,6 +29,7 @@ use super::{
     overseer::Overseer,
     profile::Profile,
     regions::Region,
+    store::{AuditedStore, StoreDamage},
     transactions::leftovers::Stores,
     wire::Wires,
 };
@@ -74,9 +81,42 @@ pub(super) struct Machine {
     /// Where the node listens.
     pub(super) address: SocketAddr,
     stop: Arc<Notify>,
+    store_damage: PendingDamage,
+}
+
+/// What a node's next start finds in its store.
+type PendingDamage = Arc<Mutex<Vec<StoreDamage>>>;
+
+/// Sizes at which a node rotates, purges and reads its log all the time.
+#[derive(Clone, Copy)]
+struct SmallStorage {
+    segment_bytes: u64,
+    cache_bytes: u64,
+    flush_every: Option<u64>,
+}
+
+impl SmallStorage {
+    fn draw() -> Self {
+        let pick = || thread_rng().gen_range(0..4);
+        Self {
+            segment_bytes: [24, 28, 32, 32][pick()] << 10,
+            cache_bytes: [1, 4 << 10, 1 << 20, 1 << 20][pick()],
+            flush_every: [None, Some(1), Some(3), Some(u64::MAX)][pick()],
+        }
+    }
+}
+
+/// Whether the nodes of a run have [`SmallStorage`].
+pub(super) fn has_small_storage(profile: &Profile) -> bool {
+    kotoba_db_cluster::bounds::are_shrunk() && !profile.transactions
 }
 
 impl Machine {
+    /// Damages the store of a stopped node.
+    pub(super) fn damage_store(&self, damage: Vec<StoreDamage>) {
+        *lock(&self.store_damage) = damage;
+    }
+
     /// What its node is called.
     pub(super) fn name(&self) -> String {
         format!("n{}", self.number)
@@ -106,10 +146,17 @@ impl Cluster {
         let (troubles, upgraded, stores) = (Troubles::default(), Upgraded::default(), Stores::default());
         let addresses: Vec<SocketAddr> = (1..=profile.nodes()).map(address).collect();
         let alarms = AlarmLog::default();
+        if has_small_storage(profile) {
+            overseer.audit_logs();
+        }
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
             let stop = Arc::new(Notify::new());
+            let store_damage = PendingDamage::default();
             let plan = Plan {
+                store_damage: Arc::clone(&store_damage),
+                small: has_small_storage(profile).then(SmallStorage::draw),
+                overseer: overseer.clone(),
                 stop: Arc::clone(&stop),
                 number,
                 address,
@@ -124,7 +171,7 @@ impl Cluster {
                 handle.create_node().name(format!("n{number}")).init(move || live(plan.clone())).build();
             simulator::<Wires>().attach(machine.id(), address.ip());
             certificates.put_on(machine.id());
-            nodes.push(Machine { number, id: machine.id(), address, stop });
+            nodes.push(Machine { number, id: machine.id(), address, stop, store_damage });
         }
         let states = Mutex::new(vec![State::Up; nodes.len()]);
         Arc::new(Self {
@@ -261,6 +308,7 @@ impl Cluster {
     pub(super) fn kill(&self, machine: &Machine, end: End) {
         self.set(machine, State::Down);
         self.handle.kill(machine.id);
+        self.overseer.killed(machine.id);
         simulator::<Disks>().end(machine.id, end);
         simulator::<Wires>().end(machine.id, end == End::PowerLost);
     }
@@ -371,6 +419,9 @@ pub(super) fn address(number: u8) -> SocketAddr {
 /// What a node is started with.
 #[derive(Clone)]
 struct Plan {
+    store_damage: PendingDamage,
+    small: Option<SmallStorage>,
+    overseer: Overseer,
     number: u8,
     address: SocketAddr,
     peers: Vec<String>,
@@ -411,7 +462,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
         .max_feature_level(if is_upgraded { FeatureLevel::CURRENT } else { plan.profile.first_level })
         .config(ClusterConfig { partition_count, ..ClusterConfig::default() })
         .replication(ReplicationConfig { failure_rate, ..ReplicationConfig::default() })
-        .tuning(tuning(&plan.profile, plan.number))
+        .tuning(tuning(&plan.profile, plan.number, plan.small))
         .data_dir(DATA)
         .peers(plan.peers.clone());
     if plan.profile.regions {
@@ -425,14 +476,26 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     }
     let mut node = builder.build().await?;
     let store = RedbStore::open(&Path::new(DATA).join("graph"), STORE_CACHE_BYTES);
+    let store = store.and_then(|store| {
+        lock(&plan.store_damage).iter().try_for_each(|damage| damage.inflict(&store))?;
+        lock(&plan.store_damage).clear();
+        Ok(store)
+    });
     let store = store.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
     let shown = plan.profile.transactions.then(|| plan.stores.show(format!("n{}", plan.number), &store));
-    node.add_database(store).await?;
+    let flush_every = plan.small.and_then(|small| small.flush_every);
+    node.add_database(AuditedStore::new(
+        store,
+        plan.overseer.clone(),
+        plan.profile.shared.groups,
+        flush_every,
+    ))
+    .await?;
     node.start(plan.address).await?;
     Ok((node, shown))
 }
 
-fn tuning(profile: &Profile, node: u8) -> Tuning {
+fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
     if profile.trial.is_some() {
         let mut defaults = Tuning::default();
         defaults.log.segment_bytes = SEGMENT_BYTES;
@@ -455,6 +518,11 @@ fn tuning(profile: &Profile, node: u8) -> Tuning {
         tuning.raft = Region::of_node(node).tuning();
     }
     tuning.log.segment_bytes = SEGMENT_BYTES;
+    if let Some(small) = small {
+        tuning.log.segment_bytes = small.segment_bytes;
+        tuning.log.disk_budget_bytes = 4 * small.segment_bytes;
+        tuning.log.cache_bytes = small.cache_bytes;
+    }
     tuning.store.persist_interval = profile.persist_interval;
     tuning.network.snapshot_bytes_per_second = profile.snapshot_bytes_per_second;
     tuning

@@ -5,6 +5,9 @@
 //! crash can also strike inside a disk operation: then part of that operation is done, and the
 //! machine does nothing more, not even to the network, until it is killed for good.
 
+mod image;
+mod trap;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -23,6 +26,9 @@ use madsim::{
 };
 
 use super::file::{Contents, Fate};
+pub(super) use image::{LOG_DIR, SNAPSHOT_DIR};
+pub(super) use trap::{Effect, Site};
+use trap::{Operation, Trap};
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
@@ -83,6 +89,10 @@ struct Machine {
     /// The crash struck; the kill follows.
     halted: bool,
     crash_in: Option<u64>,
+    /// That crash ends only the process.
+    keeps_power: bool,
+    trap: Option<Trap>,
+    sprung: Option<(Site, Effect)>,
     failing_syncs: u32,
     /// A flush of something else than the log failed: the machine is rebooted, not the process alone.
     distrusted: bool,
@@ -145,7 +155,9 @@ impl Disks {
             machine.locked.clear();
             machine.crash_in = None;
             let distrusted = std::mem::take(&mut machine.distrusted);
-            if std::mem::take(&mut machine.halted) || distrusted || end == End::PowerLost {
+            let (halted, keeps_power) =
+                (std::mem::take(&mut machine.halted), std::mem::take(&mut machine.keeps_power));
+            if distrusted || !keeps_power && (halted || end == End::PowerLost) {
                 machine.lose_power(&mut fate);
             }
         });
@@ -260,7 +272,7 @@ impl Disks {
         self.with(node, |machine| {
             (machine.crash_in, machine.failing_syncs, machine.full, machine.stalled_until) =
                 (None, 0, None, None);
-            machine.slow_flushes = None;
+            (machine.slow_flushes, machine.trap) = (None, None);
         });
     }
 
@@ -350,6 +362,7 @@ impl Disk for Handle {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.with(|machine| {
+            machine.pass_trap(Operation::NameChange, from)?;
             machine.operate()?;
             let inode = machine.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
             let replaced = machine.names.insert(to.to_owned(), inode);
@@ -360,6 +373,7 @@ impl Disk for Handle {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.with(|machine| {
+            machine.pass_trap(Operation::NameChange, path)?;
             machine.operate()?;
             let inode = machine.names.remove(path).ok_or(io::ErrorKind::NotFound)?;
             machine.renamed(path, vec![(path.to_owned(), Some(inode))]);
@@ -407,6 +421,7 @@ impl Machine {
             }
             Opened::File(inode)
         } else if access.create {
+            self.pass_trap(Operation::NameChange, path)?;
             self.operate()?;
             if self.is_full_for(path) {
                 return self.refuse();
@@ -479,16 +494,21 @@ impl Machine {
     }
 
     fn write(&mut self, file: FileId, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let corrupts = self.pass_trap_on(Operation::Write, file)?;
         let struck = self.operate();
         if self.has_no_room_for(file) && self.file(file)?.grows(offset, bytes.len()) {
             return self.refuse();
         }
         // A crash inside a write leaves it to the crash what becomes of its sectors.
         self.file(file)?.write(offset, bytes);
+        if let Some(byte) = bytes.get(bytes.len() / 2).filter(|_| corrupts) {
+            self.file(file)?.write(offset + bytes.len() as u64 / 2, &[byte ^ 1]);
+        }
         struck
     }
 
     fn sync(&mut self, file: FileId) -> io::Result<()> {
+        self.pass_trap_on(Operation::Flush, file)?;
         // A crash inside a flush strikes before it is done.
         self.operate()?;
         if self.failing_syncs > 0 {

@@ -2,7 +2,9 @@
 //!
 //! The checks are those of the other engine. What they are told comes from the real driver: what it
 //! gives its core, what the core wants, what the log's thread says is durable. A check that asks for
-//! what a disk holds is told what was reported durable, which is no more than that.
+//! what a disk holds is told what was reported durable, which `audit` compares with the disk.
+
+mod audit;
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +25,7 @@ use madsim::task::NodeId;
 use crate::{
     atlas::InForce,
     check::{
-        Check, Verdict, Violation, commit_durability, current_term_commit,
+        Check, Verdict, Violation, commit_durability, current_term_commit, durability,
         election_safety::ElectionSafety,
         hearing::{Hearing, Said},
         leader_completeness,
@@ -34,12 +36,15 @@ use crate::{
         promise,
         quorum_intersection::QuorumIntersection,
         read_index,
-        recovery::{self, Kept},
+        recovery::Kept,
         replay::Tape,
         vote_quorum::VoteQuorum,
     },
     madsim::outcome::Failure,
 };
+
+use audit::Audit;
+pub(super) use audit::{Loss, stored_commits};
 
 /// Watches all nodes of a run.
 #[derive(Clone, Default)]
@@ -68,6 +73,9 @@ struct Overseen {
     digests: BTreeMap<(GroupId, Index), (u128, NodeId)>,
     counts: BTreeMap<&'static str, u64>,
     violation: Option<Violation>,
+    /// The last term in which each replica has replied to an append.
+    promised: BTreeMap<(GroupId, ReplicaId), Term>,
+    audits_logs: bool,
 }
 
 /// One machine's node, through all its lives.
@@ -90,6 +98,7 @@ struct Watched {
     damaged: bool,
     /// The node found that some of its log is lost, or that it cannot go on with a group.
     harmed: bool,
+    audit: Audit,
 }
 
 /// What is known of one group of one life.
@@ -132,6 +141,7 @@ impl Overseer {
         });
         watched.forget_process();
         (watched.damaged, watched.harmed) = (false, false);
+        watched.audit = Audit::default();
     }
 
     /// A machine's disk is damaged: what it held may be lost, and said to be.
@@ -279,6 +289,9 @@ impl Overseen {
                         Ok(_) => {
                             let writes = watched.in_doubt.remove(tag).unwrap_or_default();
                             watched.kept.get_or_insert_default().carry_out(&writes);
+                            watched.audit.unusable.retain(|group| {
+                                !writes.iter().any(|write| write.remove && write.group == *group)
+                            });
                         }
                         Err(WriteError::Full | WriteError::Damaged(_) | WriteError::OutOfOrder { .. }) => {
                             watched.in_doubt.remove(tag);
@@ -287,6 +300,7 @@ impl Overseen {
                         Err(WriteError::Fault(_)) => {}
                     }
                 }
+                self.audit_flush(machine);
             }
             Moment::Applied { group, index, digest } => self.applied(machine, group, index, digest),
         }
@@ -310,22 +324,14 @@ impl Overseen {
     fn recovered(&mut self, machine: NodeId, recovery: &Recovery) {
         let host = host(machine);
         let watched = self.of(machine);
-        let verdict = watched.kept.as_ref().map_or(Ok(()), |kept| {
-            // The log's thread makes of what waits one batch or several, in order.
-            let mut after = kept.clone();
-            let mut verdict = recovery::recovered(host, kept, &after, recovery);
-            for writes in watched.in_doubt.values() {
-                if verdict.is_ok() {
-                    break;
-                }
-                after.carry_out(writes);
-                verdict = recovery::recovered(host, kept, &after, recovery);
-            }
-            verdict
-        });
-        watched.kept.get_or_insert_default().read_back(recovery);
+        let mut found = recovery.clone();
+        durability::ignore_damaged_payloads(&mut found);
+        let verdict = watched.explains(host, &found);
+        watched.audit.unusable =
+            found.groups.iter().filter_map(|(group, found)| found.damage.map(|_| *group)).collect();
+        watched.kept.get_or_insert_default().read_back(&found);
         watched.forget_process();
-        let damaged = watched.damaged;
+        let damaged = watched.damaged || watched.audit.loss.is_some();
         self.count("logs-read-back");
         if recovery.torn.is_some() {
             self.count("torn-tails-cut");
@@ -343,6 +349,7 @@ impl Overseen {
     }
 
     fn set(&mut self, machine: NodeId, node: &Node) {
+        self.audit_starts(machine, node);
         for (group, replica) in node.groups() {
             self.places.insert((group, replica.id()), machine);
             let status = replica.status();
@@ -414,6 +421,10 @@ impl Overseen {
         match output {
             NodeOutput::Group { group, output } => self.wants_for(machine, *group, output, node, log),
             NodeOutput::Send { message: GroupMessage { group, message }, .. } => {
+                if matches!(message.body, Body::AppendReply(_)) {
+                    self.promised.insert((*group, message.from), message.term);
+                    self.audit_replica(machine, *group, node, log);
+                }
                 self.sends(machine, *group, message);
             }
             NodeOutput::Pulse { pulse, .. } => {
@@ -588,6 +599,7 @@ impl Overseen {
     }
 
     fn wrote(&mut self, machine: NodeId, write: &GroupWrite, log: &LogIndex) {
+        self.audit_write(machine, write);
         if let Some(members) = self.in_force.get_mut(&write.group) {
             members.wrote(&write.entries);
         }

@@ -20,6 +20,7 @@ use super::{
     cluster::Cluster,
     dice::Dice,
     disk::Disks,
+    drills::Drills,
     false_alarms::FalseAlarms,
     faults::Chaos,
     host::Ears,
@@ -136,6 +137,11 @@ impl Stage {
         let Run { profile, dice, certificates, .. } = &self.run;
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
+        if super::cluster::has_small_storage(profile) && profile.first_level == FeatureLevel::CURRENT {
+            let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
+            let drills = Drills { cluster, overseer, dice: dice.clone(), client: client.clone() };
+            observer.spawn(drills.run()).await.expect("nobody kills the observer")?;
+        }
         // Before the tellers: their first reader is to meet writes while the feature level reaches the partitions.
         let clients = Clients::start(&self.cluster, profile, &registers, certificates, dice);
         let mut tellers = match profile.transactions {

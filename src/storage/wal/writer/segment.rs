@@ -94,8 +94,12 @@ impl<D: Disk> WalWriter<D> {
         self.note_flushed();
         // Whatever becomes of later notes, the loss of this segment is noticed. A note that cannot be flushed is an
         // older one after a power failure.
-        let _ = self.disk.sync_data(FLUSHED_FILE);
-        self.files.insert(number);
+        if !mutant!(M301) {
+            let _ = self.disk.sync_data(FLUSHED_FILE);
+        }
+        if !mutant!(M302) {
+            self.files.insert(number);
+        }
         self.retire_old();
         Ok(())
     }

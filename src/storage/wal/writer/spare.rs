@@ -58,7 +58,7 @@ impl<D: Disk> WalWriter<D> {
 
     /// Takes a file that was prepared.
     pub fn offer_spare(&mut self, spare: SpareReady) {
-        if self.spares.len() < SPARES_MAX {
+        if self.spares.len() < bound!(SPARES_MAX) {
             self.spares.push(spare);
         } else {
             // Left over at worst until the next start.
@@ -72,7 +72,7 @@ impl<D: Disk> WalWriter<D> {
         let name = segment_name(segment);
         let order = self.new_order(self.options.segment_bytes);
         let fits = self.disk.length(&name).is_ok_and(|length| length == order.length);
-        if !fits || self.spares.len() >= SPARES_MAX {
+        if !fits || self.spares.len() >= bound!(SPARES_MAX) {
             return self.disk.remove(&name);
         }
         self.disk.rename(&name, &order.name)?;

@@ -1,0 +1,141 @@
+//! A node's graph store: it tells the overseer what is durable, and can flush lazily like the default store.
+
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use kotoba_db_cluster::{
+    graph,
+    raft::{GroupId, Index},
+    storage::graph_store::{
+        Batch, GraphStore, KeyRange, Order, Persisting, ReadView, RedbStore, RedbView, StoreError, Visitor,
+    },
+};
+use madsim::plugin::node;
+
+use super::overseer::Overseer;
+
+/// The applied index of each group that has a state.
+pub(super) type AppliedIndexes = BTreeMap<GroupId, Index>;
+
+/// What a node finds wrong with its store when it starts.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StoreDamage {
+    /// The rows of a partition do not decode.
+    Garbled(GroupId),
+    /// The state of a group is gone.
+    Lost(GroupId),
+}
+
+impl StoreDamage {
+    pub(super) fn inflict(self, store: &RedbStore) -> Result<(), StoreError> {
+        let (Self::Garbled(group) | Self::Lost(group)) = self;
+        let mut batch = Batch::new();
+        store.scan(&KeyRange::prefix(&graph::group_prefix(group)), Order::Ascending, &mut |key, _| {
+            match self {
+                Self::Garbled(_) => batch.put(key.to_vec(), vec![0xff]),
+                Self::Lost(_) => batch.remove(key.to_vec()),
+            }
+            ControlFlow::Continue(())
+        })?;
+        store.commit(batch)?;
+        store.persist()
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct AuditedStore {
+    store: RedbStore,
+    overseer: Overseer,
+    partitions: u32,
+    /// One in so many requests begins a flush, which ends with the next request. `None`: each flushes at once.
+    flush_every: Option<u64>,
+    flushes: Arc<Mutex<Flushes>>,
+}
+
+#[derive(Default)]
+struct Flushes {
+    progress: Persisting,
+    requests: u64,
+    /// What the flush in progress covers.
+    pending: Option<(u64, AppliedIndexes)>,
+}
+
+impl AuditedStore {
+    /// Wraps a store that was just opened, and so is durable.
+    pub(super) fn new(
+        store: RedbStore,
+        overseer: Overseer,
+        partitions: u32,
+        flush_every: Option<u64>,
+    ) -> Self {
+        let audited = Self { store, overseer, partitions, flush_every, flushes: Arc::default() };
+        audited.overseer.store_opened(node(), audited.applied());
+        audited
+    }
+
+    fn flushes(&self) -> MutexGuard<'_, Flushes> {
+        self.flushes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn applied(&self) -> AppliedIndexes {
+        let applied = |group| Some((group, graph::applied(&self.store, group).ok()??.position.index));
+        (0..=self.partitions).map(GroupId).filter_map(applied).collect()
+    }
+
+    fn flush(
+        &self,
+        flushes: &mut Flushes,
+        (count, applied): (u64, AppliedIndexes),
+    ) -> Result<(), StoreError> {
+        self.store.persist()?;
+        (flushes.progress.durable, flushes.pending) = (count, None);
+        self.overseer.store_flushed(node(), applied);
+        Ok(())
+    }
+}
+
+impl ReadView for AuditedStore {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.store.get(key)
+    }
+
+    fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+        self.store.scan(range, order, visit)
+    }
+}
+
+impl GraphStore for AuditedStore {
+    type View = RedbView;
+
+    fn view(&self) -> RedbView {
+        self.store.view()
+    }
+
+    fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        self.flushes().progress.committed += 1;
+        self.store.commit(batch)
+    }
+
+    fn persist(&self) -> Result<(), StoreError> {
+        let mut flushes = self.flushes();
+        let everything = (flushes.progress.committed, self.applied());
+        self.flush(&mut flushes, everything)
+    }
+
+    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+        let Some(every) = self.flush_every else { return self.persist().map(|()| self.flushes().progress) };
+        let mut flushes = self.flushes();
+        if let Some(pending) = flushes.pending.take() {
+            self.flush(&mut flushes, pending)?;
+        }
+        flushes.requests += 1;
+        if all || flushes.requests.is_multiple_of(every) {
+            flushes.pending = Some((flushes.progress.committed, self.applied()));
+        }
+        Ok(flushes.progress)
+    }
+}

@@ -1,0 +1,53 @@
+//! The work limit of a run: a livelock is a failed check, not a hang.
+
+use super::World;
+use crate::{check::Check, machine::StateMachine};
+
+/// Steps of one run, at most.
+const STEPS_MAX: u64 = 2_000_000;
+/// Or so many for each operation, where clients are that busy. One takes about five.
+const STEPS_PER_OPERATION_MAX: u64 = 20;
+/// Steps and outputs of cores while simulated time stands still, at most.
+const WORK_PER_INSTANT_MAX: u64 = 200_000;
+
+impl<M: StateMachine> World<M> {
+    /// Counts an event or a tick.
+    pub(super) fn count_step(&mut self) {
+        self.steps += 1;
+        let most = STEPS_MAX.max(self.clients.history.operations.len() as u64 * STEPS_PER_OPERATION_MAX);
+        if self.steps > most {
+            self.fail(Check::Bounds, format!("livelock: more than {most} steps"));
+        }
+        self.count_work();
+    }
+
+    /// Counts work that takes no simulated time.
+    pub(super) fn count_work(&mut self) {
+        let (instant, work) = self.instant_work;
+        self.instant_work = (self.now, if instant == self.now { work + 1 } else { 0 });
+        if work == WORK_PER_INSTANT_MAX {
+            self.fail(Check::Bounds, format!("livelock: {work} steps while time stands still"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        choice::Chooser,
+        machine::{ExactlyOnce, Registers},
+        profile::Scale,
+        trace::Trace,
+    };
+
+    #[test]
+    fn a_timer_that_is_always_due_fails_the_run() {
+        let mut world = World::<ExactlyOnce<Registers>>::new(Chooser::calm(), Scale::Drawn, Trace::hashing());
+        // No process runs yet, so nothing resets this timer.
+        world.wakes[0] = 0;
+        world.run();
+        let violation = world.violation().expect("the run ends");
+        assert_eq!(violation.to_string(), "bounds: livelock: 200000 steps while time stands still");
+    }
+}
