@@ -65,6 +65,8 @@ pub enum Layer {
     Transactions,
     /// In [`host`](crate::host).
     Host,
+    /// In the node's shell: shows only in the whole program.
+    Node,
 }
 
 impl fmt::Display for Mutant {
@@ -388,6 +390,28 @@ mutants! {
         "a follower that is being sent a snapshot, and a disk that is about to be full";
     M108 Placement Safety "the feature level is raised although a member joined that cannot do it",
         "a node that joins between the leader's look at the members and its proposal";
+    M310 Raft Liveness "a repeated snapshot chunk is answered while there is no leader, so chunks multiply",
+        "a repair by snapshot without a leader, and duplicated messages";
+    M311 Log Durability "a damaged batch header behind a damaged entry is taken for lost records of every group",
+        "damage in two consecutive batches";
+    M312 Raft Liveness "a leader that wakes counts voters as responsive that were silent before it hibernated",
+        "a dead voter, hibernation, then a membership change";
+    M313 Raft Liveness "a long run of entries from disk is sent in one message, which is refused",
+        "thousands of small entries of one term, a restart, and a follower that needs them";
+    M314 Raft Liveness "an append with more configurations than a group may have members is refused",
+        "many membership changes in an idle group, and a follower that needs them";
+    M315 Raft Liveness "pending reads are not confirmed when the quorum shrinks",
+        "a read that waits for a voter that is then removed";
+    M316 Raft Liveness "a snapshot chunk is sent although it ends beyond the window",
+        "an acknowledgement of another snapshot at the same position";
+    M317 Raft Liveness "a group hibernates while a witness is away",
+        "a witness that returns to an idle group";
+    M318 Node Liveness "a connection that HTTP/2 closes gracefully is reported as an internal error",
+        "a request to a node that is stopping";
+    M319 Node Safety "the state of a removed replica is not deleted durably",
+        "a new replica of the same group on that node, then a power failure";
+    M320 Node Liveness "the steps of a transaction are sent to a disconnected node first",
+        "a coordinator without a replica of a group, and a silent node that has one";
     M120 Raft Safety "a replica whose disk has lost entries stands for election",
         "an entry spoilt on a disk, a restart, and nobody who leads";
     M121 Raft Safety "a replica acknowledges entries that its disk has lost",

@@ -35,7 +35,7 @@ pub(crate) fn from_status(status: &Status, address: &str) -> ClusterError {
         Code::FailedPrecondition => ClusterError::new(ErrorCode::Unavailable, what()),
         Code::DeadlineExceeded | Code::Cancelled => ClusterError::new(ErrorCode::UnknownOutcome, what()),
         // No node has sent a status that has a cause: HTTP/2 has ended the connection, as it does when a node stops.
-        Code::Internal if std::error::Error::source(status).is_some() => {
+        Code::Internal if std::error::Error::source(status).is_some() && !mutant!(M318) => {
             ClusterError::new(ErrorCode::Network, what())
         }
         Code::Internal | Code::DataLoss => ClusterError::new(ErrorCode::Internal, what()),

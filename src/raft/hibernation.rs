@@ -64,7 +64,11 @@ impl Replica {
             leader.next_beat = timing.next_beat(now.monotonic);
             // Nobody was to be asked since the last heartbeat: that time is held against nobody, and excuses nobody who
             // was missed before, or while this process stood still for longer than that.
-            let unasked = now.monotonic.since(since).min(silence);
+            let unasked = if mutant!(M312) {
+                silence + timing.election
+            } else {
+                now.monotonic.since(since).min(silence)
+            };
             for (_, progress) in &mut leader.followers {
                 progress.heard = now.monotonic.min(progress.heard + unasked);
             }
@@ -93,7 +97,7 @@ impl Replica {
         // A voter that is gone is not waited for: when it is back it asks for votes, and that wakes us. A learner or a
         // witness says nothing of itself.
         let gone = |id: ReplicaId, progress: &Progress| {
-            let asks = self.configuration().is_voter(id) && !progress.witness;
+            let asks = self.configuration().is_voter(id) && (!progress.witness || mutant!(M317));
             asks && now.monotonic.since(progress.heard) >= election
         };
         let holds_all = |progress: &Progress| match &progress.stage {

@@ -235,6 +235,7 @@ fn append_is_well_formed(term: Term, append: &Append) -> bool {
     });
     append.entries.first == append.prev.index.next()
         && rising
+        && !(mutant!(M314) && append.configurations.len() > crate::limits::MEMBERS_MAX)
         && last.term <= term
         && last.index.0 <= NUMBER_MAX
         && append.entries.count() <= APPEND_ENTRIES_MAX

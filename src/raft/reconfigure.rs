@@ -36,7 +36,9 @@ impl Replica {
         self.enter_configuration(ConfigurationEntry { index: last.index, configuration });
         self.adjust_followers(now);
         // A majority of fewer voters may have answered already, and nobody who is left may answer again.
-        self.confirm_reads(now);
+        if !mutant!(M315) {
+            self.confirm_reads(now);
+        }
         last
     }
 

@@ -65,7 +65,11 @@ impl Replica {
         } else if stored == bytes {
             // The last part was stored while nobody led.
             self.install_incoming(now);
-        } else if self.followed().is_some() || chunk.offset > next_offset || chunk.offset == 0 && stored > 0 {
+        } else if self.followed().is_some()
+            || chunk.offset > next_offset
+            || chunk.offset == 0 && stored > 0
+            || mutant!(M310)
+        {
             self.tell_progress(position, stored);
         }
         // Who gives the state while nobody leads answers each answer with a part: were a repeated part answered as well, there

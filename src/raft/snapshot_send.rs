@@ -45,7 +45,7 @@ impl Replica {
         // What is acknowledged may end inside a chunk: it may have been another snapshot of the same position.
         let end_of = |offset: u64| {
             let end = offset.saturating_add(snapshot_chunk_bytes).min(snapshot.bytes);
-            (offset < end && end <= window).then_some(end)
+            (offset < end && (end <= window || mutant!(M316) && offset < window)).then_some(end)
         };
         let from = sending.sent;
         let mut sent = from;

@@ -93,7 +93,7 @@ impl Coordinator {
         }
         let (connected, mut others) = (self.peers.connected(), self.routing.replicas(group));
         others.retain(|peer| connected.contains(peer));
-        if connected.contains(&guess) || others.is_empty() {
+        if connected.contains(&guess) || others.is_empty() || mutant!(M320) {
             return route;
         }
         Route::Peer(others[attempt as usize % others.len()])

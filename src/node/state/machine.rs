@@ -73,7 +73,7 @@ pub(crate) fn forget<S: GraphStore>(store: &S, group: GroupId) -> Result<(), Sto
         return Ok(());
     }
     store.end_group(group)?;
-    store.persist()
+    if mutant!(M319) { Ok(()) } else { store.persist() }
 }
 
 /// The state machine of one group.

@@ -221,7 +221,7 @@ impl<'a> Scan<'a> {
             end: offset + BATCH_HEADER_BYTES as u64 + u64::from(header.body_bytes),
             next: next.next(),
         });
-        first.filter(|first| first.end < all.end && first.next < all.next).unwrap_or(all)
+        first.filter(|first| first.end < all.end && first.next < all.next && !mutant!(M311)).unwrap_or(all)
     }
 
     /// Replays what can be read of a range that begins with a batch header, readable or not.
