@@ -60,6 +60,8 @@ enum Command {
     Verify(verify::Arguments),
     /// Mutation testing: put known bugs into the engine, one at a time, and look for a seed that finds each.
     Mutants(mutants::Arguments),
+    /// Generate the table of planted bugs in the documentation from the recorded runs.
+    KillTable(mutants::TableArguments),
     /// Run the regression cases: runs that failed once.
     Corpus(corpus::Arguments),
     /// Measure the whole program in three regions, 40 and 120 ms apart, and through the loss of each.
@@ -133,6 +135,7 @@ pub fn main() -> ExitCode {
         Command::Shrink(arguments) => shrink::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Mutants(arguments) => mutants::run(&arguments),
+        Command::KillTable(arguments) => mutants::kill_table(&arguments),
         Command::Regions(arguments) => regions::run(&arguments),
         Command::Availability(arguments) => availability::run(&arguments),
         Command::Corpus(arguments) => corpus::run(&arguments),

@@ -19,10 +19,6 @@ impl Budget {
         Self { start: Instant::now(), limit }
     }
 
-    pub(super) fn unlimited() -> Self {
-        Self::start(Duration::MAX)
-    }
-
     pub(super) fn elapsed(self) -> Duration {
         self.start.elapsed()
     }
@@ -64,7 +60,7 @@ mod tests {
     fn work_that_outlasts_the_budget_is_abandoned() {
         let (_sender, never) = mpsc::channel::<()>();
         assert_eq!(Budget::start(Duration::from_millis(1)).wait_for(move || never.recv()), None);
-        assert_eq!(Budget::unlimited().wait_for(|| 7), Some(7));
+        assert_eq!(Budget::start(Duration::MAX).wait_for(|| 7), Some(7));
     }
 
     #[test]

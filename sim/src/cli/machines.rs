@@ -20,7 +20,7 @@ use crate::{
 const CHOICES_MAX: usize = 400;
 
 /// A state machine by name.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum MachineName {
     /// A handful of registers: fast.

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    CommandError, failure::Failure, files, machines::MachineName, output, program, recording::Recording,
-    subject::Subject,
+    CommandError, engines::Engine, failure::Failure, files, machines::MachineName, mutants, output, program,
+    recording::Recording, run, subject::Subject, whole,
 };
 use crate::{
     choice::{FuzzBytes, Recorded, Schedule, Seeded, Source},
     fuzzed::{self, Replicated},
-    runner::Outcome,
+    madsim::{launch::Build, outcome::Outcome},
 };
 
 #[derive(Debug, clap::Args)]
@@ -76,7 +76,7 @@ enum Choices {
 }
 
 impl Run {
-    fn of_seed(seed: u64, said: Subject) -> Self {
+    pub(super) fn of_seed(seed: u64, said: Subject) -> Self {
         let subject = said.clone();
         Self { name: seed.to_string(), cause: None, subject, said, choices: Choices::Seed(seed) }
     }
@@ -90,7 +90,15 @@ impl Run {
     }
 
     fn recorded(path: &Path, json: &[u8], said: Subject) -> Result<Self, CommandError> {
-        let Recording { cause, subject, seed, choices, .. } = Recording::parse(path, json)?;
+        Self::of_recording(path, Recording::parse(path, json)?, said)
+    }
+
+    pub(super) fn of_recording(
+        path: &Path,
+        recording: Recording,
+        said: Subject,
+    ) -> Result<Self, CommandError> {
+        let Recording { cause, subject, seed, choices, .. } = recording;
         let choices = match (seed, choices) {
             (Some(seed), None) => Choices::Seed(seed),
             (seed, choices) => {
@@ -149,9 +157,24 @@ impl Run {
         }
     }
 
-    /// Runs it in the world.
-    pub(super) fn outcome(&self) -> Outcome {
-        self.subject.machine().run(self.source(), self.subject.setup())
+    /// Runs it on its engine, with this mutant or none.
+    pub(super) fn execute(&self, mutant: Option<&str>) -> Result<Outcome, CommandError> {
+        match self.subject.engine(&[])? {
+            Engine::World => mutants::with(mutant, || run::outcome_in_world(&self.subject, self.source())),
+            Engine::Madsim => {
+                let (seed, schedule) = self.seed_and_schedule()?;
+                let subject = Subject { mutant: mutant.map(str::to_owned), ..self.subject.clone() };
+                whole::engine(&subject, Build::Release)?.run_with(seed, schedule).map_err(CommandError::new)
+            }
+        }
+    }
+
+    /// The failure in `control`, this run's outcome without a mutant: a bug that nobody planted.
+    pub(super) fn control_failure(&self, control: &Outcome) -> Option<Failure> {
+        let (title, failure) = (self.title(), control.failure.as_ref()?);
+        let reason =
+            format!("REAL FAILURE: {title} fails without a mutant: {}: {}", failure.check, failure.message);
+        Some(Failure { reason, replay: self.command("replay") })
     }
 
     /// The command that does something with it.
@@ -192,7 +215,6 @@ mod tests {
     use super::*;
     use crate::{
         choice::Recorder,
-        cli::engines::Engine,
         machine::Graph,
         profile::{FailureRate, Scale, Setup},
         runner,
@@ -200,6 +222,10 @@ mod tests {
 
     fn of_file(text: &str, said: Subject) -> Result<Run, CommandError> {
         Run::recorded(Path::new("a.json"), text.as_bytes(), said)
+    }
+
+    fn hash(run: &Run) -> u64 {
+        run.subject.machine().run(run.source(), run.subject.setup()).hash
     }
 
     #[test]
@@ -217,7 +243,7 @@ mod tests {
         let text = run.with_choices(notes.schedule(), None).to_json();
         let kept = of_file(&text, Subject::default()).expect("a run");
         assert_eq!((kept.subject.machine_name(), kept.subject.setup()), ("graph", setup));
-        assert_eq!(kept.outcome().hash, outcome.hash);
+        assert_eq!(hash(&kept), outcome.hash);
         assert!(kept.command("replay").ends_with(" replay a.json"), "the file says the rest");
     }
 
@@ -237,7 +263,7 @@ mod tests {
         let run = Run::fuzzed(Path::new("crash"), &input, Subject::default()).expect("a run");
         assert_eq!(run.subject.machine_name(), "graph");
         assert_eq!(run.subject.setup(), Setup::from(fuzzed::SCALE));
-        assert_eq!(run.outcome().hash, fuzzed::run(&input).hash);
+        assert_eq!(hash(&run), fuzzed::run(&input).hash);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A run in a file: what `shrink` writes, and the cases of the corpus.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, num::NonZeroU64, path::Path};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +14,12 @@ pub(super) struct Recording {
     /// What was wrong, in a sentence: cases of the corpus say so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<String>,
+    /// The mutant that puts the bug back. Only `corpus` activates it: the run must then fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) mutant: Option<String>,
+    /// Situations or faults that `corpus` requires of the run, each at least so often.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) situations: BTreeMap<String, NonZeroU64>,
     #[serde(flatten)]
     pub(super) subject: Subject,
     /// Alone: its choices, so that the run becomes another one when a profile is drawn another way.

@@ -21,7 +21,7 @@ use super::{
     whole,
 };
 use crate::{
-    choice::Seeded,
+    choice::{Seeded, Source},
     madsim::{launch::Build, outcome::Outcome},
     runner::cpu_time,
 };
@@ -98,7 +98,8 @@ pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<
     let run_seed = |seed| match &madsim {
         Some(madsim) => madsim.run(seed).map_err(CommandError::new),
         None => {
-            let runs = (0..arguments.fastest_of.get()).map(|_| outcome_in_world(subject, seed));
+            let runs = (0..arguments.fastest_of.get())
+                .map(|_| Outcome { seed, ..outcome_in_world(subject, Box::new(Seeded::new(seed))) });
             let fastest = runs.min_by(|one, other| one.cpu_seconds.total_cmp(&other.cpu_seconds));
             Ok(fastest.expect("there is at least one run"))
         }
@@ -128,9 +129,10 @@ fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn outcome_in_world(subject: &Subject, seed: u64) -> Outcome {
+/// Runs a source on the fast engine. The caller fills in the seed, if there is one.
+pub(super) fn outcome_in_world(subject: &Subject, source: Box<dyn Source>) -> Outcome {
     let began = cpu_time();
-    let outcome = subject.machine().run(Box::new(Seeded::new(seed)), subject.setup());
+    let outcome = subject.machine().run(source, subject.setup());
     let owned = |counts: BTreeMap<&str, u64>| {
         counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect()
     };
@@ -141,7 +143,7 @@ fn outcome_in_world(subject: &Subject, seed: u64) -> Outcome {
         events: outcome.events,
         faults: owned(outcome.situations.faults()),
         situations: owned(outcome.situations.met()),
-        ..Outcome::blank(seed)
+        ..Outcome::blank(0)
     }
 }
 

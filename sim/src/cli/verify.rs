@@ -17,7 +17,7 @@ use crate::madsim::launch::Build;
 pub(super) struct Arguments {
     /// The seeds to run.
     seeds: Seeds,
-    /// The replicated state machine, with --engine world [default: registers].
+    /// The replicated state machine; --engine madsim takes only transactions [default: registers].
     #[arg(long, value_enum)]
     machine: Option<MachineName>,
     /// What is simulated. With madsim each seed runs twice, and once more as a debug build.
@@ -26,13 +26,24 @@ pub(super) struct Arguments {
     /// Another build of this program to compare with [default: a debug build of `kotoba-sim` that cargo makes].
     #[arg(long)]
     other: Option<PathBuf>,
+    /// Compare processes of one build only, which saves the debug build.
+    #[arg(long, conflicts_with = "other")]
+    same_build: bool,
+    /// A cluster of one node, with --engine madsim.
+    #[arg(long)]
+    one_node: bool,
+    /// A rolling upgrade among the faults, with --engine madsim.
+    #[arg(long)]
+    upgrade: bool,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
-    let of_world = [("--machine", arguments.machine.is_some()), ("--other", arguments.other.is_some())];
-    match arguments.engine.with(&of_world)? {
+    let &Arguments { machine, engine, one_node, upgrade, .. } = arguments;
+    let engine = (engine == Engine::Madsim).then_some(engine);
+    let subject = Subject { engine, machine, one_node, upgrade, ..Subject::default() };
+    match subject.engine(&[("--other", arguments.other.is_some())])? {
         Engine::World => verify_world(arguments),
-        Engine::Madsim => verify_madsim(&arguments.seeds),
+        Engine::Madsim => verify_madsim(arguments, &subject),
     }
 }
 
@@ -45,8 +56,10 @@ pub(super) fn run_twice(subject: &Subject, seed: u64) -> Result<Option<Failure>,
             (hash::line(subject, seed), other.trim_end().to_owned())
         }
         Engine::Madsim => {
-            let trace =
-                || traces(&(seed..seed + 1), Build::Release).map(|traces| traces.into_values().collect());
+            let trace = || {
+                traces(subject, &(seed..seed + 1), Build::Release)
+                    .map(|traces| traces.into_values().collect())
+            };
             (trace()?, trace()?)
         }
     };
@@ -61,40 +74,49 @@ fn mismatch(reason: String) -> CommandError {
 }
 
 /// Each seed is a process of its own already.
-fn verify_madsim(Seeds(seeds): &Seeds) -> Result<(), CommandError> {
-    let first = traces(seeds, Build::Release)?;
-    for (build, what) in [(Build::Release, "in another process"), (Build::Debug, "in a debug build")] {
-        let found = traces(seeds, build)?;
+fn verify_madsim(arguments: &Arguments, subject: &Subject) -> Result<(), CommandError> {
+    let seeds = &arguments.seeds.0;
+    let first = traces(subject, seeds, Build::Release)?;
+    let mut others = vec![(Build::Release, "in another process")];
+    others.extend((!arguments.same_build).then_some((Build::Debug, "in a debug build")));
+    for &(build, what) in &others {
+        let found = traces(subject, seeds, build)?;
         if let Some((seed, (one, other))) =
             first.iter().find_map(|(seed, one)| Some((seed, (one, found.get(seed).filter(|&o| o != one)?))))
         {
             return Err(mismatch(format!("seed {seed} differs {what}: {one} became {other}")));
         }
-        if first.len() != found.len() {
-            return Err(CommandError::new(format!("not every seed was run {what}")));
-        }
     }
-    output::data(format!(
-        "{} seeds: the same hash in another process and in a debug build",
-        seeds.end - seeds.start
-    ))
+    let places: Vec<_> = others.iter().map(|(_, what)| *what).collect();
+    output::data(format!("{} seeds: the same hash {}", first.len(), places.join(" and ")))
 }
 
 /// The hash and the count of events of each seed.
-fn traces(seeds: &Range<u64>, build: Build) -> Result<BTreeMap<u64, String>, CommandError> {
+fn traces(
+    subject: &Subject,
+    seeds: &Range<u64>,
+    build: Build,
+) -> Result<BTreeMap<u64, String>, CommandError> {
     let mut traces = BTreeMap::new();
-    let engine = whole::engine(&Subject::default(), build)?;
-    let launched = engine.run_all(seeds.clone(), 1, |outcome| {
-        traces.insert(outcome.seed, format!("{} {}", outcome.trace, outcome.events));
-    });
-    launched.map_err(CommandError::new)?;
+    let engine = whole::engine(subject, build)?;
+    for seed in seeds.clone() {
+        let outcome = engine.run(seed).map_err(CommandError::new)?;
+        // Two crashed runs would otherwise compare equal.
+        if let Some(failure) = outcome.failure.filter(|_| outcome.trace.is_empty()) {
+            let replay = subject.command(&format!("replay {seed}"));
+            return Err(CommandError::new(format!(
+                "seed {seed} has no hash: {}; next: {replay}",
+                failure.message
+            )));
+        }
+        traces.insert(seed, format!("{} {}", outcome.trace, outcome.events));
+    }
     Ok(traces)
 }
 
 fn verify_world(arguments: &Arguments) -> Result<(), CommandError> {
     let own = std::env::current_exe().map_err(CommandError::new)?;
     let machine = arguments.machine;
-    program::allows(&[("--machine", machine.is_some())])?;
     let seeds = &arguments.seeds.0;
     let range = format!("{}..{}", seeds.start, seeds.end);
     let together = hashes(&mut Command::new(&own), &range, machine)?;
@@ -106,7 +128,7 @@ fn verify_world(arguments: &Arguments) -> Result<(), CommandError> {
     let mut other = match &arguments.other {
         Some(path) => Some(Command::new(path)),
         // How somebody's own program is built is not known here.
-        None if program::own().is_some() => None,
+        None if program::own().is_some() || arguments.same_build => None,
         None => {
             let mut cargo = Command::new("cargo");
             cargo.args(["run", "--package", "kotoba-sim", "--"]).stderr(Stdio::inherit());

@@ -1,6 +1,6 @@
 //! Runs of the whole program, one at a time: shown, and made small.
 
-use std::{cell::RefCell, path::Path};
+use std::path::Path;
 
 use super::{CommandError, failure, named::Run, output, subject::Subject};
 use crate::{
@@ -17,25 +17,10 @@ const RUNS: u64 = 80;
 /// The engine for what was asked, built.
 pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandError> {
     let settings = Settings { mutant: subject.mutant.clone(), setup: subject.setup(), build };
-    let engine = build_once(settings)?;
+    let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
     let engine = if subject.one_node { engine.on_one_node() } else { engine };
     let engine = if subject.upgrade { engine.with_upgrade() } else { engine };
     Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })
-}
-
-/// Calls cargo only at the first use of `settings`.
-fn build_once(settings: Settings) -> Result<Engine, CommandError> {
-    thread_local! {
-        static BUILT: RefCell<Vec<(Settings, Engine)>> = const { RefCell::new(Vec::new()) };
-    }
-    BUILT.with_borrow_mut(|built| {
-        if let Some((_, engine)) = built.iter().find(|(known, _)| *known == settings) {
-            return Ok(engine.clone());
-        }
-        let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
-        built.push((settings, engine.clone()));
-        Ok(engine)
-    })
 }
 
 /// Prints what happens in a run, a line a fault.
@@ -46,13 +31,6 @@ pub(super) fn replay(run: &Run, history: Option<&Path>) -> Result<(), CommandErr
     let printed = output::lines(&told.lines);
     conclude(&told);
     failure::check(violation(&told).map(|violation| run.failure(violation))).and(printed)
-}
-
-/// What does not hold in a run, if anything.
-pub(super) fn failure(run: &Run) -> Result<Option<String>, CommandError> {
-    let (seed, schedule) = run.seed_and_schedule()?;
-    let told = engine(&run.subject, Build::Release)?.tell(seed, schedule, None).map_err(CommandError::new)?;
-    Ok(violation(&told))
 }
 
 /// The check that failed, with its message.

@@ -4,6 +4,7 @@ use std::{
     env,
     io::{self, IsTerminal as _},
     ops::Range,
+    os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     sync::{
@@ -12,16 +13,17 @@ use std::{
         mpsc,
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use thiserror::Error;
 
 use super::{
     outcome::{Failure, Outcome},
-    scenarios::Scenario,
+    scenarios::{FAULT_SECONDS, Scenario},
 };
 use crate::{
+    check::{Check, Violation},
     choice::Schedule,
     profile::{Scale, Setup},
 };
@@ -32,6 +34,17 @@ pub const PROGRAM: &str = "kotoba-sim-madsim";
 const LINES_QUOTED: usize = 20;
 /// Time between two progress lines of a build.
 const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The variable that names a prebuilt engine, which replaces the release build.
+const ENGINE_VARIABLE: &str = "KOTOBA_SIM_ENGINE";
+/// The variable that replaces [`CPU_SECONDS_MAX`].
+const CPU_LIMIT_VARIABLE: &str = "KOTOBA_SIM_CPU_LIMIT";
+/// The CPU limit of one seed, which usually takes a few seconds. It ends a loop that never yields, and which the engine's own
+/// work limit therefore cannot see.
+const CPU_SECONDS_MAX: u64 = 300;
+/// How many times higher the limit is for a debug build.
+const DEBUG_SLOWDOWN: u64 = 20;
+/// The signal at the CPU limit, on Linux, macOS and the BSDs.
+const SIGXCPU: i32 = 24;
 
 /// What every run of an engine has in common.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -94,6 +107,38 @@ const QUICKLY_BUILT: [&str; 6] = [
 const UNOPTIMISED: [&str; 7] =
     ["aho-corasick", "clap_builder", "fjall", "indicatif", "lsm-tree", "rustyline", "toml"];
 
+/// The engine's program. Cargo is called once for each kind of build.
+fn program(settings: &Settings, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
+    static BUILT: Mutex<Vec<((bool, Build), PathBuf)>> = Mutex::new(Vec::new());
+    if settings.build == Build::Release
+        && let Some(prebuilt) = env::var_os(ENGINE_VARIABLE).filter(|path| !path.is_empty())
+    {
+        return Ok(Path::new(".").join(prebuilt));
+    }
+    // Inactive mutants change no run, so a launcher with mutants needs only one build.
+    let with_mutants = cfg!(kotoba_mutants) || settings.mutant.is_some();
+    let kind = (with_mutants, settings.build);
+    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, program)) = built.iter().find(|(known, _)| *known == kind) {
+        return Ok(program.clone());
+    }
+    let program = build(with_mutants, settings.build, talk)?;
+    built.push((kind, program.clone()));
+    Ok(program)
+}
+
+fn cpu_seconds_max(build: Build) -> io::Result<u64> {
+    let seconds = match env::var(CPU_LIMIT_VARIABLE) {
+        Err(_) => CPU_SECONDS_MAX,
+        Ok(text) => text.parse().ok().filter(|seconds| *seconds > 0).ok_or_else(|| {
+            io::Error::other(format!(
+                "{CPU_LIMIT_VARIABLE} is {text:?}; next: set it to a positive number of seconds"
+            ))
+        })?,
+    };
+    Ok(if build == Build::Debug { seconds.saturating_mul(DEBUG_SLOWDOWN) } else { seconds })
+}
+
 /// Has cargo build the engine, in a target directory of its own, because every crate is built
 /// another way. Returns the program.
 fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
@@ -148,6 +193,7 @@ fn with_heartbeat<T>(talk: fn(&str), build: impl FnOnce() -> T) -> T {
 pub struct Engine {
     program: PathBuf,
     options: Vec<String>,
+    cpu_seconds_max: u64,
 }
 
 /// A run, and what its process said of it line by line.
@@ -160,12 +206,14 @@ pub struct Told {
 }
 
 impl Engine {
-    /// Has cargo build it; `talk` hears that this may take a while.
+    /// Has cargo build it, unless `KOTOBA_SIM_ENGINE` names one; `talk` hears that this may take a while.
     ///
     /// # Errors
     /// Where it cannot be built.
     pub fn build(settings: &Settings, talk: fn(&str)) -> Result<Self, LaunchError> {
-        let program = build(settings.mutant.is_some(), settings.build, talk)?;
+        let program = program(settings, talk)?;
+        let cpu_seconds_max = cpu_seconds_max(settings.build)
+            .map_err(|error| LaunchError::Unstarted { program: program.clone(), error })?;
         let mut options = Vec::new();
         if let Some(mutant) = &settings.mutant {
             options.push(format!("--mutant={mutant}"));
@@ -174,7 +222,7 @@ impl Engine {
             options.push("--benchmark".to_owned());
         }
         options.push(format!("--failure-rate={}", settings.setup.failure_rate));
-        Ok(Self { program, options })
+        Ok(Self { program, options, cpu_seconds_max })
     }
 
     /// The same, with clients that run transactions beside the others.
@@ -204,6 +252,7 @@ impl Engine {
 
     /// The same with one lasting fault, in place of drawn faults.
     pub(crate) fn in_scenario(mut self, scenario: Scenario, fault_seconds: u64) -> Self {
+        self.cpu_seconds_max = self.cpu_seconds_max.saturating_mul(1 + fault_seconds / FAULT_SECONDS);
         self.options
             .extend([format!("--availability={scenario}"), format!("--fault-seconds={fault_seconds}")]);
         self
@@ -215,8 +264,12 @@ impl Engine {
 
     /// Runs one seed in a process of its own.
     pub(crate) fn run(&self, seed: u64) -> Result<Outcome, LaunchError> {
-        let output = self.command(seed).stdin(Stdio::null()).output();
-        Ok(outcome_of(seed, &output.map_err(|error| self.unstarted(error))?))
+        self.run_with(seed, None)
+    }
+
+    /// The same with the choices of a schedule, if there is one.
+    pub(crate) fn run_with(&self, seed: u64, schedule: Option<&Schedule>) -> Result<Outcome, LaunchError> {
+        Ok(self.execute(seed, schedule, self.command(seed))?.outcome)
     }
 
     /// Runs each seed once, in so many processes at a time; `finished` hears of each as it ends.
@@ -278,13 +331,48 @@ impl Engine {
         if let Some(path) = history {
             command.arg("--history").arg(path);
         }
+        self.execute(seed, schedule, command)
+    }
+
+    fn execute(
+        &self,
+        seed: u64,
+        schedule: Option<&Schedule>,
+        mut command: Command,
+    ) -> Result<Told, LaunchError> {
+        #[allow(
+            clippy::disallowed_methods,
+            reason = "real time bounds the CPU time of a process that crashes"
+        )]
+        let began = Instant::now();
         let output = Self::start(schedule, &mut command).map_err(|error| self.unstarted(error))?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        Ok(Told { outcome: outcome_of(seed, &output), lines: said.lines().map(str::to_owned).collect() })
+        let lines: Vec<_> = String::from_utf8_lossy(&output.stderr).lines().map(str::to_owned).collect();
+        let last = output.stdout.rsplit(|&byte| byte == b'\n').find(|line| !line.is_empty());
+        if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
+            return Ok(Told { outcome, lines });
+        }
+        let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");
+        // The engine refused its options, or the shell could not execute it: no seed ran, so none failed.
+        if matches!(output.status.code(), Some(2 | 126 | 127)) {
+            return Err(self.unstarted(io::Error::other(quoted)));
+        }
+        let limit = self.cpu_seconds_max;
+        let failure = if output.status.signal() == Some(SIGXCPU) {
+            let message =
+                format!("livelock: the run did not end within {limit} CPU seconds ({CPU_LIMIT_VARIABLE})");
+            Violation::new(Check::Bounds, message).into()
+        } else {
+            Failure::assertion(format!("the process ended with {} and no outcome: {quoted}", output.status))
+        };
+        let cpu_seconds = began.elapsed().min(Duration::from_secs(limit)).as_secs_f64();
+        Ok(Told { outcome: Outcome { failure: Some(failure), cpu_seconds, ..Outcome::blank(seed) }, lines })
     }
 
     fn command(&self, seed: u64) -> Command {
-        let mut command = Command::new(&self.program);
+        // A shell is the portable way to limit a child without `unsafe`.
+        let script = format!(r#"ulimit -c 0; ulimit -S -t {}; exec "$0" "$@""#, self.cpu_seconds_max);
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &script]).arg(&self.program);
         command.arg(seed.to_string()).args(&self.options);
         command
     }
@@ -298,16 +386,4 @@ impl Engine {
         }
         process.wait_with_output()
     }
-}
-
-fn outcome_of(seed: u64, output: &Output) -> Outcome {
-    let last = output.stdout.rsplit(|&byte| byte == b'\n').find(|line| !line.is_empty());
-    if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
-        return outcome;
-    }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let lines: Vec<&str> = said.lines().collect();
-    let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");
-    let message = format!("the process ended with {} and no outcome: {quoted}", output.status);
-    Outcome { failure: Some(Failure::assertion(message)), ..Outcome::blank(seed) }
 }

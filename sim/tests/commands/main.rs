@@ -1,6 +1,8 @@
 //! Exit status, progress and last lines of the simulator's commands.
 
 mod mock;
+#[cfg(kotoba_mutants)]
+mod mutants;
 
 use std::{
     fs,
@@ -36,6 +38,8 @@ fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
         ("violation", "availability disk-slow/3 --seeds 4 --fault-seconds 60", "a write was lost"),
         ("violation", "suite --engine madsim --budget 2s", "a write was lost"),
         ("nondeterminism", "suite --engine madsim --budget 5s --jobs 1", "seed 0 differs"),
+        ("nondeterminism", "verify 0 --engine madsim --machine transactions --upgrade", "seed 0 differs"),
+        ("", "corpus --strict", "case.json could go stale unnoticed"),
         ("broken-build", "suite --engine madsim", "could not be built"),
     ] {
         let text = workspace.run(behaviour, &format!("$SIM {arguments}"), 1);
@@ -78,4 +82,45 @@ fn the_madsim_build_shows_progress_and_is_outside_the_budget() {
         assert_eq!(part["status"], if is_madsim { "passed" } else { "skipped" }, "{text}");
     }
     assert!((9.0..18.0).contains(&summary["seconds"].as_f64().expect("seconds")), "{text}");
+}
+
+#[test]
+fn a_loop_that_never_yields_fails_its_seed() {
+    let line = "KOTOBA_SIM_CPU_LIMIT=1 $SIM run --engine madsim --seeds 7";
+    let text = Workspace::new("livelock").run("endless-loop", line, 1);
+    assert!(text.contains("seed 7 failed: bounds\n  livelock"), "{text}");
+}
+
+#[test]
+fn a_prebuilt_engine_replaces_the_build() {
+    let workspace = Workspace::new("prebuilt");
+    let line = |engine| {
+        format!(r#"KOTOBA_SIM_ENGINE="${{CARGO%cargo}}{engine}" $SIM run --engine madsim --seeds 7"#)
+    };
+    assert_eq!(last_line(&workspace.run("broken-build", &line("madsim"), 0)), "1 seeds, 0 failed");
+    assert!(workspace.run("", &line("absent"), 1).contains("error: cannot start"));
+}
+
+#[test]
+fn verify_runs_the_named_workload_and_needs_its_hash() {
+    let workspace = Workspace::new("verify");
+    let line = "$SIM verify 3 --engine madsim --machine transactions --one-node --upgrade --same-build";
+    assert_eq!(last_line(&workspace.run("", line, 0)), "1 seeds: the same hash in another process");
+    assert_eq!(workspace.read("runs").matches("--one-node --upgrade --transactions").count(), 2);
+    assert!(workspace.run("crash", line, 1).contains("seed 3 has no hash"));
+}
+
+#[test]
+fn a_case_that_misses_its_situations_is_stale_until_it_is_renewed() {
+    let workspace = Workspace::new("situations");
+    workspace.run("", "$SIM corpus", 0);
+    workspace.write("a.json", r#"{"situations":{"elections":3},"engine":"madsim","seed":1}"#);
+    let text = workspace.run("", "$SIM corpus a.json", 1);
+    assert!(
+        text.contains("a.json is stale: it meets elections 1 times") && text.contains("--renew"),
+        "{text}"
+    );
+    assert!(workspace.run("", "$SIM corpus a.json --renew --cpu-seconds 2", 1).contains("no new run"));
+    workspace.run("", "$SIM corpus a.json --renew && $SIM corpus a.json --strict", 0);
+    assert!(workspace.read("a.json").contains(r#""seed":3"#));
 }

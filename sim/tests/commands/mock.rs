@@ -19,6 +19,15 @@ impl Workspace {
         Self(root)
     }
 
+    pub(crate) fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.join(name), text).expect("a file");
+    }
+
+    /// The file `runs` has the arguments of each madsim run.
+    pub(crate) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.join(name)).expect("a file")
+    }
+
     /// Runs a shell command line in which `$SIM` is the simulator, with standard error merged into standard output.
     /// `behaviour` tells the scripts in `mock/` what to do.
     pub(crate) fn shell(&self, behaviour: &str, line: &str) -> Command {
@@ -29,6 +38,7 @@ impl Workspace {
             .env("SIM", env!("CARGO_BIN_EXE_kotoba-sim"))
             .env("CARGO", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/commands/mock/cargo"))
             .env("CARGO_MANIFEST_DIR", self.0.join("sim"))
+            .env_remove("KOTOBA_SIM_ENGINE")
             .env("MOCK", behaviour);
         command
     }

@@ -1,6 +1,6 @@
-//! The kill table as a page's table.
+//! The results of `mutants` as a Markdown table.
 
-use super::table::Row;
+use super::results::Row;
 
 /// One line for each bug; the worst of its ranges is shown.
 pub(super) fn table(rows: &[Row]) -> String {

@@ -49,15 +49,20 @@ pub(super) fn all() -> Vec<Part> {
     }
     let madsim = Subject { engine: Some(Engine::Madsim), ..Subject::default() };
     let transactions = Subject { machine: Some(MachineName::Transactions), ..madsim.clone() };
+    let upgrade = Subject { upgrade: true, ..transactions.clone() };
+    let one_node = Subject { one_node: true, ..transactions.clone() };
     let seeds = Work::Seeds { weight: 15 };
     parts.extend([
         part("madsim build", &madsim, Work::Build),
         part("madsim corpus", &madsim, Work::Corpus("sim/corpus/program")),
         part("madsim regions", &madsim, Work::Regions),
         part("madsim determinism", &madsim, Work::Determinism),
+        part("madsim transactions determinism", &transactions, Work::Determinism),
+        part("madsim upgrade determinism", &upgrade, Work::Determinism),
+        part("madsim one node determinism", &one_node, Work::Determinism),
         part("madsim transactions", &transactions, seeds),
-        part("madsim upgrade", &Subject { upgrade: true, ..transactions.clone() }, seeds),
-        part("madsim one node", &Subject { one_node: true, ..transactions }, seeds),
+        part("madsim upgrade", &upgrade, seeds),
+        part("madsim one node", &one_node, seeds),
         part("madsim operations", &madsim, seeds),
     ]);
     parts
@@ -76,6 +81,8 @@ impl Part {
     pub(super) fn weight(&self) -> Option<u32> {
         match self.work {
             Work::Build | Work::Corpus(_) | Work::Regions => None,
+            // One seed of the whole program takes seconds.
+            Work::Determinism if self.engine() == Engine::Madsim => Some(6),
             Work::Determinism => Some(1),
             Work::Seeds { weight } => Some(weight),
         }

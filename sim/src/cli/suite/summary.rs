@@ -99,7 +99,7 @@ impl Summary {
             return output::json(self);
         }
         let rows = self.parts.iter().map(|Row { name, status, seconds, detail, .. }| {
-            format!("{name:<25} {:<10} {seconds:>7.1} s  {detail}", status.name())
+            format!("{name:<31} {:<10} {seconds:>7.1} s  {detail}", status.name())
         });
         let count = |status| self.parts.iter().filter(|row| row.status == status).count();
         let total = format!(

@@ -1,0 +1,100 @@
+//! The workloads that hunt mutants, and each one's share of a hunt.
+
+use std::fmt;
+
+use clap::ValueEnum as _;
+use kotoba_db_cluster::mutants::Layer;
+use serde::{Serialize, Serializer};
+
+use crate::cli::{engines::Engine, machines::MachineName, subject::Subject};
+
+/// An engine with its options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Workload {
+    World(MachineName),
+    MadsimTransactions,
+    MadsimOperations,
+    MadsimOneNode,
+    MadsimUpgrade,
+}
+
+/// A workload, and its percentage of a hunt's CPU time.
+pub(super) type Share = (Workload, u32);
+
+/// The workloads that run the code of a layer. The first is the default of a recorded seed.
+pub(super) fn shares(layer: Layer) -> &'static [Share] {
+    use MachineName::{Embedded, Graph, Registers, Transactions, Upgrades};
+    use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
+    match layer {
+        Layer::Raft | Layer::MultiRaft => &[(World(Registers), 75), (MadsimOperations, 25)],
+        Layer::Log => &[(World(Registers), 45), (World(Embedded), 10), (MadsimOperations, 45)],
+        Layer::Host => &[(World(Embedded), 100)],
+        Layer::Placement => &[(World(Upgrades), 40), (MadsimOperations, 40), (MadsimUpgrade, 20)],
+        Layer::Graph => &[
+            (World(Graph), 8),
+            (World(Transactions), 17),
+            (MadsimTransactions, 55),
+            (MadsimOneNode, 12),
+            (MadsimUpgrade, 8),
+        ],
+        Layer::Transactions => {
+            &[(World(Transactions), 25), (MadsimTransactions, 55), (MadsimOneNode, 12), (MadsimUpgrade, 8)]
+        }
+        Layer::Node => {
+            &[(MadsimTransactions, 50), (MadsimOperations, 32), (MadsimOneNode, 10), (MadsimUpgrade, 8)]
+        }
+    }
+}
+
+impl Workload {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let madsim =
+            [Self::MadsimTransactions, Self::MadsimOperations, Self::MadsimOneNode, Self::MadsimUpgrade];
+        MachineName::value_variants().iter().copied().map(Self::World).chain(madsim)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::World(machine) => machine.name(),
+            Self::MadsimTransactions => "madsim-transactions",
+            Self::MadsimOperations => "madsim-operations",
+            Self::MadsimOneNode => "madsim-one-node",
+            Self::MadsimUpgrade => "madsim-upgrade",
+        }
+    }
+
+    pub(super) fn engine(self) -> Engine {
+        if matches!(self, Self::World(_)) { Engine::World } else { Engine::Madsim }
+    }
+
+    /// Single operations under madsim treat entities as registers.
+    pub(super) fn machine(self) -> MachineName {
+        match self {
+            Self::World(machine) => machine,
+            Self::MadsimOperations => MachineName::Registers,
+            Self::MadsimTransactions | Self::MadsimOneNode | Self::MadsimUpgrade => MachineName::Transactions,
+        }
+    }
+
+    pub(super) fn subject(self) -> Subject {
+        Subject {
+            engine: Some(self.engine()).filter(|engine| *engine != Engine::default()),
+            machine: Some(self.machine()).filter(|machine| *machine != MachineName::default()),
+            one_node: self == Self::MadsimOneNode,
+            upgrade: self == Self::MadsimUpgrade,
+            ..Subject::default()
+        }
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl Serialize for Workload {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
