@@ -1,5 +1,7 @@
 //! Whatever a remote says, and whatever an embedder reports late or twice, no replica panics.
 
+#[path = "raft/mutant.rs"]
+mod mutant;
 #[allow(dead_code, reason = "each test uses a part of it")]
 #[path = "raft/shell.rs"]
 mod shell;
@@ -298,6 +300,7 @@ fn victim(role: RoleKind) -> Victim {
 
 /// The same where some of the three are witnesses.
 fn victim_of(role: RoleKind, witnesses: &[ReplicaId]) -> Victim {
+    mutant::put_in();
     let mut voters = Configuration::of_voters((1..=3).map(ReplicaId)).expect("voters make a group");
     voters.witnesses = witnesses.to_vec();
     voters.lone_copy = !witnesses.is_empty();
@@ -453,4 +456,37 @@ fn a_message_may_hold_more_changes_of_members_than_a_group_has_members() {
     victim.step(Step::Hear { from: 2, term: 2, body: Body::Append(append), payloads });
     let status = victim.shell.replica().status();
     assert_eq!((status.last.index, status.counters.hostile), (Index(201), 0));
+}
+
+/// A reply about another snapshot of the same position may acknowledge a part of a chunk.
+#[test]
+fn no_chunk_is_sent_that_ends_beyond_the_window() {
+    let mut victim = victim(RoleKind::Leader);
+    let (position, follower) = (Position::new(Index(2), Term(2)), ReplicaId(3));
+    let reply = |victim: &mut Victim, from, outcome| {
+        let body = Body::AppendReply(AppendReply { outcome, round: Round(0) });
+        victim.step(Step::Hear { from, term: 2, body, payloads: Vec::new() });
+    };
+    victim.write_all();
+    reply(&mut victim, 2, AppendOutcome::Accepted(position.index));
+    victim.shell.apply();
+    victim.shell.sync_state();
+    victim.input(Input::Applied(position.index));
+    victim.input(Input::Compact { index: position.index, keep_bytes: 0, most_bytes: 0 });
+    victim.write_all();
+    let built = victim.shell.build_snapshot(SnapshotId(1), 1 << 30);
+    victim.input(Input::SnapshotBuilt(Some(built)));
+    reply(&mut victim, follower.0, AppendOutcome::Rejected { prev: Index(1), hint: Position::ZERO });
+    // The other follower declines to send the snapshot in the leader's place.
+    let body = Body::Delegate(Box::new(Delegate::Ready(None)));
+    victim.step(Step::Hear { from: 2, term: 2, body, payloads: Vec::new() });
+    let chunk_bytes = victim.shell.limits.snapshot_chunk_bytes;
+    for (next_offset, chunks) in [(chunk_bytes / 2, 0), (chunk_bytes, 1)] {
+        let body = Body::SnapshotReply(SnapshotReply { position, next_offset });
+        let message = Message { from: follower, to: OWN, term: Term(2), body };
+        let outputs = victim.shell.receive(victim.clock(), Wire { message, cargo: Cargo::None });
+        let is_chunk =
+            |output: &&Output| matches!(output, Output::Send(Message { body: Body::SnapshotChunk(_), .. }));
+        assert_eq!(outputs.iter().filter(is_chunk).count(), chunks, "{outputs:?}");
+    }
 }

@@ -127,3 +127,18 @@ fn describe(status: &Status) -> String {
         None => status.message().to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn an_internal_status_from_the_transport_is_a_network_error() {
+        let mut status = Status::internal("h2 protocol error");
+        assert_eq!(from_status(&status, "a").code(), ErrorCode::Internal);
+        status.set_source(Arc::new(io::Error::other("GOAWAY")));
+        assert_eq!(from_status(&status, "a").code(), ErrorCode::Network);
+    }
+}

@@ -317,8 +317,10 @@ impl<S: GraphStore> Applier<S> {
     fn forget(&mut self, group: GroupId) {
         self.machines.remove(&group);
         self.applied.remove(&group);
-// The next replica of the group must not purge its log by this one's applied index.
-for (_, reached) in &mut self.marks { reached.retain(|(marked, _)| *marked != group); }
+        // The next replica of the group must not purge its log by this one's applied index.
+        for (_, reached) in &mut self.marks {
+            reached.retain(|(marked, _)| *marked != group);
+        }
         self.failed.remove(&group);
         match machine::forget(&self.store, group) {
             Ok(()) => self.report(ApplyEvent::Forgotten(group)),
