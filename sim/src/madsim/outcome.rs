@@ -108,12 +108,14 @@ pub const EXPECTED: [(&str, u64); 28] = [
 ];
 
 /// The same, of the storage drills. Runs with transactions or an upgrade have none.
-pub(crate) const EXPECTED_OF_DRILLS: [&str; 10] = [
+pub(crate) const EXPECTED_OF_DRILLS: [&str; 12] = [
     "faults-during-repair",
     "faults-in-housekeeping",
     "faults-in-snapshots",
     "leaders-isolated",
     "logs-audited",
+    "nodes-drained",
+    "graceful-stops",
     "nodes-self-repaired",
     "payloads-damaged",
     "records-lost",

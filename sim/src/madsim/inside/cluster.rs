@@ -92,6 +92,7 @@ type PendingDamage = Arc<Mutex<Vec<StoreDamage>>>;
 struct SmallStorage {
     segment_bytes: u64,
     cache_bytes: u64,
+    keep_bytes: u64,
     flush_every: Option<u64>,
 }
 
@@ -101,6 +102,7 @@ impl SmallStorage {
         Self {
             segment_bytes: [24, 28, 32, 32][pick()] << 10,
             cache_bytes: [1, 4 << 10, 1 << 20, 1 << 20][pick()],
+            keep_bytes: [0, 0, 1 << 20, 1 << 20][pick()],
             flush_every: [None, Some(1), Some(3), Some(u64::MAX)][pick()],
         }
     }
@@ -522,6 +524,7 @@ fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
         tuning.log.segment_bytes = small.segment_bytes;
         tuning.log.disk_budget_bytes = 4 * small.segment_bytes;
         tuning.log.cache_bytes = small.cache_bytes;
+        tuning.raft.keep_bytes = tuning.raft.keep_bytes.max(small.keep_bytes);
     }
     tuning.store.persist_interval = profile.persist_interval;
     tuning.network.snapshot_bytes_per_second = profile.snapshot_bytes_per_second;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use kotoba_db_cluster::{
-    client::Client,
+    client::{Client, v1},
     raft::{GroupId, Index},
     storage::wal::{
         EntryKind, LogReader, PlannedRead, ReadPlan, SegmentNumber, WalOptions, WalWriter,
@@ -22,6 +22,7 @@ use super::{
     cluster::{Cluster, Machine},
     dice::Dice,
     disk::{Disks, Effect, End, LOG_DIR, SNAPSHOT_DIR, Site},
+    operator,
     overseer::{Loss, Overseer, stored_commits},
     store::StoreDamage,
     verdict,
@@ -34,7 +35,7 @@ use crate::{
 };
 
 /// Drills of a run.
-const DRILLS: usize = 6;
+const DRILLS: usize = 9;
 /// Time for anything that must happen.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Time for a trap to spring.
@@ -52,6 +53,8 @@ enum Drill {
     Housekeeping,
     Outage,
     Snapshot,
+    GracefulRestart,
+    Move,
     DivergentLog,
     Repair(Loss),
 }
@@ -76,10 +79,12 @@ impl Drills {
     /// # Errors
     /// Where the cluster does not recover from a drill.
     pub(super) async fn run(self) -> Result<(), Failure> {
-        use Drill::{DivergentLog, Housekeeping, Outage, Repair, Snapshot};
+        use Drill::{DivergentLog, GracefulRestart, Housekeeping, Move, Outage, Repair, Snapshot};
         let all = [
             Housekeeping,
             Outage,
+            GracefulRestart,
+            Move,
             Snapshot,
             Snapshot,
             DivergentLog,
@@ -91,7 +96,7 @@ impl Drills {
         ];
         let nodes = self.cluster.nodes();
         // The others need a quorum without the victim.
-        let possible = if nodes.len() < 3 { &all[..2] } else { &all[..] };
+        let possible = if nodes.len() < 3 { &all[..3] } else { &all[..] };
         for _ in 0..DRILLS {
             self.dice.with(|choices| choices.next_turn_of_faults());
             let Some(drawn) = self.below(possible.len() + 1).checked_sub(1) else { continue };
@@ -114,6 +119,17 @@ impl Drills {
                     self.await_trap(Duration::from_millis(100)).await;
                 }
             }
+            Drill::GracefulRestart => {
+                for _ in 0..8 {
+                    self.pad().await;
+                }
+                self.cluster.stop(victim);
+                self.until(|| self.cluster.is_up(victim).then(|| "the node has not stopped".to_owned()))
+                    .await?;
+                self.settle().await?;
+                self.turn_logs_over().await?;
+            }
+            Drill::Move => self.move_replicas(victim).await?,
             Drill::Outage => self.outage(victim).await?,
             Drill::Snapshot => {
                 self.kill(victim);
@@ -200,9 +216,13 @@ impl Drills {
                 Site::SnapshotBuild | Site::SnapshotReceipt | Site::Installation => "faults-in-snapshots",
             };
             self.cluster.note(class, &format!("{}: {effect:?} in {site:?}", machine.name()));
-            // A failed write of the log or the store needs a restart. The node must get over any other.
-            let is_fatal = !matches!(site, Site::CommitFiles | Site::SnapshotBuild | Site::SnapshotReceipt);
-            if is_fatal && matches!(effect, Effect::IoError | Effect::NoSpace) {
+            let needs_restart = match site {
+                Site::CommitFiles | Site::SnapshotBuild | Site::SnapshotReceipt => false,
+                Site::Log | Site::Rotation | Site::StoreFlush | Site::Installation => {
+                    effect == Effect::IoError
+                }
+            };
+            if needs_restart {
                 self.write(2).await;
                 self.kill(machine);
             }
@@ -238,6 +258,14 @@ impl Drills {
     /// A quiet node stores its commit indexes, and after an outage applies its log without a leader.
     async fn outage(&self, victim: &Machine) -> Result<(), Failure> {
         self.settle().await?;
+        if self.pick(&[false, true]) {
+            // The last write of commit indexes fails.
+            sleep(Duration::from_secs(1)).await;
+            simulator::<Disks>().set_trap(victim.id, Site::CommitFiles, Effect::IoError, self.pick(&[0, 1]));
+            self.write(1).await;
+            sleep(Duration::from_secs(1)).await;
+            simulator::<Disks>().take_sprung(victim.id);
+        }
         let before = self.overseer.replicas(victim.id);
         self.until(|| {
             let (stored, replicas) = (stored_commits(victim.id).1, self.overseer.replicas(victim.id));
@@ -277,7 +305,37 @@ impl Drills {
         if self.pick(&[false, true]) {
             self.turn_logs_over().await?;
         }
+        if self.pick(&[false, true, true]) {
+            self.overseer.advance_stored_commits(leader.id);
+        }
         self.restart_disturbed(leader, &[Site::Log, Site::Installation]).await;
+        Ok(())
+    }
+
+    /// A node gives up its partitions, keeps nothing of them, and gets them back.
+    async fn move_replicas(&self, victim: &Machine) -> Result<(), Failure> {
+        self.trap(victim, &[Site::Log, Site::StoreFlush]);
+        if self.client.assign_duty(&victim.name(), v1::Duty::Rest, 1).await.is_ok() {
+            self.cluster.note("nodes-drained", &victim.name());
+        }
+        self.await_trap(Duration::from_millis(400)).await;
+        self.await_placement(&[]).await?;
+        self.until(|| self.overseer.leftover(victim.id).map(|group| format!("data of {group} is left")))
+            .await?;
+        self.await_placement(&[victim.name()]).await
+    }
+
+    /// Makes these nodes voters, and waits until no replica moves.
+    async fn await_placement(&self, voters: &[String]) -> Result<(), Failure> {
+        let end = now() + PATIENCE;
+        while let Some(left) =
+            operator::look(&self.client, voters).await.unwrap_or_else(|error| Some(error.to_string()))
+        {
+            if now() >= end {
+                return Err(Violation::new(Check::Convergence, format!("after {PATIENCE:?}, {left}")).into());
+            }
+            sleep(10 * POLL).await;
+        }
         Ok(())
     }
 
@@ -381,6 +439,8 @@ impl Drills {
     async fn turn_logs_over(&self) -> Result<(), Failure> {
         let running = self.cluster.nodes().iter().filter(|node| self.cluster.is_up(node));
         let marks: Vec<_> = running.filter_map(|node| Some((node, segments(node).pop()?))).collect();
+        // Where every node holds every partition, all partitions but one may be quiet.
+        let is_skewed = self.cluster.nodes().len() <= 3 && self.pick(&[false, true]);
         for (machine, mark) in marks {
             let mut rotated = (mark, now());
             while let kept = segments(machine)
@@ -406,7 +466,11 @@ impl Drills {
                     self.cluster.restart(machine);
                     sleep(Duration::from_secs(1)).await;
                 }
-                self.pad().await;
+                if is_skewed {
+                    self.create("padding-0", &"x".repeat(PADDING_BYTES)).await;
+                } else {
+                    self.pad().await;
+                }
                 sleep(2 * POLL).await;
             }
         }

@@ -67,7 +67,7 @@ impl Operator {
 }
 
 /// Gives back their duty to those that lack it. Returns what is still to be done.
-async fn look(client: &Client, names: &[String]) -> Result<Option<String>, ClusterError> {
+pub(super) async fn look(client: &Client, names: &[String]) -> Result<Option<String>, ClusterError> {
     let members = client.members().await?.members;
     for name in names {
         if !members.iter().any(|member| member.id == *name && member.duty() == v1::Duty::Vote) {

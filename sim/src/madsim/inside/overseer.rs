@@ -327,6 +327,7 @@ impl Overseen {
         let mut found = recovery.clone();
         durability::ignore_damaged_payloads(&mut found);
         let verdict = watched.explains(host, &found);
+        watched.audit.log_id = recovery.log_id.0;
         watched.audit.unusable =
             found.groups.iter().filter_map(|(group, found)| found.damage.map(|_| *group)).collect();
         watched.kept.get_or_insert_default().read_back(&found);
@@ -379,6 +380,11 @@ impl Overseen {
     }
 
     fn given(&mut self, machine: NodeId, (now, input): (Now, &NodeInput), node: &Node) {
+        if let NodeInput::Group { group, input: Input::Compact { index, .. } } = input
+            && node.replica(*group).is_some()
+        {
+            self.audit_compaction(machine, *group, *index);
+        }
         let watched = self.machines.entry(machine).or_default();
         watched.tape.given(now, input);
         watched.said.forget();
@@ -631,6 +637,7 @@ impl Overseen {
     }
 
     fn applied(&mut self, machine: NodeId, group: GroupId, index: Index, digest: u128) {
+        self.audit_applied(machine, group, index);
         // A replica that has ended may still be heard of: that is nothing of its successor's.
         if let Some(known) = self.of(machine).groups.get_mut(&group) {
             known.applied = index;

@@ -102,12 +102,14 @@ impl Machine {
         else {
             return Ok(false);
         };
+        let effect =
+            if effect == Effect::NoSpace && operation != Operation::Write { Effect::IoError } else { effect };
         self.sprung = Some((site, effect));
         match effect {
             Effect::PowerLoss | Effect::Kill => {
                 (self.crash_in, self.keeps_power) = (Some(0), effect == Effect::Kill)
             }
-            Effect::IoError | Effect::NoSpace if operation == Operation::Flush => self.failing_syncs = 1,
+            Effect::IoError if operation == Operation::Flush => self.failing_syncs = 1,
             Effect::IoError => return Err(io::Error::from_raw_os_error(EIO)),
             Effect::NoSpace => return self.refuse(),
             Effect::Corruption => return Ok(true),

@@ -25,6 +25,7 @@ use crate::check::{Check, Verdict, Violation, durability, recovery};
 const AUDIT_EVERY: u64 = 32;
 /// Magic, checksum and length of a file with commit indexes (`docs/wal-format.md`).
 const COMMIT_HEADER_BYTES: usize = 12;
+const COMMIT_FILE_BYTES: usize = 4096;
 
 /// The stored commit indexes of a node.
 type CommitPoints = BTreeMap<GroupId, (ReplicaId, Position)>;
@@ -41,6 +42,7 @@ pub(in super::super) enum Loss {
 #[derive(Default)]
 pub(super) struct Audit {
     pub(super) loss: Option<Loss>,
+    pub(super) log_id: [u8; 16],
     /// What its store holds durably.
     store: AppliedIndexes,
     /// Groups that have lost records, until their logs are removed.
@@ -90,6 +92,37 @@ impl Overseer {
             .collect()
     }
 
+    /// A group that has left a machine, and whose log, state or built snapshot has not.
+    pub(in super::super) fn leftover(&self, machine: NodeId) -> Option<GroupId> {
+        let mut overseen = self.lock();
+        let (watched, files) = (overseen.of(machine), simulator::<Disks>().names(machine, SNAPSHOT_DIR));
+        let built = files
+            .iter()
+            .filter_map(|name| name.strip_prefix("built-")?.split('-').next()?.parse().ok())
+            .map(GroupId);
+        let logs = watched.kept.iter().flat_map(recovery::Kept::groups);
+        logs.chain(watched.audit.store.keys().copied())
+            .chain(built)
+            .find(|group| !watched.groups.contains_key(group))
+    }
+
+    /// Gives a stopped node the cluster's commit indexes. Their files are not ordered with the log, so they may be ahead of it.
+    pub(in super::super) fn advance_stored_commits(&self, machine: NodeId) {
+        simulator::<Disks>().write_back(machine);
+        let (mut overseen, (sequence, mut points)) = (self.lock(), stored_commits(machine));
+        for (group, (_, position)) in &mut points {
+            if let Some((index, term)) = overseen.committed.get(group).and_then(BTreeMap::last_key_value) {
+                *position = Position::new(*index, *term);
+            }
+        }
+        let body = postcard::to_allocvec(&(sequence + 1, points)).expect("plain data encodes");
+        let checksum = crc32fast::hash(&[&overseen.of(machine).audit.log_id[..], &body].concat());
+        let length = u32::try_from(body.len()).expect("few groups");
+        let mut file = [&b"KDBc"[..], &checksum.to_le_bytes(), &length.to_le_bytes(), &body].concat();
+        file.resize(COMMIT_FILE_BYTES, 0);
+        simulator::<Disks>().put(machine, &Path::new(LOG_DIR).join(commit_file(sequence + 1)), &file);
+    }
+
     /// A group that changes its members, or has one that has not applied all that is committed.
     pub(in super::super) fn unsettled(&self) -> Option<GroupId> {
         let overseen = self.lock();
@@ -111,9 +144,23 @@ impl Overseer {
 /// The newest commit indexes that are durable, and their sequence number. They fit one sector, so they are never torn.
 pub(in super::super) fn stored_commits(machine: NodeId) -> (u64, CommitPoints) {
     let image = simulator::<Disks>().log_image(machine, |name| name.starts_with("committed."));
-    let decode = |name: String| postcard::from_bytes(image.contents(&name)?.get(COMMIT_HEADER_BYTES..)?).ok();
+    let decode = |name: String| {
+        let (sequence, points) =
+            postcard::from_bytes(image.contents(&name)?.get(COMMIT_HEADER_BYTES..)?).ok()?;
+        assert!(sequence == 0 || name == commit_file(sequence), "commit indexes alternate between two files");
+        Some((sequence, points))
+    };
     let files = image.list().unwrap_or_default().into_iter().filter_map(decode);
     files.max_by_key(|(sequence, _): &(u64, CommitPoints)| *sequence).unwrap_or_default()
+}
+
+fn commit_file(sequence: u64) -> String {
+    format!("committed.{}", sequence % 2)
+}
+
+fn has_snapshot(machine: NodeId, group: GroupId, at: Position) -> bool {
+    let path = format!("{SNAPSHOT_DIR}/received-{}-{}-{}.snapshot", group.0, at.index.0, at.term.0);
+    simulator::<Disks>().is_durable(machine, Path::new(&path))
 }
 
 impl Watched {
@@ -173,9 +220,7 @@ impl Overseen {
         if state >= start.index || audit.loss == Some(Loss::State) || audit.unusable.contains(&group) {
             return;
         }
-        let snapshot =
-            format!("{SNAPSHOT_DIR}/received-{}-{}-{}.snapshot", group.0, start.index.0, start.term.0);
-        if !simulator::<Disks>().is_durable(machine, Path::new(&snapshot)) {
+        if !has_snapshot(machine, group, start) {
             self.fail(
                 machine,
                 group,
@@ -183,6 +228,28 @@ impl Overseen {
                     "the log begins at {start}, the durable state is at {state}, and no snapshot is durable"
                 ),
             );
+        }
+    }
+
+    /// The core is told that the state is durable up to `index`.
+    pub(super) fn audit_compaction(&mut self, machine: NodeId, group: GroupId, index: Index) {
+        let state = self.of(machine).audit.store.get(&group).copied().unwrap_or_default();
+        if index > state {
+            self.fail(
+                machine,
+                group,
+                &format!("the state counts as durable up to {index}, and is up to {state}"),
+            );
+        }
+    }
+
+    /// An installed snapshot is durable in the store, and its file is gone.
+    pub(super) fn audit_applied(&mut self, machine: NodeId, group: GroupId, index: Index) {
+        let start = self.of(machine).kept.as_ref().and_then(|kept| Some(kept.durable(group)?.1.position));
+        let Some(start) = start.filter(|start| start.index == index) else { return };
+        self.audit_state(machine, group, start);
+        if has_snapshot(machine, group, start) {
+            self.fail(machine, group, &format!("the snapshot at {start} is installed, and its file is kept"));
         }
     }
 
