@@ -668,12 +668,16 @@ mutants! {
         "a power loss that also takes the newest segment";
     M302 Log Liveness "new segments are missing from the list of files to delete",
         "a purge of a whole segment";
-    M303 Log Durability "a node purges its log before the store's flush has finished",
+    M303 Node Durability "a node purges its log before the store's flush has finished",
         "a store that flushes lazily";
-    M304 Log Safety "a node stores the index after its commit index",
+    M304 Node Safety "a node stores the index after its commit index",
         "an uncommitted entry during housekeeping";
-    M305 Log Durability "a node does not flush the name of a received snapshot",
+    M305 Node Durability "a node does not flush the name of a received snapshot",
         "a power loss during the installation";
+    M306 Node Liveness "a damaged entry that recovery has skipped is never purged from the disk",
+        "damage to the last applied entry of a quiet group";
+    M307 Node Liveness "after a restart, a log is not purged until its group applies an entry",
+        "a quiet group with entries that are not rewritten";
 }
 
 #[cfg(test)]

@@ -34,9 +34,11 @@ impl Replica {
     /// Forgets entries up to `target`, which are applied.
     pub(super) fn forget_to(&mut self, target: Index) {
         let start = self.log.start().index;
-        if target <= start {
+        // A damaged entry cannot be rewritten: until it is purged, it keeps its segment and all later ones.
+        if target < start || target == start && !self.owes_purge {
             return;
         }
+        self.owes_purge = false;
         let start = self.begin_behind(target);
         self.outputs.push_back(Output::Purge(Box::new(start)));
     }

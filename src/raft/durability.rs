@@ -244,6 +244,7 @@ impl Replica {
             self.durability.hard_state = token.sequence;
         }
         if let Some(last) = installed {
+            self.owes_purge = false;
             self.durability.install = token.sequence;
             self.durability.return_with(token, Index(1), last);
         }

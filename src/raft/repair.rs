@@ -150,6 +150,7 @@ impl Replica {
         let applied = replica.applied;
         if let Some(&needless) = entries.iter().rfind(|entry| **entry <= applied) {
             let _forgotten = replica.begin_behind(needless);
+            replica.owes_purge = !mutant!(M306);
             entries.retain(|entry| *entry > needless);
         }
         if !entries.is_empty() {

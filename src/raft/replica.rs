@@ -227,6 +227,8 @@ pub struct Replica {
     pub(super) applied: Index,
     pub(super) disk_full: bool,
     pub(super) damaged: bool,
+    /// Recovery has moved the start of the log past a damaged entry, and the embedder has not been told.
+    pub(super) owes_purge: bool,
     /// It is no voter in its own eyes; somebody who takes it for one asked for its vote and holds less, and no
     /// leader was heard of since.
     pub(super) called_upon: bool,
@@ -291,6 +293,7 @@ impl Replica {
             applied,
             disk_full: false,
             damaged: restored.damaged,
+            owes_purge: false,
             called_upon: false,
             draws: 0,
             leaderless: 0,

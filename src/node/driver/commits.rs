@@ -9,7 +9,10 @@ use tokio::sync::mpsc;
 use super::{Driver, Event, threads::obituary};
 use crate::{
     error::ClusterError,
-    node::state::worker::{Worker, no_thread},
+    node::state::{
+        applier::Job,
+        worker::{Worker, no_thread},
+    },
     raft::{GroupId, Position},
     storage::wal::{
         DiskError, OsDisk,
@@ -81,6 +84,9 @@ impl<V: Send + 'static> Driver<V> {
         for (group, commit) in commits.filter(|(group, _)| has_state(group)).collect::<Vec<_>>() {
             if let Some(state) = self.groups.get_mut(&group) {
                 state.committed = commit;
+                if !mutant!(M307) {
+                    self.applier.send(Job::Resume { group, applied: state.applied });
+                }
             }
             self.dispatch(group);
         }

@@ -36,6 +36,8 @@ use crate::{
 pub(crate) enum Job<V> {
     /// Apply committed entries. What is applied is reported when all of them are.
     Apply(Vec<Portion>),
+    /// Note how far a group's state was applied before the restart, so that its log is purged without a new entry.
+    Resume { group: GroupId, applied: Index },
     /// Put a received snapshot in the place of a group's state.
     Install { group: GroupId, token: WriteToken, meta: SnapshotMeta, file: PathBuf },
     /// Hand a view of a group's state to the snapshot builder.
@@ -192,6 +194,7 @@ impl<S: GraphStore> Applier<S> {
                 }
                 self.report(ApplyEvent::Applied(done));
             }
+            Job::Resume { group, applied } => drop(self.applied.insert(group, applied)),
             Job::Install { group, token, meta, file } => self.install(group, token, &meta, &file),
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
             Job::Forget { group } => self.forget(group),

@@ -87,6 +87,10 @@ impl Tree {
         let is_old = current.check().map_err(|error| Error::of_io("open", &error))?;
         if is_old {
             sections::check(directory).map_err(|error| Error::of_io("open", &error))?;
+            // A killed process may not have flushed the name of its last manifest, and the log is purged by what is found here.
+            std::fs::File::open(directory)
+                .and_then(|file| file.sync_all())
+                .map_err(|error| Error::of_io("open", &error))?;
         }
         let sequence = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();

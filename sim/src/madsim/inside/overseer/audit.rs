@@ -285,6 +285,8 @@ impl Overseen {
             if watched.groups.get(&group).is_some_and(|known| known.configuration.is_some()) {
                 continue;
             }
+            watched.groups.entry(group).or_default().applied =
+                watched.audit.store.get(&group).copied().unwrap_or_default();
             let log = watched.kept.as_ref().and_then(|kept| kept.durable(group)).map(|(_, _, log)| log);
             let commit = log
                 .and_then(|log| log.term_at(replica.commit()))
