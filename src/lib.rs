@@ -63,7 +63,7 @@ pub mod error;
 pub mod fuzzing;
 #[cfg(feature = "graph")]
 pub mod graph;
-#[cfg(feature = "query")]
+#[cfg(any(feature = "graph", feature = "query"))]
 mod hashed;
 pub mod host;
 mod level;

@@ -574,7 +574,7 @@ mutants! {
         "a partition's first reader, an election that loses the number, and a write";
     M200 Transactions Safety "in the simulator's model, a deposed leader lets readers in",
         "an election, and a reader that asks the leader before";
-    M201 Transactions Safety "in the simulator's model, a range leaves out rows that are only locked yet",
+    M201 Transactions Safety "a scan ignores the intent of a node that does not match its filter yet",
         "a reader of a range while a transaction writes a row for the first time";
     M202 Transactions Safety "in the simulator's model, a replica that is behind answers for a transaction's home",
         "a reader at a locked row";

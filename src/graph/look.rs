@@ -94,7 +94,8 @@ pub struct Look<Q = Question> {
 
 impl Look {
     /// The same with a question that many partitions can share.
-    pub(super) fn borrowed(&self) -> Look<&Question> {
+    #[must_use]
+    pub fn borrowed(&self) -> Look<&Question> {
         let (after, until, ignored) = (self.after.clone(), self.until.clone(), self.ignored.clone());
         Look {
             number: self.number,
@@ -202,18 +203,24 @@ pub fn look(view: &impl ReadView, group: GroupId, look: &Look) -> Result<Looked,
 
 /// Bounds the memory of one answer.
 #[derive(Clone, Copy)]
-pub(crate) struct Quota<'a> {
+pub struct Quota<'a> {
     /// An answer that can be resumed ends once it has this many bytes.
-    pub(crate) page_bytes: usize,
+    pub page_bytes: usize,
     /// Whether entities come with their blocks. Validation only compares versions.
-    pub(crate) wants_blocks: bool,
+    pub wants_blocks: bool,
     /// Reserves bytes for an entity. After `false` the answer is incomplete and must be discarded.
-    pub(crate) reserve: &'a dyn Fn(usize) -> bool,
+    pub reserve: &'a dyn Fn(usize) -> bool,
+}
+
+impl std::fmt::Debug for Quota<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Quota").field("page_bytes", &self.page_bytes).finish_non_exhaustive()
+    }
 }
 
 impl Quota<'_> {
-    pub(crate) const UNLIMITED: Self =
-        Self { page_bytes: ANSWER_BYTES_MAX, wants_blocks: true, reserve: &|_| true };
+    /// Full pages, with blocks.
+    pub const UNLIMITED: Self = Self { page_bytes: ANSWER_BYTES_MAX, wants_blocks: true, reserve: &|_| true };
 }
 
 /// What is known of a view without reading it. The answer is the same without.
@@ -370,7 +377,7 @@ impl<V: ReadView> Looking<'_, V> {
             return Ok(None);
         }
         // Growing limits keep the probes in proportion to the rows of the rarest value.
-        for limit in [4, 32, ROWS_AT_ONCE] {
+        for limit in [4, 32, ROWS_AT_ONCE].map(|limit| limit.min(bound!(ROWS_AT_ONCE))) {
             for prefix in
                 filter.equal.iter().filter_map(|(name, value)| index::valued(self.group, name, value))
             {
@@ -503,9 +510,10 @@ impl<V: ReadView> Looking<'_, V> {
 
     fn is_full(&self) -> bool {
         self.look.until.is_none()
-            && (self.answer.found.len() >= ANSWER_ENTITIES_MAX.min(self.look.limit.max(1) as usize)
+            && (self.answer.found.len()
+                >= bound!(ANSWER_ENTITIES_MAX, 2).min(self.look.limit.max(1) as usize)
                 || self.bytes >= self.quota.page_bytes
-                || self.examined >= EXAMINED_MAX)
+                || self.examined >= bound!(EXAMINED_MAX, 3))
     }
 
     /// With which part of the question the answer goes on.
@@ -589,7 +597,7 @@ impl<V: ReadView> Looking<'_, V> {
                 self.view.scan(&range, Order::Ascending, &mut |key, row| {
                     page.push((key.to_vec(), Bytes::copy_from_slice(row)));
                     bytes += row.len();
-                    is_last = page.len() < ROWS_AT_ONCE && bytes < self.quota.page_bytes;
+                    is_last = page.len() < bound!(ROWS_AT_ONCE) && bytes < self.quota.page_bytes;
                     if is_last { Flow::Continue(()) } else { Flow::Break(()) }
                 })?;
             }
@@ -620,7 +628,8 @@ impl<V: ReadView> Looking<'_, V> {
     /// a tenth of seeking one: so this goes on while enough of the nodes have the label.
     fn fetch_nodes(&self, page: &mut [(Vec<u8>, Bytes)]) -> Result<(), StoreError> {
         const PASSED_MAX: usize = 8;
-        let first = page.first().and_then(|(key, _)| key.last_chunk()).filter(|_| page.len() > PASSED_MAX);
+        let first =
+            page.first().and_then(|(key, _)| key.last_chunk()).filter(|_| page.len() > bound!(PASSED_MAX));
         let Some(first) = first.map(|node| rows::node_key(self.group, Cid::from_digest(*node))) else {
             return Ok(());
         };
@@ -632,8 +641,9 @@ impl<V: ReadView> Looking<'_, V> {
                 fetched += 1;
             }
             (passed, bytes) = (passed + 1, bytes + row.len());
-            let goes_on =
-                fetched < page.len() && passed <= PASSED_MAX * (fetched + 2) && bytes < self.quota.page_bytes;
+            let goes_on = fetched < page.len()
+                && passed <= bound!(PASSED_MAX) * (fetched + 2)
+                && bytes < self.quota.page_bytes;
             if goes_on { Flow::Continue(()) } else { Flow::Break(()) }
         })
     }
@@ -662,7 +672,7 @@ impl<V: ReadView> Looking<'_, V> {
     /// Who had locked something that the answer depends on, when the reader was let in.
     fn met(&self) -> Result<Vec<Holder>, StoreError> {
         let (mut met, locked) = (Vec::new(), self.intents()?);
-        if locked.is_empty() {
+        if locked.is_empty() || mutant!(M186) {
             return Ok(met);
         }
         let asked = Asked::of(self.look.question);
@@ -688,7 +698,7 @@ impl<V: ReadView> Looking<'_, V> {
             Question::NodesLike(filters) => {
                 let becomes = intent.then.as_ref().unwrap_or(&intent.block);
                 is_node
-                    && (passes(becomes, filters)?
+                    && (passes(becomes, filters)? && !mutant!(M201)
                         || match self.moment.node(Cid::from_digest(*identity))? {
                             Some(was) => passes(&was.block, filters)?,
                             None => false,

@@ -45,8 +45,9 @@ mod stored;
 #[doc(hidden)]
 pub mod transaction;
 mod value;
-#[cfg(feature = "node")]
-pub(crate) mod watch;
+#[doc(hidden)]
+#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "only nodes have a read cache"))]
+pub mod watch;
 
 #[cfg(test)]
 pub(crate) mod tests;

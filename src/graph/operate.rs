@@ -104,7 +104,7 @@ impl<S: ReadView> Applying<'_, S> {
             Admission::Answer(Err(refusal)) => return Ok((Err(refusal), Report::default())),
             Admission::New => {}
         }
-        if extras.after > self.clock {
+        if extras.after > self.clock && !mutant!(M196) {
             self.set_clock(extras.after)?;
         }
         let mut report = Report { number: self.clock, ..Report::default() };
@@ -139,7 +139,7 @@ impl<S: ReadView> Applying<'_, S> {
 
     /// Whether no transaction has locked a row.
     fn is_free(&mut self, row: &[u8], cid: Cid) -> Refusable<()> {
-        let is_locked = self.holder_of(row)?.is_some();
+        let is_locked = self.holder_of(row)?.is_some() && !mutant!(M195);
         Ok(if is_locked { Err(GraphError::Locked { cid }) } else { Ok(()) })
     }
 

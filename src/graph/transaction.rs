@@ -305,9 +305,10 @@ pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError>
 
 /// What a reader without a number looks at. Other locks hide nothing from it.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(any(test, feature = "node")), expect(dead_code, reason = "only nodes have such readers"))]
-pub(crate) enum Concern<'a> {
+pub enum Concern<'a> {
+    /// The whole partition.
     Everything,
+    /// One node or edge.
     Entity(Cid),
     /// Whether these nodes live, and which life.
     Lives(&'a [Cid]),
@@ -349,7 +350,6 @@ pub(super) fn holders_of(
 }
 
 /// The part of a [`HELD`] key up to the entity's row, the attempt in it, and the key of the intent.
-#[cfg(feature = "node")]
 pub(super) fn split_held_key(group: GroupId, key: &[u8]) -> Option<(&[u8], Attempt, Vec<u8>)> {
     let (prefix, place) = key.split_at_checked(KEY_PREFIX + 24)?;
     Some((prefix, parse_attempt(prefix)?, rows::key(group, INTENT, &[place])))

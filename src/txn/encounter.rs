@@ -42,7 +42,7 @@ impl Encounter {
     #[must_use]
     pub fn with(holder: Option<Holder>, reader: Reader) -> Option<Holder> {
         let is_own = |holder: &Holder| reader == Reader::Committing(holder.attempt);
-        holder.filter(|holder| !is_own(holder) && !mutant!(M186))
+        holder.filter(|holder| !is_own(holder))
     }
 
     /// Decides. `record` is what the home of the transaction says, in a read that covers all that was acknowledged there.

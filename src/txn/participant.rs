@@ -153,13 +153,13 @@ pub fn apply<R: Rows>(
             Outcome::Done
         }
         Entry::Write { write, after } => {
-            if let Some(holder) = rows.holder(&write)?.filter(|_| !mutant!(M195)) {
+            if let Some(holder) = rows.holder(&write)? {
                 return Ok(Outcome::Met(holder));
             }
             if !rows.fits(&write)? {
                 return Ok(Outcome::Refused);
             }
-            let at = raise(rows, if mutant!(M196) { Timestamp::ZERO } else { after })?;
+            let at = raise(rows, after)?;
             rows.write(write, at)?;
             Outcome::Written(at)
         }

@@ -64,7 +64,7 @@ impl Census {
     }
 
     fn add(&mut self, key: &[u8], block: &[u8]) -> Result<(), StoreError> {
-        if self.bearers.len() < NAMES_MAX {
+        if self.bearers.len() < bound!(NAMES_MAX, 4) {
             for (name, is_indexed) in names_of(key, block)? {
                 if !is_indexed && !self.unindexed.contains(&name.text) {
                     self.unindexed.insert(name.text.clone());
@@ -87,7 +87,7 @@ impl Census {
         for table in 0..self.unread.len() {
             let Some(range) = self.unread[table].take() else { continue };
             let mut failure = None;
-            self.unread[table] = read_some(view, &range, ROWS_AT_ONCE, |key, row| {
+            self.unread[table] = read_some(view, &range, bound!(ROWS_AT_ONCE), |key, row| {
                 if let Err(error) = self.count(view, group, key, row) {
                     failure = Some(error);
                 }
@@ -135,7 +135,7 @@ impl Census {
 
     /// Whether it has every name that a reader at this number can see.
     pub(super) fn covers(&self, number: Timestamp) -> bool {
-        self.unread == [None, None] && self.clock < number && self.bearers.len() < NAMES_MAX
+        self.unread == [None, None] && self.clock < number && self.bearers.len() < bound!(NAMES_MAX, 4)
     }
 
     /// The names at a number that it covers. `None`: for one of them no bearer is known.

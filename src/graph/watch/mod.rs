@@ -8,6 +8,7 @@
 
 mod census;
 mod news;
+#[cfg(feature = "node")]
 mod search;
 mod sieves;
 
@@ -19,7 +20,9 @@ use std::{
 
 use bytes::Bytes;
 
-pub(crate) use self::news::{News, Topic};
+pub(crate) use self::news::News;
+#[cfg(feature = "node")]
+pub(crate) use self::news::Topic;
 use self::{census::Census, news::Journal, sieves::Sieves};
 use super::{
     Applied, applied,
@@ -40,7 +43,7 @@ const LOCKED_MAX: usize = 256;
 
 /// A store whose batches are watched. Nobody may write to the one within.
 #[derive(Clone, Debug)]
-pub(crate) struct Watched<S> {
+pub struct Watched<S> {
     store: S,
     posts: Arc<RwLock<Posts>>,
 }
@@ -79,12 +82,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<S: GraphStore> Watched<S> {
-    pub(crate) fn new(store: S) -> Self {
+    /// Wraps a store.
+    pub fn new(store: S) -> Self {
         Self { store, posts: Arc::default() }
     }
 
     /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
-    pub(crate) fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
+    pub fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
         let lacks = |watch: &Watch| watch.locked.is_empty() && watch.sieves.lack_all(question);
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
     }
@@ -108,7 +112,7 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// Answers a reader who was let in, like [`look`](super::look::look).
-    pub(crate) fn look(
+    pub fn look(
         &self,
         group: GroupId,
         look: &Look<&Question>,
@@ -181,7 +185,7 @@ impl<S: GraphStore> Watched<S> {
         if post.watch.is_none() {
             post.begin(&self.store.group_view(group), group)?;
         }
-        let Some(watch) = post.watch.as_ref().filter(|watch| watch.locked.len() <= LOCKED_MAX) else {
+        let Some(watch) = post.watch.as_ref().filter(|watch| watch.locked.len() <= bound!(LOCKED_MAX)) else {
             return Ok(None);
         };
         let mut news = watch.journal.news(since, watch.clock);
@@ -198,11 +202,7 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// The transactions whose locks may hide something from a reader.
-    pub(crate) fn holders(
-        &self,
-        group: GroupId,
-        concern: Concern<'_>,
-    ) -> Result<BTreeSet<Holder>, StoreError> {
+    pub fn holders(&self, group: GroupId, concern: Concern<'_>) -> Result<BTreeSet<Holder>, StoreError> {
         let post = self.post(group);
         let held = lock(&post);
         if held.unlocked_at == Some(held.lockings) {
@@ -219,7 +219,7 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// What transactions have left. Every leader asks twice a second, and nearly always there is nothing.
-    pub(crate) fn left(&self, group: GroupId) -> Result<Left, StoreError> {
+    pub fn left(&self, group: GroupId) -> Result<Left, StoreError> {
         let post = self.post(group);
         let held = lock(&post);
         if held.tidy_at == Some(held.lockings) {
@@ -293,7 +293,7 @@ impl Watch {
             let (prefix, attempt, intent) = split_held_key(group, key)?;
             if ignored.contains(&attempt) {
                 rest = self.locked.range(KeyRange::prefix(prefix).end?..);
-            } else if intents.insert(intent) && intents.len() > LOCKED_MAX {
+            } else if intents.insert(intent) && intents.len() > bound!(LOCKED_MAX) {
                 return None;
             }
         }

@@ -105,7 +105,7 @@ impl Journal {
 
     fn add(&mut self, topics: &[Topic]) {
         for topic in topics {
-            if self.changes.len() == JOURNAL_MAX
+            if self.changes.len() == bound!(JOURNAL_MAX, 4)
                 && let Some((index, _)) = self.changes.pop_front()
             {
                 self.from = index;

@@ -93,7 +93,7 @@ impl Sieves {
     /// Begins those that would help. No batch may be under way.
     pub(super) fn begin_for(&mut self, group: GroupId, question: &Question) {
         for subject in subjects(question) {
-            if self.place(subject).is_none() && self.0.len() < SIEVES_MAX {
+            if self.place(subject).is_none() && self.0.len() < bound!(SIEVES_MAX) {
                 let prefix = match subject {
                     Subject::Targets => rows::key(group, IN, &[]),
                     Subject::Property(name) => rows::key(group, VALUED, &[&label_part(name)]),
@@ -159,7 +159,7 @@ impl Sieves {
         let held: usize = self.0.iter().filter_map(|sieve| sieve.prints.as_ref()).map(HashSet::len).sum();
         let sieve = &mut self.0[sieve];
         match &mut sieve.nodes {
-            Some(nodes) if named + new.len() <= NAMED_VALUES_MAX => {
+            Some(nodes) if named + new.len() <= bound!(NAMED_VALUES_MAX, 2) => {
                 for &(print, node) in new {
                     nodes.entry(print).or_insert(Some(node)).take_if(|known| *known != node);
                 }
@@ -167,7 +167,7 @@ impl Sieves {
             nodes => *nodes = None,
         }
         match &mut sieve.prints {
-            Some(prints) if held + new.len() <= SIFTED_VALUES_MAX => {
+            Some(prints) if held + new.len() <= bound!(SIFTED_VALUES_MAX, 4) => {
                 new.iter().for_each(|(print, _)| _ = prints.insert(*print));
             }
             _ => (sieve.prints, sieve.nodes, sieve.unread) = (None, None, None),
@@ -201,8 +201,9 @@ impl Unsifted {
     /// Reads on, in a view that is no older than the sieve.
     pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
         let mut rows = Vec::new();
-        let unread =
-            read_some(view, &self.range, ROWS_AT_ONCE, |key, _| rows.push(row(key, self.prefix_bytes)))?;
+        let unread = read_some(view, &self.range, bound!(ROWS_AT_ONCE), |key, _| {
+            rows.push(row(key, self.prefix_bytes))
+        })?;
         Ok(Sifted { sieve: self.sieve, rows, unread })
     }
 }

@@ -1,0 +1,108 @@
+//! The timestamp oracle's group: a log of reservations, its leader, and deposed leaders that have not noticed yet.
+
+use std::{cell::Cell, rc::Rc};
+
+use kotoba_db_cluster::{
+    raft::Index,
+    txn::{Calm, Oracle, Timestamp},
+};
+
+/// A request for a timestamp.
+pub(crate) struct Waiter {
+    pub(crate) answer: Rc<Cell<Option<Calm>>>,
+    /// It comes from a newly elected partition leader.
+    pub(crate) is_leader: bool,
+}
+
+struct Deposed {
+    oracle: Oracle<Waiter>,
+    steps_down_at: u64,
+    /// A quorum answered its last heartbeat round before the election, and the replies are still under way.
+    is_confirmed_late: bool,
+}
+
+pub(crate) struct OracleGroup {
+    reservation: u64,
+    log: Vec<Timestamp>,
+    committed: usize,
+    applied: usize,
+    leader: Oracle<Waiter>,
+    is_in_round: bool,
+    deposed: Vec<Deposed>,
+    /// The highest timestamp issued.
+    pub(crate) highest: Timestamp,
+    pub(crate) unavailable_until: u64,
+}
+
+impl OracleGroup {
+    pub(crate) fn new(reservation: u64) -> Self {
+        Self {
+            reservation,
+            log: Vec::new(),
+            committed: 0,
+            applied: 0,
+            leader: Oracle::new(Index::ZERO, reservation),
+            is_in_round: false,
+            deposed: Vec::new(),
+            highest: Timestamp::ZERO,
+            unavailable_until: 0,
+        }
+    }
+
+    /// Asks the leader, or its predecessor if the route is stale.
+    pub(crate) fn ask(&mut self, waiter: Waiter, is_route_stale: bool) {
+        let deposed = self.deposed.last_mut().filter(|_| is_route_stale);
+        deposed.map_or(&mut self.leader, |deposed| &mut deposed.oracle).ask(waiter);
+    }
+
+    /// Applies an entry unless the leader lags, and begins or ends a heartbeat round.
+    pub(crate) fn step(&mut self, now: u64, lags: bool) {
+        if now < self.unavailable_until {
+            return;
+        }
+        self.applied += usize::from(self.has_unapplied() && !lags);
+        let reserved = self.log[..self.applied].last().copied().unwrap_or_default();
+        self.leader.on_applied(Index(self.applied as u64), reserved);
+        self.log.extend(self.leader.reservation());
+        if std::mem::take(&mut self.is_in_round) {
+            self.leader.on_confirmed();
+        } else {
+            self.is_in_round = self.leader.begin_round();
+        }
+        issue(&mut self.leader, &mut self.highest);
+        for deposed in &mut self.deposed {
+            if deposed.is_confirmed_late && now >= deposed.steps_down_at {
+                deposed.oracle.on_confirmed();
+            }
+            issue(&mut deposed.oracle, &mut self.highest);
+            // No quorum answers a new round.
+            _ = deposed.oracle.begin_round();
+        }
+        for deposed in self.deposed.extract_if(.., |deposed| now >= deposed.steps_down_at) {
+            deposed.oracle.into_waiting().for_each(|waiter| self.leader.ask(waiter));
+        }
+    }
+
+    pub(crate) fn has_unapplied(&self) -> bool {
+        self.applied < self.log.len()
+    }
+
+    /// Elects a leader whose log lacks up to `lost` uncommitted entries.
+    pub(crate) fn elect(&mut self, lost: usize, steps_down_at: u64, is_confirmed_late: bool) {
+        self.committed = self.committed.max(self.applied);
+        self.log.truncate(self.log.len().saturating_sub(lost).max(self.committed));
+        // The successor may have applied less than its predecessor.
+        self.applied = self.applied.saturating_sub(lost);
+        let successor = Oracle::new(Index(self.log.len() as u64), self.reservation);
+        let oracle = std::mem::replace(&mut self.leader, successor);
+        let is_confirmed_late = std::mem::take(&mut self.is_in_round) && is_confirmed_late;
+        self.deposed.push(Deposed { oracle, steps_down_at, is_confirmed_late });
+    }
+}
+
+fn issue(oracle: &mut Oracle<Waiter>, highest: &mut Timestamp) {
+    if let Some((window, waiters)) = oracle.answer_telling(|waiter| waiter.is_leader) {
+        *highest = window.through.max(*highest);
+        waiters.iter().for_each(|waiter| waiter.answer.set(Some(window)));
+    }
+}

@@ -1,0 +1,119 @@
+//! One replica of a partition: the production state machine on a watched store.
+
+use std::io::Cursor;
+
+use kotoba_db_cluster::{
+    FeatureLevel,
+    graph::{
+        self, Effect, GraphMachine,
+        look::{Look, Looked, Quota, Until, look},
+        single::Report,
+        snapshot,
+        transaction::{Answer, Concern, left_of},
+        watch::Watched,
+    },
+    raft::{GroupId, Index, Position, Term},
+};
+
+use super::store::{Store, around_next_commit, intact};
+use crate::check::Verdict;
+
+/// What the proposer of an entry is told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Response {
+    None,
+    Transaction(Answer),
+    Single(graph::Outcome, Report),
+}
+
+pub(crate) struct Replica {
+    pub(crate) group: GroupId,
+    pub(crate) machine: GraphMachine,
+    pub(crate) store: Watched<Store>,
+    /// The store under the watch, which survives a restart.
+    durable: Store,
+}
+
+impl Replica {
+    pub(super) fn new(group: GroupId) -> Self {
+        let (durable, start) = (Store::default(), Position::new(Index::ZERO, Term(0)));
+        let store = Watched::new(durable.clone());
+        let machine = intact(GraphMachine::create_at_level(&store, group, start, FeatureLevel::CURRENT));
+        Self { group, machine, store, durable }
+    }
+
+    pub(crate) fn applied(&self) -> usize {
+        self.machine.applied().index.0 as usize
+    }
+
+    pub(super) fn apply(&mut self, batch: &[(Index, Term, &[u8])]) -> Vec<Response> {
+        let effects = intact(self.machine.apply_batch(&self.store, batch));
+        let mut answers = self.machine.take_answers().into_iter().peekable();
+        let mut reports = self.machine.take_reports();
+        let response = |(index, effect)| match effect {
+            Effect::Operation(outcome) => {
+                Response::Single(outcome, reports.next().expect("each operation has a report"))
+            }
+            Effect::Nothing | Effect::Verify(_) => answers
+                .next_if(|(at, _)| *at == index)
+                .map_or(Response::None, |(_, answer)| Response::Transaction(answer)),
+        };
+        effects.into_iter().map(response).collect()
+    }
+
+    /// Loses all state in memory.
+    pub(crate) fn restart(&mut self) {
+        self.store = Watched::new(self.durable.clone());
+        self.machine = intact(GraphMachine::open(&self.store, self.group));
+    }
+
+    /// Replaces the state with a snapshot of another replica.
+    pub(super) fn install(&mut self, source: &Self) {
+        let chunks: Vec<_> =
+            intact(snapshot::export(source.durable.clone(), self.group)).map(intact).collect();
+        intact(snapshot::import(&self.store, self.group, &mut Cursor::new(chunks.concat())));
+        self.machine = intact(GraphMachine::open(&self.store, self.group));
+    }
+
+    /// Serves one page, as a node does.
+    pub(crate) fn read(&self, request: &Look, quota: Quota<'_>) -> Looked {
+        serve(&self.store, self.group, request, quota)
+    }
+
+    /// Checks a page against a read of the same range without hints or limits, which is what validation relies on.
+    pub(crate) fn verify(&self, request: &Look, page: &Looked) -> Verdict {
+        let until =
+            request.until.clone().unwrap_or_else(|| page.resume.clone().map_or(Until::End, Until::Place));
+        let plain = intact(look(&self.durable, self.group, &Look { until: Some(until), ..request.clone() }));
+        ensure!(
+            plain.met == page.met && plain.digest() == page.digest(),
+            Invariant,
+            "two reads of one range in {} differ: {request:?} returned {page:?}, and {plain:?} without hints",
+            self.group
+        );
+        Ok(())
+    }
+
+    /// Reads as another thread would while the next batch is being committed. The watch must not change any result.
+    pub(crate) fn race_next_batch(&self, request: Look) {
+        let (store, group, request) =
+            (self.store.clone(), self.group, Look { until: Some(Until::End), ..request });
+        around_next_commit(move || {
+            let (page, left) = (intact(look(&store, group, &request)), intact(left_of(&store, group)));
+            assert_eq!(serve(&store, group, &request, Quota::UNLIMITED), page, "a read during a commit");
+            assert_eq!(
+                intact(store.holders(group, Concern::Everything)),
+                left.1,
+                "the locks during a commit"
+            );
+            assert_eq!(intact(store.left(group)), left, "the records during a commit");
+        });
+    }
+}
+
+fn serve(store: &Watched<Store>, group: GroupId, request: &Look, quota: Quota<'_>) -> Looked {
+    if store.finds_nothing(group, &request.question) {
+        return Looked::default();
+    }
+    intact(store.look(group, &request.borrowed(), quota))
+}

@@ -1,0 +1,167 @@
+//! Faults, injected at random times and at the steps of reads and commits.
+
+use super::{
+    cluster::{Proposal, REPLICAS},
+    executor::Sim,
+    profile::Topology,
+    world::World,
+};
+use crate::{choice::Topic, situations::Situation, trace::Kind};
+
+/// Lengths of outages and pauses. The last exceeds every lock timeout and the shortest request timeout.
+const DURATIONS: [u64; 5] = [40, 100, 200, 400, 1_600];
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Election,
+    /// The new leader applies nothing for a while.
+    ElectionOfLaggard,
+    OracleElection,
+    /// The partition commits nothing for a while.
+    Outage,
+    /// An outage that ends with an election, which loses the uncommitted entries.
+    IsolatedLeader,
+    OracleOutage,
+    Restart,
+    SnapshotInstall,
+}
+
+/// Injects faults at random times.
+pub(super) async fn run(sim: Sim) {
+    // Some rules concern a partition's first reader.
+    if sim.with(|world| world.fault(Topic::Fault, 200)) {
+        inject(&sim, Fault::IsolatedLeader, 0);
+    }
+    while sim.with(|world| world.has_faults()) {
+        sim.sleep(100).await;
+        let victim = sim.with(|world| {
+            world.choices.next_turn_of_faults();
+            let is_due = world.fault(Topic::Fault, world.profile.random_faults);
+            is_due.then(|| world.choices.below(Topic::Victim, 0, world.partitions.len() as u64))
+        });
+        if let Some(partition) = victim {
+            inject_any(&sim, partition as usize);
+        }
+    }
+}
+
+/// Marks a protocol step at a partition, where a fault may strike.
+pub(super) fn aim(sim: &Sim, partition: usize) {
+    if sim.with(|world| world.fault(Topic::Aim, world.profile.aimed_faults)) {
+        inject_any(sim, partition);
+    }
+}
+
+/// A message's travel time, which is sometimes long.
+pub(super) async fn delay(sim: &Sim) {
+    let steps = sim.with(|world| {
+        let is_late = world.fault(Topic::Late, world.profile.delays);
+        if is_late { world.choices.one_of(Topic::Delay, 0, &[30, 100, 300, 800]) } else { 0 }
+    });
+    sim.sleep(steps).await;
+}
+
+/// May deliver a copy of a request later, whether or not its sender still lives.
+pub(super) fn duplicate(sim: &Sim, proposal: &Proposal) {
+    if !sim.with(|world| world.fault(Topic::Replay, world.profile.duplicates)) {
+        return;
+    }
+    let proposal = proposal.clone();
+    let steps = sim.with(|world| {
+        world.in_flight += 1;
+        world.choices.one_of(Topic::Delay, 1, &[0, 100, 400, 1_000, 2_000])
+    });
+    sim.spawn(|sim| async move {
+        sim.sleep(steps).await;
+        sim.until(|world| world.append(&proposal)).await;
+        sim.with(|world| {
+            world.in_flight -= 1;
+            world.situations.count(Situation::Repeated);
+        });
+    });
+}
+
+fn inject_any(sim: &Sim, partition: usize) {
+    let fault = match sim.with(|world| world.choices.below(Topic::Crash, 0, 20)) {
+        0..6 => Fault::Election,
+        6..8 => Fault::ElectionOfLaggard,
+        8..12 => Fault::OracleElection,
+        12 => Fault::Outage,
+        13 => Fault::IsolatedLeader,
+        14 => Fault::OracleOutage,
+        15..18 => Fault::Restart,
+        _ => Fault::SnapshotInstall,
+    };
+    inject(sim, fault, partition);
+}
+
+fn inject(sim: &Sim, fault: Fault, partition: usize) {
+    sim.with(|world| {
+        let steps = world.choices.one_of(Topic::Down, 0, &DURATIONS);
+        let replica = world.choices.below(Topic::Crash, 1, REPLICAS as u64) as usize;
+        let (lost, until) = (world.choices.below(Topic::Crash, 2, 4) as usize, world.time + steps);
+        world.log(Kind::Fault, Some(partition), |_| format!("{fault:?}"));
+        let situation = match fault {
+            Fault::Election => {
+                elect(world, partition, replica, lost);
+                Situation::Elected
+            }
+            Fault::ElectionOfLaggard => {
+                let elected = elect(world, partition, replica, lost);
+                world.partitions[elected].apply_paused_until = until;
+                Situation::Paused
+            }
+            Fault::OracleElection => {
+                let is_confirmed_late = world.choices.chance(Topic::Stale, 2, 500);
+                world.oracle.elect(lost, until, is_confirmed_late);
+                Situation::Elected
+            }
+            Fault::Outage => {
+                world.partitions[partition].unavailable_until = until;
+                Situation::Outage
+            }
+            Fault::IsolatedLeader => {
+                world.partitions[partition].unavailable_until = u64::MAX;
+                sim.spawn(|sim| async move {
+                    sim.sleep(steps).await;
+                    sim.with(|world| {
+                        world.partitions[partition].unavailable_until = 0;
+                        if world.has_faults() {
+                            elect(world, partition, replica, usize::MAX);
+                        }
+                    });
+                });
+                Situation::Outage
+            }
+            Fault::OracleOutage => {
+                world.oracle.unavailable_until = until;
+                Situation::Outage
+            }
+            Fault::Restart => {
+                world.partitions[partition].replicas[replica].restart();
+                Situation::Crashed
+            }
+            Fault::SnapshotInstall => {
+                let verdict = world.partitions[partition].install_snapshot(replica);
+                world.require(verdict);
+                Situation::SnapshotInstalled
+            }
+        };
+        world.situations.count(situation);
+    });
+}
+
+/// Changes the leader of the remote partition, or else of this one. Returns which it was.
+fn elect(world: &mut World, partition: usize, replica: usize, lost: usize) -> usize {
+    let partition = world.remote.unwrap_or(partition);
+    let lost = world.partitions[partition].elect(replica, lost);
+    let moves_away = world.profile.topology == Topology::Rebalancing && world.remote.is_none();
+    world.remote = moves_away.then_some(partition);
+    if !moves_away {
+        world.growth.on_elected();
+    }
+    world.log(Kind::Role, Some(partition), |_| {
+        format!("replica {replica} leads, and {lost} entries are lost")
+    });
+    partition
+}

@@ -1,0 +1,168 @@
+//! Drives the production coordinator through one commit.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, VecDeque},
+    rc::Rc,
+};
+
+use kotoba_db_cluster::{
+    graph::{
+        guard::Terms,
+        transaction::{Entry, Seen, Write},
+    },
+    raft::GroupId,
+    txn::{AtOnce, Attempt, Coordinator, Decision, Growth, Outcome, Output, Plan, Reach, Timestamp},
+};
+
+use super::{
+    propose,
+    reader::{ReadSet, Snapshot},
+    session::{Session, Ticket},
+    timestamps,
+};
+use crate::{
+    choice::Topic,
+    situations::Situation,
+    transactions::{
+        cluster::{Fate, Proposal, Purpose, Response, partition_of},
+        executor::Sim,
+        faults,
+        history::OperationId,
+        profile::Topology,
+    },
+};
+
+/// A transaction that is ready to commit.
+pub(crate) struct Commit {
+    pub(crate) id: OperationId,
+    pub(crate) session: Session,
+    pub(crate) attempt: Attempt,
+    pub(crate) start: Timestamp,
+    /// The append counters from before the start timestamp.
+    pub(crate) growth: Growth,
+    pub(crate) primary: GroupId,
+    pub(crate) reads: ReadSet,
+    pub(crate) writes: BTreeMap<GroupId, Vec<Write>>,
+    pub(crate) terms: Terms,
+}
+
+impl Commit {
+    /// Returns the decision, or `None` if it is unknown. Cleanup continues in the background.
+    pub(crate) async fn run(self, sim: &Sim) -> Option<Decision> {
+        let reads = self.reads.within(partition_of(self.primary));
+        if reads.is_none()
+            && self.writes.len() == 1
+            && sim.with(|world| world.profile.topology != Topology::Distributed)
+        {
+            match self.on_single_node(sim).await {
+                Some(Fate::Applied(Response::Transaction(Ok(Outcome::Committed(at))))) => {
+                    return Some(Some(at));
+                }
+                Some(Fate::Lost) => return None,
+                Some(Fate::Applied(_)) | None => {}
+            }
+        }
+        let decision = Rc::new(Cell::new(None));
+        let answer = Rc::clone(&decision);
+        sim.with(|world| world.in_flight += 1);
+        let ended = sim.spawn(|sim| async move {
+            sim.timeout(self.coordinate(&sim, reads, &answer)).await;
+            sim.with(|world| world.in_flight -= 1);
+        });
+        sim.until(|_| decision.get().map(drop).or(ended.get())).await;
+        decision.get()
+    }
+
+    async fn coordinate(&self, sim: &Sim, reads: Option<Vec<Seen>>, answer: &Cell<Option<Decision>>) {
+        let plan = Plan {
+            attempt: self.attempt,
+            from: self.start,
+            home: self.primary,
+            writes: self.writes.clone(),
+            reads,
+        };
+        let (mut coordinator, mut tickets, mut window) = (Coordinator::new(plan), BTreeMap::new(), None);
+        let inbox = Rc::new(RefCell::new(VecDeque::new()));
+        while !coordinator.has_ended() {
+            if sim.with(|world| world.fault(Topic::AimAtWrite, world.profile.coordinator_crashes)) {
+                return sim.with(|world| world.situations.count(Situation::CoordinatorDied));
+            }
+            match coordinator.poll_output() {
+                Some(Output::Propose(request)) => {
+                    let ticket = tickets.entry(request.number).or_insert_with(|| self.session.ticket());
+                    let (proposal, inbox) =
+                        (self.proposal(ticket, request.to, &request.entry), Rc::downgrade(&inbox));
+                    sim.spawn(|sim| async move {
+                        // Retries end with the coordinator.
+                        let outcome = sim
+                            .unless(|_| inbox.strong_count() == 0, propose::outcome(&sim, &proposal))
+                            .await;
+                        if let Some((inbox, outcome)) = inbox.upgrade().zip(outcome) {
+                            inbox.borrow_mut().push_back((request.number, outcome));
+                        }
+                    });
+                }
+                Some(Output::Draw) => {
+                    coordinator.on_number(window.insert(timestamps::allocate(sim).await).through);
+                    faults::aim(sim, partition_of(self.primary));
+                }
+                Some(Output::Refresh(at)) => {
+                    let window = window
+                        .filter(|window| window.through == at)
+                        .expect("validation uses the commit timestamp");
+                    let snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
+                    coordinator.on_refreshed(self.reads.validate(snapshot).await);
+                    faults::aim(sim, partition_of(self.primary));
+                }
+                Some(Output::Answer(decision)) => answer.set(answer.get().or(Some(decision))),
+                None => {
+                    let (number, outcome) = sim.until(|_| inbox.borrow_mut().pop_front()).await;
+                    if outcome.is_final() {
+                        tickets.remove(&number);
+                    }
+                    coordinator.on_outcome(number, outcome);
+                }
+            }
+        }
+    }
+
+    /// Tries the single-node commit, whose entry is never retried. `None`: nothing was appended.
+    async fn on_single_node(&self, sim: &Sim) -> Option<Fate> {
+        faults::delay(sim).await;
+        let (primary, writes) = (partition_of(self.primary), self.writes[&self.primary].clone());
+        let rule = AtOnce {
+            since: self.growth,
+            reads: self.reads.reach(),
+            deletes_node: writes.iter().any(Write::deletes_node),
+        };
+        let (ticket, entry) =
+            (self.session.ticket(), Entry::Transact { from: self.start, reads: Vec::new(), writes });
+        let slot = sim.with(|world| {
+            let is_used = |remote| remote == primary || self.reads.partitions().any(|read| read == remote);
+            let gate = &world.partitions[primary].leader.gate;
+            if world.remote.is_some_and(|remote| !mutant!(M212) || is_used(remote)) || !gate.takes_writes() {
+                return None;
+            }
+            let timestamp = rule.number(world.growth, world.oracle.highest, gate)?;
+            for partition in self.reads.partitions().filter(|_| !mutant!(M210)).chain([primary]) {
+                world.partitions[partition].leader.gate.admit(timestamp);
+            }
+            world.append(&self.proposal(&ticket, self.primary, &entry))
+        })?;
+        faults::aim(sim, primary);
+        Some(sim.until(|world| world.partitions[primary].fate(slot)).await)
+    }
+
+    fn proposal(&self, ticket: &Ticket, to: GroupId, entry: &Entry) -> Proposal {
+        let version = Terms { version: self.terms.version, operations: Vec::new() };
+        let (terms, purpose) = match entry {
+            Entry::Commit { .. } | Entry::Transact { .. } => (&self.terms, Purpose::Write(self.id)),
+            Entry::Lock { .. } => (&version, Purpose::Write(self.id)),
+            _ => (&version, Purpose::Other),
+        };
+        let is_of_edges = self.writes.values().flatten().all(|write| write.place.is_of_edge());
+        let reach = if is_of_edges && !entry.ends_another(self.attempt) { Reach::Edges } else { Reach::All };
+        Proposal { reach, purpose, ..propose::encode(ticket, partition_of(to), terms, entry) }
+    }
+}

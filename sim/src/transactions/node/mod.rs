@@ -1,0 +1,27 @@
+//! The asynchronous drivers of the production state machines. They follow `src/node/txn`, which only the whole-program
+//! simulator runs.
+
+mod admission;
+pub(super) mod commit;
+pub(super) mod locks;
+pub(super) mod propose;
+pub(super) mod reader;
+mod replication;
+pub(super) mod session;
+pub(super) mod single_read;
+pub(super) mod timestamps;
+
+use super::{
+    cluster::{Partition, group_of},
+    executor::Sim,
+};
+
+/// Creates the partitions and starts the background tasks.
+pub(super) fn start(sim: &Sim) {
+    sim.spawn(timestamps::run_oracle);
+    for partition in 0..sim.with(|world| world.profile.partitions) {
+        sim.with(|world| world.partitions.push(Partition::new(group_of(partition))));
+        sim.spawn(|sim| replication::run(sim, partition));
+        sim.spawn(|sim| locks::clean_up(sim, partition));
+    }
+}

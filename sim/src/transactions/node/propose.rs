@@ -1,0 +1,72 @@
+//! Proposes entries until their outcome is known.
+
+use kotoba_db_cluster::{
+    graph::{
+        guard::Terms,
+        transaction::{Entry, entry_bytes},
+    },
+    txn::{Outcome, Reach},
+};
+
+use super::session::{Session, Ticket};
+use crate::{
+    choice::Topic,
+    situations::Situation,
+    transactions::{
+        cluster::{Fate, Proposal, Purpose, Response},
+        executor::Sim,
+        faults,
+    },
+};
+
+/// Retries a proposal until a response arrives.
+pub(crate) async fn send(sim: &Sim, proposal: &Proposal) -> Response {
+    let partition = proposal.partition;
+    loop {
+        faults::duplicate(sim, proposal);
+        faults::delay(sim).await;
+        let slot = sim.until(|world| world.append(proposal)).await;
+        faults::aim(sim, partition);
+        let fate = sim.until(|world| world.partitions[partition].fate(slot)).await;
+        faults::aim(sim, partition);
+        let situation = match fate {
+            Fate::Lost => Situation::ProposalLost,
+            Fate::Applied(_)
+                if sim.with(|world| world.fault(Topic::Message, world.profile.lost_responses)) =>
+            {
+                Situation::Retried
+            }
+            Fate::Applied(response) => return response,
+        };
+        sim.with(|world| world.situations.count(situation));
+    }
+}
+
+/// Sends an entry of the transaction protocol.
+pub(crate) async fn outcome(sim: &Sim, proposal: &Proposal) -> Outcome {
+    match send(sim, proposal).await {
+        Response::Transaction(Ok(outcome)) => outcome,
+        other => panic!("partition {} answered a valid {} with {other:?}", proposal.partition, proposal.name),
+    }
+}
+
+/// Sends an entry under a request id of its own.
+pub(super) async fn once(sim: &Sim, session: &Session, partition: usize, entry: &Entry) -> Outcome {
+    let ticket = session.ticket();
+    outcome(sim, &encode(&ticket, partition, &Terms::default(), entry)).await
+}
+
+pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &Terms, entry: &Entry) -> Proposal {
+    let name = match entry {
+        Entry::Advance(_) => "Advance",
+        Entry::Write { .. } => "Write",
+        Entry::Transact { .. } => "Transact",
+        Entry::Lock { .. } => "Lock",
+        Entry::Commit { .. } => "Commit",
+        Entry::Abort(_) => "Abort",
+        Entry::Finish { .. } => "Finish",
+        Entry::Forget(_) => "Forget",
+    };
+    let payload = terms.before(entry_bytes(ticket.client(), ticket.id, ticket.acked_below, entry));
+    Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Other, name }
+}

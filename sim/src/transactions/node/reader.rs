@@ -1,0 +1,167 @@
+//! Snapshot reads, and the read set that a commit validates.
+
+use std::collections::BTreeMap;
+
+use kotoba_db_cluster::{
+    graph::{
+        Cid,
+        look::{Look, Looked, Question, Quota, Until},
+        transaction::{Place, Seen},
+    },
+    raft::Index,
+    txn::{Attempt, Calm, Encounter, Reach, Reader, Timestamp, Verdict},
+};
+
+use super::{admission, locks, replication::replica_at, session::Session};
+use crate::{
+    choice::Topic,
+    situations::Situation,
+    transactions::{executor::Sim, faults, world::World},
+};
+
+/// A request for the first page, without a limit.
+pub(crate) fn request(question: Question, timestamp: Timestamp) -> Look {
+    Look {
+        number: timestamp,
+        admitted: Index::ZERO,
+        question,
+        after: None,
+        until: None,
+        limit: u32::MAX,
+        ignored: Vec::new(),
+    }
+}
+
+/// Reads all partitions at one timestamp.
+pub(crate) struct Snapshot {
+    sim: Sim,
+    session: Session,
+    window: Calm,
+    /// The transaction that validates its read set here.
+    validator: Option<Attempt>,
+    admitted: BTreeMap<usize, usize>,
+}
+
+impl Snapshot {
+    pub(crate) fn new(sim: &Sim, session: &Session, window: Calm, validator: Option<Attempt>) -> Self {
+        Self { sim: sim.clone(), session: session.clone(), window, validator, admitted: BTreeMap::new() }
+    }
+
+    pub(crate) fn timestamp(&self) -> Timestamp {
+        self.window.through
+    }
+
+    /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction.
+    pub(crate) async fn page(&mut self, partition: usize, request: &Look) -> Option<Looked> {
+        let (sim, session, timestamp) = (&self.sim, &self.session, self.timestamp());
+        faults::delay(sim).await;
+        let mut index = match self.admitted.get(&partition) {
+            Some(index) => *index,
+            None => admission::admit(sim, partition, self.window).await,
+        };
+        let mut request =
+            Look { number: timestamp, ignored: Vec::from_iter(self.validator), ..request.clone() };
+        let mut encounters = BTreeMap::new();
+        loop {
+            request.admitted = Index(index as u64);
+            let page = sim.with(|world| self.serve(world, partition, &request));
+            if page.met.is_empty() {
+                self.admitted.insert(partition, index);
+                return Some(page);
+            }
+            sim.with(|world| world.situations.count(Situation::LockedRowRead));
+            for holder in page.met {
+                let record = locks::record(sim, holder).await;
+                let (encounter, since) =
+                    encounters.entry(holder.attempt).or_insert((Encounter::default(), sim.now()));
+                let query = Reader::Query {
+                    is_impatient: sim.with(|world| world.has_expired(holder.attempt, *since)),
+                };
+                match encounter.judge(
+                    holder,
+                    record.as_ref(),
+                    self.validator.map_or(query, Reader::Committing),
+                ) {
+                    Verdict::Committed(at) if at < timestamp => {
+                        locks::resolve(sim, session, partition, holder.attempt, Some(at)).await
+                    }
+                    Verdict::Ignore | Verdict::Committed(_) => request.ignored.push(holder.attempt),
+                    Verdict::LookAgain => {
+                        index = index.max(admission::admit_confirmed(sim, partition, timestamp).await)
+                    }
+                    Verdict::Wait => sim.sleep(30).await,
+                    Verdict::Remove => locks::abort(sim, session, partition, holder).await,
+                    Verdict::GiveUp => return None,
+                }
+            }
+        }
+    }
+
+    fn serve(&self, world: &mut World, partition: usize, request: &Look) -> Looked {
+        let full = Quota::UNLIMITED.page_bytes;
+        let page_bytes = world.choices.one_of(Topic::ReadMode, 3, &[full, full, 500, 100]);
+        let is_verified = !world.choices.chance(Topic::ReadMode, 4, 600);
+        let replica = replica_at(world, partition, request.admitted.0 as usize);
+        let page = replica
+            .read(request, Quota { page_bytes, wants_blocks: self.validator.is_none(), ..Quota::UNLIMITED });
+        if is_verified {
+            let verdict = replica.verify(request, &page);
+            world.require(verdict);
+            world.partitions[partition].last_read = Some(request.clone());
+        }
+        world.trace.event(world.nanos(), partition as u32, &(page.digest(), &page.met));
+        page
+    }
+}
+
+/// The pages that a transaction has read.
+#[derive(Default)]
+pub(crate) struct ReadSet {
+    /// Each page's partition, range and digest.
+    pages: Vec<(usize, Look, [u8; 16])>,
+    /// The nodes that were read by identity.
+    nodes: Vec<Seen>,
+}
+
+impl ReadSet {
+    pub(crate) fn insert(&mut self, partition: usize, request: &Look, page: &Looked) {
+        if let Question::Nodes(nodes) = &request.question {
+            self.nodes.extend(nodes.iter().map(|node| Seen {
+                place: Place::node(Cid::from_digest(*node)),
+                version: page.found.iter().find(|found| found.identity == *node).map(|found| found.version),
+            }));
+        }
+        let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
+        self.pages.push((partition, Look { until, ..request.clone() }, page.digest()));
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
+        self.pages.iter().map(|(partition, ..)| *partition)
+    }
+
+    /// The reads for a one-phase commit, if all are of nodes by identity in this partition.
+    pub(super) fn within(&self, partition: usize) -> Option<Vec<Seen>> {
+        let by_identity = self.questions().all(|question| matches!(question, Question::Nodes(_)));
+        (by_identity && self.partitions().all(|read| read == partition)).then(|| self.nodes.clone())
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        let is_of_nodes =
+            self.questions().all(|question| matches!(question, Question::Nodes(_) | Question::NodesLike(_)));
+        if is_of_nodes { Reach::Nodes } else { Reach::All }
+    }
+
+    /// Whether every page is unchanged in a later snapshot.
+    pub(super) async fn validate(&self, mut snapshot: Snapshot) -> bool {
+        for (partition, request, digest) in &self.pages {
+            if snapshot.page(*partition, request).await.is_none_or(|page| page.digest() != *digest) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn questions(&self) -> impl Iterator<Item = &Question> {
+        self.pages.iter().map(|(_, request, _)| &request.question)
+    }
+}

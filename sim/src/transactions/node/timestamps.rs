@@ -1,0 +1,58 @@
+//! Requests to the timestamp oracle.
+
+use std::{cell::Cell, rc::Rc};
+
+use kotoba_db_cluster::txn::{Calm, Timestamp};
+
+use crate::{
+    check::Verdict,
+    choice::Topic,
+    transactions::{cluster::Waiter, executor::Sim, faults},
+};
+
+pub(super) async fn run_oracle(sim: Sim) {
+    loop {
+        sim.with(|world| {
+            let lags = world.oracle.has_unapplied() && world.fault(Topic::Tardy, 600);
+            world.oracle.step(world.time, lags);
+        });
+        sim.sleep(0).await;
+    }
+}
+
+/// Returns a stable-leader window, which ends with the new timestamp.
+pub(crate) async fn allocate(sim: &Sim) -> Calm {
+    request(sim, false).await
+}
+
+/// Fetches and logs the first timestamp of a partition's leader.
+pub(super) async fn initialize_leader(sim: Sim, partition: usize, term: u64) {
+    let timestamp = request(&sim, true).await.through;
+    sim.with(|world| {
+        let partition = &mut world.partitions[partition];
+        if partition.leader.term == term {
+            partition.leader.gate.on_number(timestamp);
+            partition.advance_clock();
+        }
+    });
+    faults::aim(&sim, partition);
+}
+
+async fn request(sim: &Sim, is_leader: bool) -> Calm {
+    faults::delay(sim).await;
+    let answer = Rc::new(Cell::new(None));
+    let issued = sim.with(|world| {
+        let is_route_stale = world.fault(Topic::Stale, 300);
+        world.oracle.ask(Waiter { answer: Rc::clone(&answer), is_leader }, is_route_stale);
+        world.oracle.highest
+    });
+    let window = sim.until(|_| answer.get()).await;
+    sim.with(|world| world.require(check_increase(issued, window)));
+    faults::delay(sim).await;
+    window
+}
+
+fn check_increase(issued: Timestamp, Calm { through, .. }: Calm) -> Verdict {
+    ensure!(through > issued, RealTime, "a request made after timestamp {issued} was issued got {through}");
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The sizes, rates and timeouts of one run. Rates are per thousand, and times are in scheduler steps.
+
+use crate::choice::{Chooser, Topic};
+
+/// Which nodes lead the partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topology {
+    Distributed,
+    /// One node is the only voter of all partitions, which allows single-node commits.
+    SingleNode,
+    /// Like `SingleNode`, but each election moves a partition to a second node, or back.
+    Rebalancing,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Profile {
+    pub(crate) topology: Topology,
+    pub(crate) partitions: usize,
+    pub(crate) clients: u32,
+    /// Graph nodes that may exist. Few give conflicts, and many fill pages.
+    pub(crate) nodes: usize,
+    /// Distinct numbers among property values.
+    pub(crate) values: u64,
+    /// The seed of the internal bounds.
+    pub(crate) bounds: u64,
+    /// Timestamps in one reservation.
+    pub(crate) reservation: u64,
+    /// Whether sessions let partitions discard outcomes. A slow request prevents that in production.
+    pub(crate) acknowledges: bool,
+    /// The longest pause between two operations of a client.
+    pub(crate) think_time: u64,
+    pub(crate) lock_timeout: u64,
+    pub(crate) request_timeout: u64,
+    /// The share of operations that create a constraint.
+    pub(crate) constraints: u32,
+    /// The share of the others that are single operations.
+    pub(crate) singles: u32,
+    /// Faults by the clock.
+    pub(crate) random_faults: u32,
+    /// Faults at the steps of reads and commits.
+    pub(crate) aimed_faults: u32,
+    pub(crate) coordinator_crashes: u32,
+    pub(crate) delays: u32,
+    pub(crate) duplicates: u32,
+    pub(crate) lost_responses: u32,
+}
+
+impl Profile {
+    pub(crate) fn draw(choices: &mut Chooser) -> Self {
+        use Topology::{Distributed, Rebalancing, SingleNode};
+        let topic = Topic::Profile;
+        let topology =
+            choices.one_of(topic, 0, &[Distributed, Distributed, Distributed, SingleNode, Rebalancing]);
+        // A single-node commit needs logs that stand still.
+        let think_times = if topology == Distributed { [0, 0, 500] } else { [300, 1_000, 3_000] };
+        Self {
+            topology,
+            partitions: choices.one_of(topic, 1, &[2, 3]),
+            clients: choices.one_of(topic, 2, &[3, 4, 6]),
+            nodes: choices.one_of(topic, 3, &[3, 4, 6, 6, 10, 24]),
+            values: choices.one_of(topic, 4, &[2, 2, 4]),
+            bounds: if choices.chance(topic, 5, 750) { choices.below(topic, 6, 1 << 16) } else { 0 },
+            reservation: choices.one_of(topic, 7, &[8, 2, 32]),
+            acknowledges: choices.chance(topic, 8, 500),
+            think_time: choices.one_of(topic, 9, &think_times),
+            lock_timeout: choices.one_of(topic, 10, &[1_500, 500, 100]),
+            request_timeout: choices.one_of(topic, 11, &[20_000, 4_000, 1_200]),
+            constraints: choices.one_of(topic, 12, &[0, 60, 200]),
+            singles: choices.one_of(topic, 13, &[150, 350, 650]),
+            random_faults: choices.one_of(topic, 14, &[0, 100, 400]),
+            aimed_faults: choices.one_of(topic, 15, &[0, 15, 60]),
+            coordinator_crashes: choices.one_of(topic, 16, &[0, 20, 80]),
+            delays: choices.one_of(topic, 17, &[0, 40, 150]),
+            duplicates: choices.one_of(topic, 18, &[0, 50, 300]),
+            lost_responses: choices.one_of(topic, 19, &[0, 30, 120]),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Generated transactions. Their reads are mostly unrelated to their writes, so locks cannot stand in for validation.
+
+use kotoba_db_cluster::graph::{
+    Cid,
+    look::{Ends, Question},
+};
+
+use super::{
+    client::Client,
+    constraints,
+    transaction::{End, Transaction},
+};
+use crate::transactions::history::Kind;
+
+/// Runs a read-only transaction.
+pub(super) async fn query(client: &Client) {
+    let mut transaction = Transaction::begin(client, Kind::Query).await;
+    for _ in 0..=client.below(4) {
+        read(&mut transaction).await;
+    }
+    transaction.close();
+}
+
+/// Runs a read-write transaction.
+pub(super) async fn update(client: &Client) -> End {
+    let mut transaction = Transaction::begin(client, Kind::Transaction).await;
+    for _ in 0..client.one_of(&[0, 1, 1, 1, 2, 3]) {
+        read(&mut transaction).await;
+    }
+    for _ in 0..client.one_of(&[1, 1, 1, 2, 2, 4]) {
+        match client.below(10) {
+            0..5 => write_node(&mut transaction).await,
+            5 | 6 => create_edge(&mut transaction).await,
+            7 | 8 => change_edge(&mut transaction).await,
+            _ => delete_node(&mut transaction).await,
+        }
+    }
+    if constraints::hold(&mut transaction).await { transaction.commit().await } else { transaction.close() }
+}
+
+async fn read(transaction: &mut Transaction<'_>) {
+    let client = transaction.client;
+    if client.chance(250) {
+        let node = client.node();
+        client.touch(node);
+        transaction.get(node).await;
+        return;
+    }
+    let question = client.question();
+    let partition = match &question {
+        Question::Nodes(named) | Question::Edges(named) | Question::Out(Ends { nodes: named, .. }) => {
+            named.first().map(|entity| client.partition_of(Cid::from_digest(*entity)))
+        }
+        _ => client.chance(600).then(|| client.below(client.partitions().len())),
+    };
+    match partition {
+        // Like a LIMIT, which leaves the rest of the range out of the read set.
+        Some(partition) => transaction.read(partition, &question, client.one_of(&[usize::MAX, 1, 2])).await,
+        None => transaction.read_all(&question).await,
+    };
+}
+
+async fn write_node(transaction: &mut Transaction<'_>) {
+    let node = transaction.client.node();
+    transaction.client.touch(node);
+    upsert(transaction, node).await;
+}
+
+/// Updates an entity. A missing one is created or revived, and sometimes updated too.
+async fn upsert(transaction: &mut Transaction<'_>, entity: Cid) {
+    let (client, origin) = (transaction.client, transaction.client.origin(entity));
+    let content = match transaction.get(entity).await {
+        Some(content) => client.edit(&origin, content),
+        None if client.chance(500) => client.edit(&origin, origin.content.clone()),
+        None => origin.content,
+    };
+    transaction.writes.insert(entity, Some(content));
+}
+
+async fn create_edge(transaction: &mut Transaction<'_>) {
+    let (client, mut origin) = (transaction.client, transaction.client.new_edge());
+    let ends = origin.ends.as_mut().expect("an edge has ends");
+    for (node, generation) in
+        [(ends.source, &mut ends.source_generation), (ends.target, &mut ends.target_generation)]
+    {
+        client.touch(node);
+        if transaction.get(node).await.is_none() {
+            upsert(transaction, node).await;
+        }
+        *generation = transaction.generation(node);
+    }
+    let (partition, has_fresh_key) = (client.partition_of(ends.source), client.chance(600));
+    if has_fresh_key {
+        origin.key = Some(transaction.id.to_string());
+    }
+    let edge = client.sim.with(|world| world.directory.insert(origin, partition));
+    if has_fresh_key {
+        // Cypher creates edges without reading them.
+        transaction.known.entry(edge).or_default();
+    }
+    upsert(transaction, edge).await;
+}
+
+async fn change_edge(transaction: &mut Transaction<'_>) {
+    let client = transaction.client;
+    match client.edge() {
+        Some(edge) if transaction.get(edge).await.is_some() => match client.chance(400) {
+            true => delete(transaction, edge),
+            false => upsert(transaction, edge).await,
+        },
+        _ => create_edge(transaction).await,
+    }
+}
+
+/// `DETACH DELETE`.
+async fn delete_node(transaction: &mut Transaction<'_>) {
+    let (client, node) = (transaction.client, transaction.client.node());
+    client.touch(node);
+    if transaction.get(node).await.is_none() {
+        return upsert(transaction, node).await;
+    }
+    let ends = Ends { nodes: vec![*node.digest()], labels: Vec::new() };
+    let mut edges =
+        transaction.read(client.partition_of(node), &Question::Out(ends.clone()), usize::MAX).await;
+    edges.extend(transaction.read_all(&Question::In(ends)).await);
+    let is_attached = |edge: &&Cid| {
+        client.origin(**edge).ends.is_some_and(|ends| ends.source == node || ends.target == node)
+    };
+    edges.extend(transaction.writes.keys().filter(is_attached));
+    edges.into_iter().chain([node]).for_each(|entity| delete(transaction, entity));
+}
+
+fn delete(transaction: &mut Transaction<'_>, entity: Cid) {
+    match transaction.before(entity) {
+        Some(_) => transaction.writes.insert(entity, None),
+        None => transaction.writes.remove(&entity),
+    };
+}

@@ -1,0 +1,211 @@
+//! An open transaction: its snapshot, read set and write set.
+
+use std::collections::BTreeMap;
+
+use kotoba_db_cluster::{
+    graph::{
+        Cid, Generation,
+        guard::{Deferred, Terms},
+        look::{Found, Look, Question},
+        transaction::{Place, Write},
+    },
+    raft::GroupId,
+    txn::{Attempt, Growth, Timestamp},
+};
+
+use super::client::Client;
+use crate::transactions::{
+    cluster::group_of,
+    data::{Catalogue, Content, version_block},
+    history::{Kind, Mutation, OperationId, Read},
+    node::{
+        commit::Commit,
+        reader::{self, ReadSet, Snapshot},
+        timestamps,
+    },
+};
+
+/// How a transaction ended for its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Committed,
+    RolledBack,
+    Conflict,
+    Unknown,
+}
+
+/// An entity as a transaction sees it.
+#[derive(Clone)]
+pub(super) struct State {
+    version: Cid,
+    pub(super) generation: Generation,
+    /// `None` if it is deleted.
+    pub(super) content: Option<Content>,
+}
+
+pub(super) struct Transaction<'c> {
+    pub(super) client: &'c Client,
+    pub(super) id: OperationId,
+    pub(super) catalogue: Catalogue,
+    snapshot: Snapshot,
+    growth: Growth,
+    reads: ReadSet,
+    /// The entities that reads have returned, or proved absent.
+    pub(super) known: BTreeMap<Cid, Option<State>>,
+    /// The new contents. `None` deletes.
+    pub(super) writes: BTreeMap<Cid, Option<Content>>,
+}
+
+impl<'c> Transaction<'c> {
+    pub(super) async fn begin(client: &'c Client, kind: Kind) -> Self {
+        let sim = &client.sim;
+        let (id, growth) = (client.begin(kind), sim.with(|world| world.growth));
+        let snapshot = Snapshot::new(sim, &client.session, timestamps::allocate(sim).await, None);
+        let catalogue = sim.with(|world| world.catalogue.clone());
+        client.record(id, |operation| operation.snapshot = Some(snapshot.timestamp()));
+        Self {
+            client,
+            id,
+            catalogue,
+            snapshot,
+            growth,
+            reads: ReadSet::default(),
+            known: BTreeMap::new(),
+            writes: BTreeMap::new(),
+        }
+    }
+
+    /// Reads up to `pages` pages of the snapshot. Returns the entities found.
+    pub(super) async fn read(&mut self, partition: usize, question: &Question, pages: usize) -> Vec<Cid> {
+        let mut read = Read::new(partition, question.clone());
+        let mut request = Look {
+            limit: self.client.page_limit(),
+            ..reader::request(question.clone(), self.snapshot.timestamp())
+        };
+        for _ in 0..pages {
+            let page = self.snapshot.page(partition, &request).await.expect("only validation gives up");
+            self.reads.insert(partition, &request, &page);
+            request.after.clone_from(&page.resume);
+            read.push(page);
+            if read.is_complete {
+                break;
+            }
+        }
+        let found = read.found.iter().map(|found| self.remember(found)).collect();
+        self.client.record(self.id, |operation| operation.reads.push(read));
+        found
+    }
+
+    /// Reads all pages from all partitions.
+    pub(super) async fn read_all(&mut self, question: &Question) -> Vec<Cid> {
+        let mut found = Vec::new();
+        for partition in self.client.partitions() {
+            found.extend(self.read(partition, question, usize::MAX).await);
+        }
+        found
+    }
+
+    /// An entity's content, including this transaction's writes. `None` unless it lives.
+    pub(super) async fn get(&mut self, entity: Cid) -> Option<Content> {
+        if !self.known.contains_key(&entity) {
+            let by_identity =
+                if self.client.origin(entity).ends.is_some() { Question::Edges } else { Question::Nodes };
+            self.read(self.client.partition_of(entity), &by_identity(vec![*entity.digest()]), 1).await;
+            self.known.entry(entity).or_default();
+        }
+        self.writes.get(&entity).cloned().unwrap_or_else(|| self.before(entity).cloned())
+    }
+
+    /// The content that was read from the snapshot.
+    pub(super) fn before(&self, entity: Cid) -> Option<&Content> {
+        self.known.get(&entity)?.as_ref()?.content.as_ref()
+    }
+
+    /// The generation of a known entity's next version.
+    pub(super) fn generation(&self, entity: Cid) -> Generation {
+        match &self.known[&entity] {
+            None => Generation::FIRST,
+            Some(State { generation, content: None, .. }) => generation.next(),
+            Some(State { generation, .. }) => *generation,
+        }
+    }
+
+    /// Ends without writing. A query succeeds at its snapshot.
+    pub(super) fn close(self) -> End {
+        self.client.record(self.id, |operation| operation.kind = Kind::Query);
+        self.client.reply(self.id, Some(self.snapshot.timestamp()));
+        End::RolledBack
+    }
+
+    pub(super) async fn commit(self) -> End {
+        let mut writes = BTreeMap::<_, Vec<_>>::new();
+        for (&identity, content) in &self.writes {
+            let (write, mutation) = self.encode(identity, content.as_ref());
+            writes.entry(group_of(mutation.partition)).or_default().push(write);
+            self.client.record(self.id, |operation| operation.mutations.push(mutation));
+        }
+        let terms = Terms { version: self.catalogue.version, operations: Vec::new() };
+        self.submit(writes, terms).await
+    }
+
+    /// Commits the versions that a partition computed for single writes, and records their outcomes.
+    pub(super) async fn commit_deferred(self, partition: usize, batch: Vec<(OperationId, Deferred)>) -> End {
+        let (mut writes, mut operations) = (Vec::new(), Vec::new());
+        for (single, Deferred { operation, block }) in batch {
+            self.client.record(self.id, |carrier| carrier.carries.push(single));
+            writes.push(Write {
+                place: Place::node(Cid::from_digest(operation.identity)),
+                block,
+                then: None,
+            });
+            operations.push(operation);
+        }
+        let terms = Terms { version: self.catalogue.version, operations };
+        self.submit([(group_of(partition), writes)].into(), terms).await
+    }
+
+    async fn submit(self, writes: BTreeMap<GroupId, Vec<Write>>, terms: Terms) -> End {
+        let Some(&primary) = writes.keys().nth(self.client.below(writes.len())) else { return self.close() };
+        let Self { client, id, catalogue, snapshot, growth, reads, .. } = self;
+        client.record(id, |operation| operation.checked = catalogue.constraints);
+        let (start, session) = (snapshot.timestamp(), client.session.clone());
+        // A retried transaction keeps the age of its first attempt.
+        let age = Timestamp(start.0.saturating_sub(client.one_of(&[0, 0, 0, 5])));
+        let attempt = Attempt { age, coordinator: client.id.into(), number: id as u64 };
+        let commit = Commit { id, session, attempt, start, growth, primary, reads, writes, terms };
+        let Some(decision) = commit.run(&client.sim).await else { return End::Unknown };
+        client.reply(id, decision);
+        decision.map_or(End::Conflict, |_| End::Committed)
+    }
+
+    fn encode(&self, identity: Cid, content: Option<&Content>) -> (Write, Mutation) {
+        let origin = self.client.origin(identity);
+        let next = |previous| version_block(identity, self.generation(identity), previous, content).to_vec();
+        let (block, then) = match &self.known[&identity] {
+            Some(state) => (next(state.version), None),
+            None => (origin.block().to_vec(), (content != Some(&origin.content)).then(|| next(identity))),
+        };
+        let place = match &origin.ends {
+            Some(ends) => Place::edge(ends.source, &ends.label, identity),
+            None => Place::node(identity),
+        };
+        let (version, partition) =
+            (Cid::of(then.as_ref().unwrap_or(&block)), self.client.partition_of(identity));
+        (
+            Write { place, block, then },
+            Mutation { partition, identity, origin, content: content.cloned(), version },
+        )
+    }
+
+    fn remember(&mut self, found: &Found) -> Cid {
+        let identity = Cid::from_digest(found.identity);
+        self.known.entry(identity).or_insert_with(|| {
+            Some(State {
+                version: Cid::from_digest(found.version),
+                generation: Generation(found.generation),
+                content: (!found.deleted).then(|| Content::decode(&found.block)),
+            })
+        });
+        identity
+    }
+}
