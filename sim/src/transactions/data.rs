@@ -1,7 +1,7 @@
 //! The small domain of labels, properties and entities that runs use, and its encoding as blocks.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map},
     sync::LazyLock,
 };
 
@@ -146,7 +146,8 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn insert(&mut self, origin: Origin, partition: usize) -> Cid {
         let identity = origin.identity();
-        if self.partitions.insert(identity, partition).is_none() {
+        if let btree_map::Entry::Vacant(unknown) = self.partitions.entry(identity) {
+            unknown.insert(partition);
             if origin.ends.is_some() { &mut self.edges } else { &mut self.nodes }.push(identity);
             self.origins.insert(identity, origin);
         }

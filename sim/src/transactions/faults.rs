@@ -61,18 +61,53 @@ pub(super) async fn delay(sim: &Sim) {
     sim.sleep(steps).await;
 }
 
+/// May pause an operation between two of its steps, and wake an idle client meanwhile.
+pub(super) async fn stall(sim: &Sim) {
+    if sim.with(|world| world.fault(Topic::Tardy, world.profile.stalls)) {
+        let steps = sim.with(|world| {
+            world.wants_rival = world.choices.chance(Topic::Tardy, 2, 600);
+            world.choices.one_of(Topic::Delay, 2, &[100, 250, 500])
+        });
+        sim.sleep(steps).await;
+        sim.with(|world| world.wants_rival = false);
+    }
+}
+
+/// May move the remote partition back, just before a commit that needs to lead all.
+pub(super) fn aim_at_single_node_commit(world: &mut World, mut read: impl Iterator<Item = usize>) {
+    if let Some(remote) = read.find(|partition| world.remote == Some(*partition))
+        && world.fault(Topic::Aim, 300)
+    {
+        elect(world, remote, 0, 0);
+    }
+}
+
+/// May deliver a rejected request again once its partition has no locks, when it could succeed.
+pub(super) fn duplicate_rejected(sim: &Sim, proposal: &Proposal) {
+    if sim.with(|world| world.fault(Topic::Replay, 500)) {
+        let (waiter, partition) = (sim.clone(), proposal.partition);
+        redeliver(sim, proposal.clone(), async move {
+            while waiter.with(|world| !world.partitions[partition].leftovers().1.is_empty()) {
+                waiter.sleep(40).await;
+            }
+        });
+    }
+}
+
 /// May deliver a copy of a request later, whether or not its sender still lives.
 pub(super) fn duplicate(sim: &Sim, proposal: &Proposal) {
     if !sim.with(|world| world.fault(Topic::Replay, world.profile.duplicates)) {
         return;
     }
-    let proposal = proposal.clone();
-    let steps = sim.with(|world| {
-        world.in_flight += 1;
-        world.choices.one_of(Topic::Delay, 1, &[0, 100, 400, 1_000, 2_000])
-    });
+    let steps = sim.with(|world| world.choices.one_of(Topic::Delay, 1, &[0, 100, 400, 1_000, 2_000]));
+    let waiter = sim.clone();
+    redeliver(sim, proposal.clone(), async move { waiter.sleep(steps).await });
+}
+
+fn redeliver(sim: &Sim, proposal: Proposal, delay: impl Future<Output = ()> + 'static) {
+    sim.with(|world| world.in_flight += 1);
     sim.spawn(|sim| async move {
-        sim.sleep(steps).await;
+        delay.await;
         sim.until(|world| world.append(&proposal)).await;
         sim.with(|world| {
             world.in_flight -= 1;

@@ -12,9 +12,20 @@ pub(crate) enum Topology {
     Rebalancing,
 }
 
+/// The operations that clients prefer. A narrow mix repeats races that the full one rarely meets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mix {
+    Full,
+    /// Nodes, read by identity.
+    Points,
+    /// Transactions delete nodes, and single writes link to them.
+    Links,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Profile {
     pub(crate) topology: Topology,
+    pub(crate) mix: Mix,
     pub(crate) partitions: usize,
     pub(crate) clients: u32,
     /// Graph nodes that may exist. Few give conflicts, and many fill pages.
@@ -40,6 +51,7 @@ pub(crate) struct Profile {
     /// Faults at the steps of reads and commits.
     pub(crate) aimed_faults: u32,
     pub(crate) coordinator_crashes: u32,
+    pub(crate) stalls: u32,
     pub(crate) delays: u32,
     pub(crate) duplicates: u32,
     pub(crate) lost_responses: u32,
@@ -47,15 +59,24 @@ pub(crate) struct Profile {
 
 impl Profile {
     pub(crate) fn draw(choices: &mut Chooser) -> Self {
+        use Mix::{Full, Links, Points};
         use Topology::{Distributed, Rebalancing, SingleNode};
         let topic = Topic::Profile;
         let topology =
             choices.one_of(topic, 0, &[Distributed, Distributed, Distributed, SingleNode, Rebalancing]);
         // A single-node commit needs logs that stand still.
-        let think_times = if topology == Distributed { [0, 0, 500] } else { [300, 1_000, 3_000] };
+        let think_times = if topology == Distributed { [0, 0, 500] } else { [500, 3_000, 6_000] };
+        let mixes: &[Mix] = match topology {
+            Distributed => &[Full, Full, Full, Full, Points, Links],
+            SingleNode => &[Full, Full, Points, Links],
+            Rebalancing => &[Full, Points, Points, Points],
+        };
+        let stalls = if topology == Distributed { [0, 0, 200] } else { [0, 400, 800] };
         Self {
             topology,
-            partitions: choices.one_of(topic, 1, &[2, 3]),
+            mix: choices.one_of(topic, 20, mixes),
+            stalls: choices.one_of(topic, 21, &stalls),
+            partitions: choices.one_of(topic, 1, &[2, 3, 3]),
             clients: choices.one_of(topic, 2, &[3, 4, 6]),
             nodes: choices.one_of(topic, 3, &[3, 4, 6, 6, 10, 24]),
             values: choices.one_of(topic, 4, &[2, 2, 4]),

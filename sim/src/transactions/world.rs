@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The step at which faults stop, even if clients are still running.
-const FAULT_STEPS: u64 = 20_000;
+const FAULT_STEPS: u64 = 30_000;
 
 pub(crate) struct World {
     pub(crate) profile: Profile,
@@ -38,6 +38,8 @@ pub(crate) struct World {
     pub(crate) deferred: Vec<(usize, OperationId, Deferred)>,
     /// Duplicate requests in the network, and running coordinators.
     pub(crate) in_flight: usize,
+    /// A stalled operation wants an idle client to race with it.
+    pub(crate) wants_rival: bool,
     /// The append counters of the node that commits without locks.
     pub(crate) growth: Growth,
     /// The partition that another node leads, whose appends are not counted.
@@ -63,6 +65,7 @@ impl World {
             catalogue: Catalogue::default(),
             deferred: Vec::new(),
             in_flight: 0,
+            wants_rival: false,
             growth: Growth::default(),
             remote: None,
             proposals: 0,

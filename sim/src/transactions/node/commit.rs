@@ -50,6 +50,7 @@ pub(crate) struct Commit {
 impl Commit {
     /// Returns the decision, or `None` if it is unknown. Cleanup continues in the background.
     pub(crate) async fn run(self, sim: &Sim) -> Option<Decision> {
+        faults::stall(sim).await;
         let reads = self.reads.within(partition_of(self.primary));
         if reads.is_none()
             && self.writes.len() == 1
@@ -104,6 +105,7 @@ impl Commit {
                     });
                 }
                 Some(Output::Draw) => {
+                    faults::stall(sim).await;
                     coordinator.on_number(window.insert(timestamps::allocate(sim).await).through);
                     faults::aim(sim, partition_of(self.primary));
                 }
@@ -115,7 +117,10 @@ impl Commit {
                     coordinator.on_refreshed(self.reads.validate(snapshot).await);
                     faults::aim(sim, partition_of(self.primary));
                 }
-                Some(Output::Answer(decision)) => answer.set(answer.get().or(Some(decision))),
+                Some(Output::Answer(decision)) => {
+                    answer.set(answer.get().or(Some(decision)));
+                    faults::stall(sim).await;
+                }
                 None => {
                     let (number, outcome) = sim.until(|_| inbox.borrow_mut().pop_front()).await;
                     if outcome.is_final() {
@@ -129,6 +134,7 @@ impl Commit {
 
     /// Tries the single-node commit, whose entry is never retried. `None`: nothing was appended.
     async fn on_single_node(&self, sim: &Sim) -> Option<Fate> {
+        sim.with(|world| faults::aim_at_single_node_commit(world, self.reads.partitions()));
         faults::delay(sim).await;
         let (primary, writes) = (partition_of(self.primary), self.writes[&self.primary].clone());
         let rule = AtOnce {

@@ -45,7 +45,14 @@ pub(crate) async fn send(sim: &Sim, proposal: &Proposal) -> Response {
 /// Sends an entry of the transaction protocol.
 pub(crate) async fn outcome(sim: &Sim, proposal: &Proposal) -> Outcome {
     match send(sim, proposal).await {
-        Response::Transaction(Ok(outcome)) => outcome,
+        Response::Transaction(Ok(outcome)) => {
+            if let Outcome::Refused | Outcome::Met(_) = outcome
+                && let Purpose::Write(_) = proposal.purpose
+            {
+                faults::duplicate_rejected(sim, proposal);
+            }
+            outcome
+        }
         other => panic!("partition {} answered a valid {} with {other:?}", proposal.partition, proposal.name),
     }
 }

@@ -3,7 +3,7 @@
 use kotoba_db_cluster::{
     graph::{Cid, GraphError, look::Look},
     raft::Index,
-    txn::Timestamp,
+    txn::{Outcome, Timestamp},
 };
 
 use super::timestamps;
@@ -69,6 +69,9 @@ fn commit(world: &mut World, partition: usize) -> Verdict {
         Invariant,
         "partition {partition} has clock {clock}, and the oracle is at {issued}"
     );
+    if let Response::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) = response {
+        ensure!(at <= clock, Invariant, "partition {partition} has clock {clock} after a commit at {at}");
+    }
     if let (Purpose::Write(id), Response::Single(Ok(receipt), _)) = (purpose, &response) {
         register_edge(world, id, receipt.cid);
     }

@@ -16,6 +16,7 @@ use crate::{
         executor::Sim,
         history::{Kind, Operation, OperationId, Reply},
         node::session::Session,
+        profile::Mix,
     },
 };
 
@@ -51,6 +52,10 @@ impl Client {
 
     pub(super) fn one_of<T: Copy>(&self, options: &[T]) -> T {
         options[self.below(options.len())]
+    }
+
+    pub(super) fn mix(&self) -> Mix {
+        self.sim.with(|world| world.profile.mix)
     }
 
     pub(super) fn partitions(&self) -> std::ops::Range<usize> {

@@ -10,8 +10,14 @@ use super::client::Client;
 use crate::transactions::data::{Content, EDGE_TYPES, LABELS, Name, Origin, PROPERTIES, Scalar};
 
 impl Client {
-    /// Any node, and often one that was just used.
+    /// Any node, and often one that was just used. Every second client avoids the remote partition.
     pub(super) fn node(&self) -> Cid {
+        let avoided = self.sim.with(|world| world.remote).filter(|_| self.id % 2 == 1);
+        let mut candidates = (0..3).map(|_| self.any_node());
+        candidates.find(|node| Some(self.partition_of(*node)) != avoided).unwrap_or_else(|| self.any_node())
+    }
+
+    fn any_node(&self) -> Cid {
         let (any, recent) = (self.below(self.sim.with(|world| world.directory.nodes.len())), self.below(8));
         self.sim.with(|world| {
             let directory = &world.directory;

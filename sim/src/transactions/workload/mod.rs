@@ -10,7 +10,13 @@ mod transaction;
 
 use self::client::Client;
 use super::{
-    data::Origin, executor::Sim, faults, history::Action, node::single_read, profile::Topology, world::World,
+    data::Origin,
+    executor::Sim,
+    faults,
+    history::Action,
+    node::single_read,
+    profile::{Mix, Topology},
+    world::World,
 };
 use crate::{
     check::{Check, Violation},
@@ -29,7 +35,7 @@ pub(super) async fn run(sim: Sim) {
     sim.with(|world| {
         world.enable_faults();
         world.log(Kind::Phase, None, |world| format!("clients start: {:?}", world.profile));
-        if world.profile.topology == Topology::Rebalancing && world.fault(Topic::Fault, 400) {
+        if world.profile.topology == Topology::Rebalancing && world.fault(Topic::Fault, 800) {
             world.remote = Some(0);
         }
     });
@@ -74,9 +80,12 @@ async fn work(client: Client) {
         if !sim.with(|world| world.choices.chance(Topic::Asks, client.id, 950)) {
             continue;
         }
-        sim.sleep(sim.with(|world| world.choices.below(Topic::ClientTime, client.id, profile.think_time)))
-            .await;
-        if client.chance(profile.constraints) {
+        let due = sim
+            .with(|world| world.time + world.choices.below(Topic::ClientTime, client.id, profile.think_time));
+        while sim.with(|world| world.time < due && !std::mem::take(&mut world.wants_rival)) {
+            sim.sleep(40).await;
+        }
+        if profile.mix == Mix::Full && client.chance(profile.constraints) {
             constraints::create(&client).await;
         } else if sim.timeout(operate(&client, profile.singles)).await.is_none() {
             sim.with(|world| world.situations.count(Situation::GivenUp));

@@ -14,15 +14,23 @@ use crate::{
     transactions::{
         cluster::{Proposal, Purpose, Response},
         data::Content,
+        faults,
         history::{Action, Kind, OperationId, Single},
         node::{propose, single_read},
+        profile::Mix,
     },
 };
 
 /// Runs a random single write.
 pub(super) async fn write(client: &Client) {
     let node = client.node();
-    match (client.below(12), client.edge()) {
+    let kind = match client.mix() {
+        Mix::Full => client.below(12),
+        Mix::Points => client.below(6),
+        Mix::Links if client.chance(700) => return create_edge(client).await,
+        Mix::Links => client.below(12),
+    };
+    match (kind, client.edge()) {
         (0..3, _) => execute(client, node, update(client, &[0, 0, 1])).await,
         (3..5, _) => execute(client, node, Action::Create(client.origin(node))).await,
         (5, _) => execute(client, node, Action::Delete).await,
@@ -65,8 +73,11 @@ pub(super) async fn execute(client: &Client, subject: Cid, action: Action) {
         is_refused: false,
     };
     client.record(id, |operation| operation.single = Some(single.clone()));
+    if target.is_some() {
+        faults::stall(sim).await;
+    }
     // The receiving node may know a higher timestamp than the client.
-    let after = if client.chance(300) { known } else { client.seen.get() };
+    let after = if client.chance(300) { sim.with(|world| world.oracle.highest) } else { client.seen.get() };
     let Report { number: timestamp, change, .. } = submit(client, id, &single, after).await;
     // A transaction may have deleted the target without seeing the edge.
     if let Some((node, generation)) = target

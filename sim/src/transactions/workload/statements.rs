@@ -10,7 +10,7 @@ use super::{
     constraints,
     transaction::{End, Transaction},
 };
-use crate::transactions::history::Kind;
+use crate::transactions::{data::Origin, history::Kind, profile::Mix};
 
 /// Runs a read-only transaction.
 pub(super) async fn query(client: &Client) {
@@ -28,7 +28,10 @@ pub(super) async fn update(client: &Client) -> End {
         read(&mut transaction).await;
     }
     for _ in 0..client.one_of(&[1, 1, 1, 2, 2, 4]) {
-        match client.below(10) {
+        match client.below(11) {
+            _ if client.mix() == Mix::Points => write_node(&mut transaction).await,
+            0..5 if client.mix() == Mix::Links => delete_node(&mut transaction).await,
+            10 => insert_node(&mut transaction).await,
             0..5 => write_node(&mut transaction).await,
             5 | 6 => create_edge(&mut transaction).await,
             7 | 8 => change_edge(&mut transaction).await,
@@ -40,7 +43,7 @@ pub(super) async fn update(client: &Client) -> End {
 
 async fn read(transaction: &mut Transaction<'_>) {
     let client = transaction.client;
-    if client.chance(250) {
+    if client.mix() == Mix::Points || client.chance(250) {
         let node = client.node();
         client.touch(node);
         transaction.get(node).await;
@@ -63,6 +66,17 @@ async fn read(transaction: &mut Transaction<'_>) {
 async fn write_node(transaction: &mut Transaction<'_>) {
     let node = transaction.client.node();
     transaction.client.touch(node);
+    upsert(transaction, node).await;
+}
+
+/// A blind write: a node with a fresh key, possibly in a partition that the transaction never reads.
+async fn insert_node(transaction: &mut Transaction<'_>) {
+    let (client, key) = (transaction.client, Some(format!("new {}", transaction.id)));
+    let origin = Origin { key, ends: None, content: client.node_content() };
+    let partition = client.below(client.partitions().len());
+    let node = client.sim.with(|world| world.directory.insert(origin, partition));
+    client.touch(node);
+    transaction.known.entry(node).or_default();
     upsert(transaction, node).await;
 }
 
