@@ -36,6 +36,12 @@ pub(super) async fn run(sim: Sim) {
         sim.sleep(100).await;
         let victim = sim.with(|world| {
             world.choices.next_turn_of_faults();
+            if world.profile.topology == Topology::Rebalancing
+                && world.remote.is_none()
+                && world.fault(Topic::Members, 200)
+            {
+                elect(world, 0, 0, 0);
+            }
             let is_due = world.fault(Topic::Fault, world.profile.random_faults);
             is_due.then(|| world.choices.below(Topic::Victim, 0, world.partitions.len() as u64))
         });
@@ -76,7 +82,7 @@ pub(super) async fn stall(sim: &Sim) {
 /// May move the remote partition back, just before a commit that needs to lead all.
 pub(super) fn aim_at_single_node_commit(world: &mut World, mut read: impl Iterator<Item = usize>) {
     if let Some(remote) = read.find(|partition| world.remote == Some(*partition))
-        && world.fault(Topic::Aim, 300)
+        && world.fault(Topic::Aim, 700)
     {
         elect(world, remote, 0, 0);
     }

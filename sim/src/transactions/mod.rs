@@ -83,7 +83,7 @@ pub(crate) const EXPECTED: [(Situation, u64); 18] = [
     (Situation::LockedRowRead, 20),
     (Situation::LocksRemoved, 20),
     (Situation::CoordinatorDied, 20),
-    (Situation::EdgeRefused, 200),
+    (Situation::EdgeRefused, 1_000),
 ];
 
 /// A finished run.

@@ -26,6 +26,8 @@ pub(super) struct Client {
     pub(super) session: Session,
     /// The highest timestamp in a reply, which the next single write carries.
     pub(super) seen: Cell<Timestamp>,
+    /// Whether this operation keeps to the remote partition, or to the others. `None`: it spans both.
+    pub(super) prefers_remote: Cell<Option<bool>>,
 }
 
 impl Client {
@@ -34,12 +36,14 @@ impl Client {
             sim: sim.clone(),
             id,
             session: Session::new(sim, &format!("client {id}")),
+            prefers_remote: Cell::default(),
             seen: Cell::default(),
         }
     }
 
     pub(super) fn next_turn(&self) {
         self.sim.with(|world| world.choices.next_turn_of_client(self.id));
+        self.prefers_remote.set(self.one_of(&[None, None, Some(false), Some(false), Some(true)]));
     }
 
     pub(super) fn below(&self, bound: usize) -> usize {

@@ -10,11 +10,17 @@ use super::client::Client;
 use crate::transactions::data::{Content, EDGE_TYPES, LABELS, Name, Origin, PROPERTIES, Scalar};
 
 impl Client {
-    /// Any node, and often one that was just used. Every second client avoids the remote partition.
+    /// Any node, and often one that was just used.
     pub(super) fn node(&self) -> Cid {
-        let avoided = self.sim.with(|world| world.remote).filter(|_| self.id % 2 == 1);
+        let Some((remote, prefers_remote)) =
+            self.sim.with(|world| world.remote).zip(self.prefers_remote.get())
+        else {
+            return self.any_node();
+        };
         let mut candidates = (0..3).map(|_| self.any_node());
-        candidates.find(|node| Some(self.partition_of(*node)) != avoided).unwrap_or_else(|| self.any_node())
+        candidates
+            .find(|node| (self.partition_of(*node) == remote) == prefers_remote)
+            .unwrap_or_else(|| self.any_node())
     }
 
     fn any_node(&self) -> Cid {

@@ -10,13 +10,7 @@ mod transaction;
 
 use self::client::Client;
 use super::{
-    data::Origin,
-    executor::Sim,
-    faults,
-    history::Action,
-    node::single_read,
-    profile::{Mix, Topology},
-    world::World,
+    data::Origin, executor::Sim, faults, history::Action, node::single_read, profile::Mix, world::World,
 };
 use crate::{
     check::{Check, Violation},
@@ -35,9 +29,6 @@ pub(super) async fn run(sim: Sim) {
     sim.with(|world| {
         world.enable_faults();
         world.log(Kind::Phase, None, |world| format!("clients start: {:?}", world.profile));
-        if world.profile.topology == Topology::Rebalancing && world.fault(Topic::Fault, 800) {
-            world.remote = Some(0);
-        }
     });
     sim.spawn(faults::run);
     let clients: Vec<_> = (0..clients).map(|id| sim.spawn(|sim| work(Client::new(&sim, id)))).collect();
