@@ -186,6 +186,7 @@ impl Looked {
         for Found { of, identity, version, deleted, .. } in &self.found {
             hasher.update(&of.to_le_bytes()).update(identity).update(version).update(&[u8::from(*deleted)]);
         }
+        hasher.update(&(self.names.labels.len() as u64).to_le_bytes());
         for name in self.names.labels.iter().chain(&self.names.properties) {
             hasher.update(&(name.len() as u64).to_le_bytes()).update(name.as_bytes());
         }
@@ -773,4 +774,17 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
                 .iter()
                 .all(|(name, wanted)| *briefs.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_digest_tells_a_label_from_a_property() {
+        let (name, none) = (|| BTreeSet::from(["x".to_owned()]), BTreeSet::new);
+        let digest =
+            |labels, properties| Looked { names: Names { labels, properties }, ..Looked::default() }.digest();
+        assert_ne!(digest(name(), none()), digest(none(), name()));
+    }
 }
