@@ -139,6 +139,8 @@ pub(crate) struct Directory {
     pub(crate) edges: Vec<Cid>,
     /// The nodes that recent operations used, latest last. Choosing them provokes conflicts.
     pub(crate) recent: Vec<Cid>,
+    /// The node that a transaction last tried to delete.
+    pub(crate) last_deleted: Option<Cid>,
     pub(crate) origins: BTreeMap<Cid, Origin>,
     pub(crate) partitions: BTreeMap<Cid, usize>,
 }

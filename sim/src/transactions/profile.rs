@@ -68,7 +68,7 @@ impl Profile {
         let think_times = if topology == Distributed { [0, 0, 500] } else { [500, 3_000, 6_000] };
         let mixes: &[Mix] = match topology {
             Distributed => &[Full, Full, Full, Full, Points, Links],
-            SingleNode => &[Full, Full, Points, Links],
+            SingleNode => &[Full, Full, Points, Links, Links],
             Rebalancing => &[Full, Points, Points, Points],
         };
         let stalls = if topology == Distributed { [0, 0, 200] } else { [0, 400, 800] };

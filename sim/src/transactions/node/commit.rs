@@ -28,7 +28,7 @@ use crate::{
         cluster::{Fate, Proposal, Purpose, Response, partition_of},
         executor::Sim,
         faults,
-        history::OperationId,
+        history::{Admission, OperationId},
         profile::Topology,
     },
 };
@@ -153,6 +153,10 @@ impl Commit {
             let timestamp = rule.number(world.growth, world.oracle.highest, gate)?;
             for partition in self.reads.partitions().filter(|_| !mutant!(M210)).chain([primary]) {
                 world.partitions[partition].leader.gate.admit(timestamp);
+            }
+            for partition in self.reads.partitions() {
+                let index = world.partitions[partition].leader.last;
+                world.history.admissions.push(Admission { partition, timestamp, index });
             }
             world.append(&self.proposal(&ticket, self.primary, &entry))
         })?;

@@ -7,7 +7,10 @@ use kotoba_db_cluster::graph::{
 };
 
 use super::client::Client;
-use crate::transactions::data::{Content, EDGE_TYPES, LABELS, Name, Origin, PROPERTIES, Scalar};
+use crate::transactions::{
+    data::{Content, EDGE_TYPES, LABELS, Name, Origin, PROPERTIES, Scalar},
+    profile::Mix,
+};
 
 impl Client {
     /// Any node, and often one that was just used.
@@ -73,10 +76,12 @@ impl Client {
         if let Some(edge) = self.edge().filter(|_| self.chance(200)) {
             return self.origin(edge);
         }
+        let deleted = self.sim.with(|world| world.directory.last_deleted);
+        let deleted = deleted.filter(|_| self.chance(if self.mix() == Mix::Links { 800 } else { 100 }));
         let ends = EdgeEnds {
             label: self.one_of(&EDGE_TYPES).to_owned(),
             source: self.node(),
-            target: self.node(),
+            target: deleted.unwrap_or_else(|| self.node()),
             source_generation: Generation::FIRST,
             target_generation: Generation::FIRST,
         };

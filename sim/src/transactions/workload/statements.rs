@@ -30,7 +30,7 @@ pub(super) async fn update(client: &Client) -> End {
     for _ in 0..client.one_of(&[1, 1, 1, 2, 2, 4]) {
         match client.below(11) {
             _ if client.mix() == Mix::Points => write_node(&mut transaction).await,
-            0..5 if client.mix() == Mix::Links => delete_node(&mut transaction).await,
+            0..8 if client.mix() == Mix::Links => delete_node(&mut transaction).await,
             10 => insert_node(&mut transaction).await,
             0..5 => write_node(&mut transaction).await,
             5 | 6 => create_edge(&mut transaction).await,
@@ -133,6 +133,7 @@ async fn delete_node(transaction: &mut Transaction<'_>) {
     if transaction.get(node).await.is_none() {
         return upsert(transaction, node).await;
     }
+    client.sim.with(|world| world.directory.last_deleted = Some(node));
     let ends = Ends { nodes: vec![*node.digest()], labels: Vec::new() };
     let mut edges =
         transaction.read(client.partition_of(node), &Question::Out(ends.clone()), usize::MAX).await;
