@@ -202,7 +202,7 @@ impl Unsifted {
     pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
         let mut rows = Vec::new();
         let unread = read_some(view, &self.range, bound!(ROWS_AT_ONCE), |key, _| {
-            rows.push(row(key, self.prefix_bytes))
+            rows.push(row(key, self.prefix_bytes));
         })?;
         Ok(Sifted { sieve: self.sieve, rows, unread })
     }

@@ -89,7 +89,7 @@ impl Graph {
                 }
             }
             Question::EdgesLike(types) => {
-                edges(types, |ends| ends.source).into_iter().for_each(|(_, edge)| add(0, edge))
+                edges(types, |ends| ends.source).into_iter().for_each(|(_, edge)| add(0, edge));
             }
             Question::Out(Ends { nodes, labels }) | Question::In(Ends { nodes, labels }) => {
                 let edges = edges(

@@ -83,11 +83,11 @@ impl Snapshot {
                     self.validator.map_or(query, Reader::Committing),
                 ) {
                     Verdict::Committed(at) if at < timestamp => {
-                        locks::resolve(sim, session, partition, holder.attempt, Some(at)).await
+                        locks::resolve(sim, session, partition, holder.attempt, Some(at)).await;
                     }
                     Verdict::Ignore | Verdict::Committed(_) => request.ignored.push(holder.attempt),
                     Verdict::LookAgain => {
-                        index = index.max(admission::admit_confirmed(sim, partition, timestamp).await)
+                        index = index.max(admission::admit_confirmed(sim, partition, timestamp).await);
                     }
                     Verdict::Wait => sim.sleep(30).await,
                     Verdict::Remove => locks::abort(sim, session, partition, holder).await,
