@@ -94,6 +94,11 @@ mod types;
 pub mod watcher {
     pub use crate::node::driver::watcher::{Moment, Watcher, install};
 }
+/// Failpoints and trace events of a simulated node's transactions.
+#[cfg(madsim)]
+pub mod probe {
+    pub use crate::node::probe::{Event, Failpoint, Probe, Step, install};
+}
 #[cfg(feature = "wire")]
 mod wire;
 

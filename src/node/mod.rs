@@ -8,6 +8,7 @@ pub(crate) mod driver;
 pub(crate) mod handle;
 pub(crate) mod monitor;
 pub(crate) mod peers;
+pub(crate) mod probe;
 pub(crate) mod queue;
 pub(crate) mod reads;
 pub(crate) mod routing;

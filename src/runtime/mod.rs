@@ -1,6 +1,6 @@
 //! What a node needs of the world around it: threads, clocks, randomness, files.
 //!
-//! With `net` and `node/driver/watcher`, this is what differs between a node in production and the same node under a
+//! With `net`, `node/probe` and `node/driver/watcher`, this is what differs between a node in production and the same node under a
 //! deterministic simulator (`--cfg madsim`, with tokio's tasks and timers replaced by the
 //! simulator's as a dependency). Both sides have the same modules with the same items:
 //!

@@ -6,14 +6,17 @@ use super::applier::Batch;
 use crate::{
     graph::{self, Applied, GraphMachine, LivingNodes, Told},
     level::FeatureLevel,
-    node::handle::AppliedOutcome,
+    node::{
+        handle::AppliedOutcome,
+        probe::{self, Event},
+    },
     placement::MetaGroup,
     raft::{GroupId, Index, Position},
     storage::{
         graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError},
         wal::{Entry, EntryKind},
     },
-    txn::Timestamp,
+    txn::{Outcome, Timestamp},
 };
 
 /// The table byte of the meta group's one row.
@@ -200,11 +203,14 @@ fn apply_graph<S: GraphStore>(
     entries: &[Entry],
     mut tell: impl FnMut(Index, AppliedOutcome),
 ) -> Result<(usize, Batch), StoreError> {
-    let from = machine.applied().index;
+    let (group, from) = (machine.group(), machine.applied().index);
     let skipped = entries.partition_point(|entry| entry.index <= from);
     let commands = entries[skipped..].iter().map(|entry| (entry.index, entry.term, command_of(entry)));
     let (mut done, mut verify) = (skipped, None);
     machine.apply_each(store, commands, |index, told| {
+        if let (Some(commit_ts), Some(entry)) = (commit_timestamp(&told), entries.get(done)) {
+            probe::trace(Event::Applied { group, index, entry: &entry.payload, commit_ts });
+        }
         done += 1;
         match told {
             Told::Operation(outcome, report) => tell(index, AppliedOutcome::Graph(outcome, report)),
@@ -217,6 +223,14 @@ fn apply_graph<S: GraphStore>(
         }
     })?;
     Ok((done, Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock() }))
+}
+
+fn commit_timestamp(told: &Told) -> Option<Timestamp> {
+    match told {
+        Told::Operation(Ok(_), report) => Some(report.number),
+        Told::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) => Some(*at),
+        _ => None,
+    }
 }
 
 /// Only normal entries carry commands; the others just move the applied position.

@@ -7,7 +7,7 @@ use std::{
     pin::{Pin, pin},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     task::Poll,
     time::Duration,
@@ -115,6 +115,8 @@ pub(crate) struct Activity {
     /// Its part of the node's query memory.
     pub(super) pool: Pool,
     pub(super) statement_bytes_max: usize,
+    /// Conflicts since its last commit.
+    pub(super) conflicts: AtomicU32,
     deadline: Option<Instant>,
     pub(super) abort: OnceLock<Abort>,
     aborted: Notify,
@@ -177,6 +179,7 @@ impl Transactions {
             deadline: None,
             abort: OnceLock::new(),
             aborted: Notify::new(),
+            conflicts: AtomicU32::new(0),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),
             statement: Mutex::default(),

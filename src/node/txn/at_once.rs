@@ -9,7 +9,10 @@ use crate::{
         guard::Terms,
         transaction::{Seen, Write},
     },
-    node::handle::{Applied, AppliedOutcome, RequestError},
+    node::{
+        handle::{Applied, AppliedOutcome, RequestError},
+        probe::{self, Event, Step},
+    },
     runtime::left,
     txn::{AtOnce, Entry, Outcome, Plan, Reach, Timestamp},
 };
@@ -36,7 +39,10 @@ impl Transaction {
         let entry =
             in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
         let read = self.admitted.keys().copied().collect();
-        let entering = handle.enter(plan.home, terms.before(entry), changes, Some((at_once, read)));
+        let entry = terms.before(entry);
+        probe::trace(Event::Proposed { attempt: plan.attempt, entry: &entry });
+        let entering = Step::OnePhaseCommit
+            .run(plan.home, handle.enter(plan.home, entry, changes, Some((at_once, read))));
         match timeout(left(until), entering).await {
             Ok(Ok(Applied {
                 outcome: AppliedOutcome::Transaction(Ok(Outcome::Committed(number))), ..

@@ -140,13 +140,13 @@ impl Transaction {
         let nodes: BTreeSet<Identity> = nodes.map(|(identity, _)| *identity).collect();
         let edges = self.changes.edges.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
         let edges: BTreeSet<Identity> = edges.map(|(identity, _)| *identity).collect();
-        for nodes in Vec::from_iter(nodes).chunks(8 * NAMED_MAX) {
+        for nodes in Vec::from_iter(nodes).chunks(8 * bound!(NAMED_MAX)) {
             self.living(nodes.iter().copied().collect())
                 .await?
                 .iter()
                 .for_each(|found| self.changes.rest_on(found));
         }
-        for edges in Vec::from_iter(edges).chunks(NAMED_MAX) {
+        for edges in Vec::from_iter(edges).chunks(bound!(NAMED_MAX)) {
             self.edges(edges.iter().copied().collect())
                 .await?
                 .iter()

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::{PAUSE, Transactions, graph::failure};
 use crate::{
     error::{ClusterError, ErrorCode},
+    node::probe::Step,
     placement::{PartitionId, Register},
     query::{Failure, SchemaChange},
     raft::GroupId,
@@ -102,7 +103,7 @@ impl Transactions {
             change(&mut now);
             Ok((now != before).then(|| now.encode()))
         });
-        changing.await?;
+        Step::CatalogueChange.run(GroupId::META, changing).await?;
         Ok(now)
     }
 
@@ -142,8 +143,10 @@ impl Transactions {
         }
         let entry = catalogue.guard().entry();
         let partitions: Vec<PartitionId> = self.partitions().collect();
-        let telling = stream::iter(partitions).map(|partition| self.define(partition, entry.clone()));
-        telling.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        let telling = stream::iter(partitions).map(|partition| {
+            Step::ConstraintDefinition.run(partition.group(), self.define(partition, entry.clone()))
+        });
+        telling.buffer_unordered(bound!(AT_ONCE)).try_collect::<()>().await?;
         self.change_catalogue(|now| now.spread = now.spread.max(catalogue.version)).await.map(drop)
     }
 

@@ -98,7 +98,7 @@ impl Changes {
             grown: 0,
             pending_deletes: BTreeSet::new(),
             savepoint: None,
-            bases_max: BASES_MAX.min(bytes_max / 4 / BASE_BYTES),
+            bases_max: bound!(BASES_MAX).min(bytes_max / 4 / BASE_BYTES),
         }
     }
 

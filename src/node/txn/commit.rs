@@ -22,8 +22,10 @@ use crate::{
         transaction::{Seen, Write},
     },
     limits::TRANSACTION_BYTES_MAX,
+    node::probe::{self, Event, Step},
     placement::PartitionId,
     query::{Error, Failure, Monitor as _},
+    raft::GroupId,
     txn::{Coordinator, Decision, Entry, Output, Plan, Reach, Request},
 };
 
@@ -198,7 +200,7 @@ async fn carry_out(
     answer: Answer,
     _work: WorkGuard,
 ) {
-    let (attempt, mut answer) = (plan.attempt, Some(answer));
+    let (attempt, primary, mut answer) = (plan.attempt, plan.home, Some(answer));
     let until = Instant::now() + shell.coordinator.deadline;
     let is_large = plan.writes.values().flatten().map(write_bytes).sum::<usize>() > LARGE_ENCODED_BYTES;
     let mut commit = Coordinator::new(plan);
@@ -223,18 +225,27 @@ async fn carry_out(
                             Entry::Commit { .. } | Entry::Transact { .. } => terms.clone(),
                             _ => Terms { version: terms.version, operations: Vec::new() },
                         };
-                        let session = turn.session();
+                        let (session, step) = (turn.session(), Step::of(&entry));
                         let bytes =
                             shell.step(is_large, move || terms.before(in_session(&session, &entry))).await?;
-                        Ok((number, shell.enter(partition_of(to)?, bytes, changes, until).await?, turn))
+                        if matches!(step, Step::Commit | Step::OnePhaseCommit) {
+                            probe::trace(Event::Proposed { attempt, entry: &bytes });
+                        }
+                        Ok((
+                            number,
+                            step.run(to, shell.enter(partition_of(to)?, bytes, changes, until)).await?,
+                            turn,
+                        ))
                     });
                 }
-                Output::Draw => match shell.draw(until).await {
+                Output::Draw => match Step::CommitTimestamp.run(GroupId::META, shell.draw(until)).await {
                     Ok(number) => commit.on_number(number),
                     Err(error) => tell(&mut answer, Err(error)),
                 },
                 Output::Refresh(number) => {
-                    let unchanged = Transaction::is_unchanged(&shell, &asked, attempt, number).await;
+                    let unchanged = Step::Validation
+                        .run(primary, Transaction::is_unchanged(&shell, &asked, attempt, number))
+                        .await;
                     match unchanged {
                         Ok(is_same) => {
                             tracing::debug!(?attempt, %number, is_same, "a transaction looked at its reads again");

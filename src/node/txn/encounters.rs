@@ -8,10 +8,11 @@ use std::{
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use super::{LOCK_TIMEOUT, PAUSE, Transactions, conflict};
+use super::{LOCK_TIMEOUT_MS, Transactions, backoff, conflict};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{look::Question, transaction::Entry},
+    node::probe::Step,
     placement::PartitionId,
     raft::{GroupId, PeerId},
     txn::{Attempt, Encounter, Holder, Outcome, Reader, Record, Timestamp, Verdict},
@@ -50,7 +51,7 @@ impl Transactions {
         let is_coordinator =
             |peer: &PeerId| coordinator_id(*peer, attempt.coordinator) == attempt.coordinator;
         let is_orphan = self.coordinator.handle.shared.health.borrow().silent.iter().any(is_coordinator);
-        if is_orphan { ORPHAN_TIMEOUT } else { LOCK_TIMEOUT }
+        if is_orphan { ORPHAN_TIMEOUT } else { Duration::from_millis(bound!(LOCK_TIMEOUT_MS, 250)) }
     }
 
     /// Finds out what a lock means that was met in a partition. Then the question is to be asked again.
@@ -78,7 +79,7 @@ impl Transactions {
             Verdict::Committed(at) if at >= number => encounters.ignored.push(holder.attempt),
             Verdict::Committed(at) => self.finish(partition, holder.attempt, Some(at), until).await?,
             Verdict::LookAgain => encounters.looks_again = true,
-            Verdict::Wait => sleep(PAUSE).await,
+            Verdict::Wait => sleep(backoff::polling(encounters.begun.elapsed())).await,
             Verdict::Remove => self.remove(partition, holder, until).await?,
             Verdict::GiveUp => return Err(conflict()),
         }
@@ -106,7 +107,9 @@ impl Transactions {
     /// What the home of a transaction knows of it.
     async fn record(&self, holder: Holder, until: Instant) -> Result<Option<Record>, ClusterError> {
         let home = partition_of(holder.home)?;
-        let looked = self.look_now(home, Question::Record(holder.attempt), until).await?;
+        let looked = Step::LockResolution
+            .run(holder.home, self.look_now(home, Question::Record(holder.attempt), until))
+            .await?;
         Ok(looked.record)
     }
 

@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{PAUSE, Transactions};
+use super::{Transactions, backoff};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
@@ -17,6 +17,7 @@ use crate::{
     node::{
         handle::{Applied, AppliedOutcome},
         peers::ForwardResponder,
+        probe::Step,
         routing::Route,
         writes::{Session, Turn},
     },
@@ -45,7 +46,12 @@ impl Transactions {
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
         let turn = self.turn(until).await?;
-        self.enter(partition, in_session(&turn.session(), entry), Reach::All, until).await
+        Step::of(entry)
+            .run(
+                partition.group(),
+                self.enter(partition, in_session(&turn.session(), entry), Reach::All, until),
+            )
+            .await
     }
 
     /// Enters an entry as often as it takes to learn its outcome: whoever gets it again answers as the first time.
@@ -57,6 +63,7 @@ impl Transactions {
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
         let mut leaders = self.coordinator.handle.shared.changes.subscribe();
+        let began = Instant::now();
         for attempt in 0.. {
             leaders.mark_unchanged();
             let route = self.coordinator.route(partition.group(), attempt);
@@ -90,7 +97,7 @@ impl Transactions {
             let answer = timeout(left(until).min(ANSWER), async {
                 tokio::select! {
                     biased;
-                    answer = answer => answer,
+                    answer = Step::Proposal.run(partition.group(), answer) => answer,
                     // Another node leads: it may tell sooner.
                     () = moved => None,
                 }
@@ -101,7 +108,7 @@ impl Transactions {
                 // An answer may be lost with the connection that it was to come by.
                 Ok(None) | Err(_) => {}
             }
-            if timeout(left(until), sleep(PAUSE)).await.is_err() {
+            if timeout(left(until), sleep(backoff::polling(began.elapsed()))).await.is_err() {
                 break;
             }
         }

@@ -36,7 +36,8 @@ impl Transaction {
         let mut asks = Vec::new();
         for (partition, ids) in by_partition {
             asks.extend(
-                ids.chunks(NAMED_MAX).map(|named| Ask::new(partition, Question::Nodes(named.to_vec()))),
+                ids.chunks(bound!(NAMED_MAX))
+                    .map(|named| Ask::new(partition, Question::Nodes(named.to_vec()))),
             );
         }
         let found = self.ask(asks).await?.into_iter().flat_map(|answer| answer.found);
@@ -89,7 +90,7 @@ impl Transaction {
     /// Edges by identity. Nothing tells where they are, so every partition is asked.
     pub(super) async fn edges(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
         let (mut found, mut memory) = (Vec::new(), self.page_memory());
-        for named in Vec::from_iter(ids).chunks(NAMED_MAX) {
+        for named in Vec::from_iter(ids).chunks(bound!(NAMED_MAX)) {
             let answers = self.ask(self.everywhere(Question::Edges(named.to_vec()))).await?;
             memory.add_answers(&answers)?;
             found.extend(self.with_living_targets(answers).await?);
@@ -132,9 +133,12 @@ impl Transaction {
             return Ok(vec![found]);
         }
         let (mut found, mut memory) = (vec![Vec::new(); filters.len()], self.page_memory());
-        for (filters, found) in filters.chunks(2 * NAMED_MAX).zip(found.chunks_mut(2 * NAMED_MAX)) {
+        for (filters, found) in
+            filters.chunks(2 * bound!(NAMED_MAX)).zip(found.chunks_mut(2 * bound!(NAMED_MAX)))
+        {
             let asks = self.everywhere(Question::NodesLike(filters.iter().map(values::filter).collect()));
-            let mut asks: Vec<_> = asks.into_iter().map(|ask| Ask { limit: FOUND_MAX, ..ask }).collect();
+            let mut asks: Vec<_> =
+                asks.into_iter().map(|ask| Ask { limit: bound!(FOUND_MAX), ..ask }).collect();
             while !asks.is_empty() {
                 let answers = self.ask(asks.clone()).await?;
                 for stored in answers.iter().flat_map(|answer| &answer.found) {

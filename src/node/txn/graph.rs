@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
+    node::probe::{self, Event},
     query::{
         Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId,
         Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination,
@@ -125,7 +126,7 @@ impl Graph for Transaction {
         if !self.is_of_one_statement {
             return Err(Failure::no_batches());
         }
-        let age = self.age();
+        let (age, previous) = (self.age(), self.attempt);
         let is_committed = match Box::pin(self.take().commit_as_batch()).await {
             Ok(()) => true,
             Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => false,
@@ -141,6 +142,7 @@ impl Graph for Transaction {
             },
         )?;
         (self.is_of_one_statement, self.expects_changes) = (true, true);
+        probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.number });
         Ok(is_committed)
     }
 

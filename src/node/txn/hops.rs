@@ -64,7 +64,7 @@ impl Transaction {
     ) -> Result<Page<Hop>, ClusterError> {
         // Who began at a few nodes by their names does not depend on other partitions.
         if expansion.direction != Direction::Out
-            || expansion.from.len() >= MANY
+            || expansion.from.len() >= bound!(MANY)
             || self.admitted.len() == self.shell.partitions().count()
         {
             self.inform().await;
@@ -108,7 +108,7 @@ impl Transaction {
         let (mut steps, mut leaving) = (Vec::new(), BTreeMap::<PartitionId, Vec<usize>>::new());
         rest.entered.clear();
         while let Some(&NodeId(node)) =
-            expansion.from.get(rest.next).filter(|_| steps.len() < PAGE >> self.page_shift)
+            expansion.from.get(rest.next).filter(|_| steps.len() < bound!(PAGE) >> self.page_shift)
         {
             let from = rest.next;
             rest.next += 1;
@@ -143,7 +143,9 @@ impl Transaction {
         memory: &mut Reservation,
     ) -> Result<Vec<Step>, ClusterError> {
         let limit =
-            u32::try_from((PAGE / rest.parts()).max(PART_MIN) >> self.page_shift).unwrap_or(u32::MAX).max(1);
+            u32::try_from((bound!(PAGE) / rest.parts()).max(PART_MIN.min(bound!(PAGE))) >> self.page_shift)
+                .unwrap_or(u32::MAX)
+                .max(1);
         let ends = |places: &[usize]| Ends {
             nodes: places.iter().map(|place| from[*place].0).collect(),
             labels: kinds.to_vec(),

@@ -20,6 +20,7 @@ use crate::{
     net,
     node::{
         handle::{Admission, RequestError, of_request},
+        probe::{self, Step},
         routing::Route,
         state::local::LocalReads,
     },
@@ -69,6 +70,7 @@ impl AnswerMemory {
     }
 
     fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
+        let bytes = bytes + probe::memory_pressure();
         self.0.lock().expect("no holder of this lock panics").try_hold(bytes).map_err(|more| {
             ClusterError::new(
                 ErrorCode::TooLarge,
@@ -236,9 +238,13 @@ impl Transactions {
         let (handle, until) = (&self.coordinator.handle, Instant::now() + ADMISSION);
         let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
         let new: Vec<_> = new.map(|(partition, _)| partition.group()).collect();
-        let admissions = match new.is_empty() {
-            true => None,
-            false => timeout(ADMISSION, handle.admit(new, number, calm)).await.ok().and_then(Result::ok),
+        let admissions = match new.first().copied() {
+            None => None,
+            Some(first) => Step::Admission
+                .run(first, timeout(ADMISSION, handle.admit(new, number, calm)))
+                .await
+                .ok()
+                .and_then(Result::ok),
         };
         let (mut admissions, mut indexes) =
             (admissions.unwrap_or_default().into_iter(), Vec::with_capacity(partitions.len()));

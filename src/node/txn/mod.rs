@@ -6,6 +6,7 @@
 
 pub(crate) mod activity;
 mod at_once;
+mod backoff;
 mod backup;
 mod blocks;
 pub(crate) mod budget;
@@ -70,18 +71,22 @@ use self::{
     reservation::{Purpose, Reservation},
     standing::Standing,
 };
-use super::{routing::Coordinator, writes::OwnSession};
+use super::{
+    probe::{self, Event},
+    routing::Coordinator,
+    writes::OwnSession,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    query::Pool,
+    query::{Map, Pool},
     raft::{GroupId, GroupMap, Index, Term},
     runtime::{random, scheduler::Scheduler},
     txn::{Attempt, Growth, Timestamp},
 };
 
 /// So long a transaction may keep rows locked before others remove it.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+const LOCK_TIMEOUT_MS: u64 = 3000;
 /// The pause before something is tried again.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -137,7 +142,7 @@ impl Transactions {
             calm: calm::Latest::default(),
             contended: Contended::default(),
             planning: Planning::default(),
-            remembered: Remembered::new(budget.cache_bytes),
+            remembered: Remembered::new(bound!(budget.cache_bytes, 8 << 10)),
             standing: Standing::default(),
             pool: Pool::new(budget.query_bytes),
             budget,
@@ -165,7 +170,7 @@ impl Transactions {
         self.begin_again(&self.internal_activity(), None).await
     }
 
-    /// Begins a transaction anew that others have aborted. It keeps its age, so that it wins in the end.
+    /// Begins a transaction. A retry after a conflict backs off first, and keeps its `age` so that it wins in the end.
     ///
     /// # Errors
     /// Like [`Transactions::begin`].
@@ -174,6 +179,16 @@ impl Transactions {
         activity: &Arc<Activity>,
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
+        if age.is_some() {
+            let (conflicts, [random]) =
+                (activity.conflicts.fetch_add(1, Ordering::Relaxed) + 1, random_bytes()?);
+            let pause = backoff::after_conflicts(conflicts, random);
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+        } else {
+            activity.conflicts.store(0, Ordering::Relaxed);
+        }
         let until = Instant::now() + self.coordinator.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
         let since = Some(*self.coordinator.handle.shared.growth());
@@ -196,7 +211,7 @@ impl Transactions {
             number,
             since: None,
             admitted: GroupMap::default(),
-            asked: Asked::new(activity.pool.clone(), self.budget.transaction_bytes),
+            asked: Asked::new(activity.pool.clone(), bound!(self.budget.transaction_bytes, 3 << 10)),
             changes: Changes::new(activity.pool.clone(), self.budget.transaction_bytes),
             is_read_only: false,
             expects_changes: false,
@@ -284,6 +299,10 @@ impl Transaction {
     fn take(&mut self) -> Self {
         let empty = self.shell.at(&self.activity, self.number, None);
         std::mem::replace(self, empty)
+    }
+
+    fn trace_statement(&self, parameters: &Map) {
+        probe::trace(Event::Statement { attempt: self.attempt, start_ts: self.number, parameters });
     }
 
     fn page_memory(&self) -> Reservation {

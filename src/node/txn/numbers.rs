@@ -10,7 +10,7 @@ use tokio::{
 use tonic::{Request, Response};
 
 use super::{
-    PAUSE, Transactions,
+    Transactions, backoff,
     calm::{self, Drawer},
 };
 use crate::{
@@ -18,6 +18,7 @@ use crate::{
     net,
     node::{
         handle::{AppliedOutcome, Command, NodeHandle, ReadUntil},
+        probe::Step,
         routing::Route,
     },
     placement::{LevelCommand, Registers},
@@ -63,14 +64,15 @@ async fn answer(
     let leading = || hint.leads().then(|| hint.term());
     let term = leading()?;
     if oracle.as_ref().is_none_or(|(of, _)| *of != term) {
-        *oracle = Some((term, Oracle::new(Index::ZERO, SHARE)));
+        *oracle = Some((term, Oracle::new(Index::ZERO, bound!(SHARE, 8))));
     }
     let (_, oracle) = oracle.as_mut()?;
     askers.for_each(|asker| oracle.ask(asker));
     if !oracle.begin_round() {
         return Some(());
     }
-    let index = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied).await.ok()?;
+    let round = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
+    let index = Step::OracleRound.run(GroupId::META, round).await.ok()?;
     if leading() != Some(term) {
         return None;
     }
@@ -79,7 +81,10 @@ async fn answer(
     oracle.on_confirmed();
     if let Some(Timestamp(up_to)) = oracle.reservation() {
         let entry = LevelCommand::Reserve { up_to }.encode();
-        let applied = handle.propose(GroupId::META, entry.into()).await.ok()?;
+        let applied = Step::OracleReservation
+            .run(GroupId::META, handle.propose(GroupId::META, entry.into()))
+            .await
+            .ok()?;
         if !matches!(applied.outcome, AppliedOutcome::Meta(Ok(_))) {
             return None;
         }
@@ -99,7 +104,8 @@ pub(super) async fn provide(
         let Some(transactions) = transactions.upgrade() else { return };
         tokio::spawn(async move {
             let until = Instant::now() + transactions.coordinator.deadline;
-            let number = transactions.draw_as(Drawer::Leader, until).await.ok();
+            let number =
+                Step::LeaderTimestamp.run(group, transactions.draw_as(Drawer::Leader, until)).await.ok();
             // A node that stops needs none.
             let _ = transactions.coordinator.handle.send(Command::Number { group, term, number }).await;
         });
@@ -114,6 +120,7 @@ impl Transactions {
     }
 
     async fn draw_as(&self, drawer: Drawer, until: Instant) -> Result<Timestamp, ClusterError> {
+        let began = Instant::now();
         for attempt in 0.. {
             let number = match self.coordinator.route(GroupId::META, attempt) {
                 Route::Here => self.draw_here(drawer).await.map(|calm| calm.through),
@@ -134,7 +141,7 @@ impl Transactions {
             if Instant::now() >= until {
                 break;
             }
-            sleep(PAUSE).await;
+            sleep(backoff::polling(began.elapsed())).await;
         }
         let what =
             "nobody gives out numbers for transactions: the meta group has no leader that a majority answers";

@@ -63,7 +63,9 @@ impl Transactions {
         }
         let statement = Arc::new(Statement::parse(text)?);
         let mut kept = self.kept();
-        if kept.statements.len() >= KEPT_MAX || kept.statement_bytes >= self.budget.query_bytes / 16 {
+        if kept.statements.len() >= bound!(KEPT_MAX, 4)
+            || kept.statement_bytes >= self.budget.query_bytes / 16
+        {
             kept.statements.clear();
             kept.statement_bytes = 0;
         }
@@ -103,7 +105,7 @@ impl Transactions {
             samples.take(SAMPLED).fold((0_u64, 0), |(sum, sampled), count| (sum + count, sampled + 1));
         let count = sum.saturating_mul(self.partitions().count() as u64).checked_div(sampled)?;
         let estimates = &mut self.kept().estimates[place];
-        if estimates.len() >= KEPT_MAX {
+        if estimates.len() >= bound!(KEPT_MAX, 4) {
             estimates.clear();
         }
         estimates.insert(label.to_owned(), (Instant::now(), count));

@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    PAUSE, Transaction, Transactions,
+    Transaction, Transactions,
     activity::Activity,
+    backoff,
     encounters::Encounters,
     looks::{AnswerMemory, Reading, Visit},
 };
@@ -134,7 +135,7 @@ impl Asked {
 
     /// As many of them as make one question.
     pub(super) fn take_sought(&mut self) -> Option<Vec<Filter>> {
-        let rest = self.sought.len().saturating_sub(NAMED_MAX);
+        let rest = self.sought.len().saturating_sub(bound!(NAMED_MAX));
         (!self.sought.is_empty()).then(|| self.sought.split_off(rest))
     }
 
@@ -168,7 +169,7 @@ impl Asked {
             version: *version,
         };
         let seen: Vec<Seen> = nodes.map(seen).collect();
-        (seen.len() <= SEEN_MAX).then_some(seen)
+        (seen.len() <= bound!(SEEN_MAX)).then_some(seen)
     }
 
     /// What the answers depend on.
@@ -183,7 +184,7 @@ impl Asked {
         for (&partition, nodes) in &self.nodes {
             let nodes: Vec<Identity> = nodes.keys().copied().collect();
             let named = |named: &[Identity]| (Ask::new(partition, Question::Nodes(named.to_vec())), None);
-            asks.extend(nodes.chunks(NAMED_MAX).map(named));
+            asks.extend(nodes.chunks(bound!(NAMED_MAX)).map(named));
         }
         asks.into_iter().unzip()
     }
@@ -277,7 +278,7 @@ impl Transaction {
         );
         let ((asks, digests), mut admitted) = (asked.again(), GroupMap::default());
         let activity = shell.internal_activity();
-        let (mut done, mut count) = (0, REPEATED_MAX);
+        let (mut done, mut count) = (0, bound!(REPEATED_MAX));
         while done < asks.len() {
             let (asks, digests) = (&asks[done..asks.len().min(done + count)], &digests[done..]);
             let view =
@@ -313,7 +314,8 @@ struct Pending {
 impl Transactions {
     /// Asks partitions, all at once, until each has answered.
     pub(super) async fn ask(&self, asks: &[Ask], view: View<'_>) -> Result<Vec<Looked>, ClusterError> {
-        let until = Instant::now() + self.coordinator.deadline;
+        let began = Instant::now();
+        let until = began + self.coordinator.deadline;
         let mut answers: Vec<Option<Looked>> = asks.iter().map(|_| None).collect();
         let (encounters, mut reading) = (
             Encounters::new(view.committing),
@@ -366,7 +368,7 @@ impl Transactions {
             }
             if failure.is_some() {
                 attempt += 1;
-                sleep(PAUSE).await;
+                sleep(backoff::polling(began.elapsed())).await;
             }
         }
         Ok(answers.into_iter().flatten().collect())
@@ -382,13 +384,14 @@ impl Transactions {
         let visit = Visit { ask: Ask::new(partition, question), admitted: Index::ZERO, ignored: Vec::new() };
         let reading = Reading { number: Timestamp::ZERO, wants_blocks: true, calm: None };
         let memory = AnswerMemory::new(&self.internal_activity());
+        let began = Instant::now();
         for attempt in 0.. {
             match self.look_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {
                 Some(Ok((_, looked))) => return Ok(looked),
                 Some(Err(error)) if !errors::is_passing(&error) || Instant::now() >= until => {
                     return Err(error);
                 }
-                Some(Err(_)) | None => sleep(PAUSE).await,
+                Some(Err(_)) | None => sleep(backoff::polling(began.elapsed())).await,
             }
         }
         unreachable!("the attempts do not end")

@@ -103,7 +103,7 @@ impl Buffer {
             .map_or(Cost::VALUES, |cost| Cost { per_value: cost.per_value + Cost::VALUES.per_value, ..cost });
         let (mut rows, mut memory) = (VecDeque::new(), Reservation::new(activity, Purpose::Result));
         while !cursor.is_complete() {
-            for row in cursor.next_batch(ROWS).await? {
+            for row in cursor.next_batch(bound!(ROWS)).await? {
                 let before = memory.bytes();
                 memory.add(
                     2 * size_of::<(Vec<Value>, usize)>() + (row.capacity() - row.len()) * size_of::<Value>(),

@@ -42,7 +42,7 @@ impl Part {
     }
 
     fn limit(&self) -> u32 {
-        if self.after.is_none() { FIRST_PAGE } else { PAGE }
+        if self.after.is_none() { bound!(FIRST_PAGE) } else { bound!(PAGE) }
     }
 
     pub(super) fn ask(&self, question: &Arc<Question>) -> Ask {
@@ -80,7 +80,7 @@ type Read = (Part, Option<Vec<u8>>);
 impl Rest {
     /// The parts of the next round.
     fn take(&mut self, first_round: u32, page_shift: u32) -> Vec<Part> {
-        let (most, mut asked) = (if self.rounds == 0 { first_round } else { ROUND }, 0);
+        let (most, mut asked) = (if self.rounds == 0 { first_round } else { bound!(ROUND, 2) }, 0);
         let fits = |part: &&Part| {
             asked += part.limit();
             asked <= most >> page_shift
@@ -145,8 +145,10 @@ impl Transaction {
         let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
         // An index answers at once, wherever the nodes are.
         let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
-        let mut parts = rest
-            .take(if is_indexed && self.page_shift == 0 { u32::MAX } else { FIRST_ROUND }, self.page_shift);
+        let mut parts = rest.take(
+            if is_indexed && self.page_shift == 0 { u32::MAX } else { bound!(FIRST_ROUND, 2) },
+            self.page_shift,
+        );
         let mut memory = self.page_memory();
         let (mut items, read) = if asked.equal.is_empty() && !self.may_write() {
             self.inform().await;
@@ -198,7 +200,10 @@ impl Transaction {
         let mut rest = self.rest(after)?;
         let (shell, number) = (&*self.shell, self.number);
         let (mut own, mut routes) = (Vec::new(), BTreeMap::<PeerId, Vec<(Part, Index)>>::new());
-        for part in rest.take(if fragment.may_end_early() { FIRST_ROUND } else { ROUND }, self.page_shift) {
+        for part in rest.take(
+            if fragment.may_end_early() { bound!(FIRST_ROUND, 2) } else { bound!(ROUND, 2) },
+            self.page_shift,
+        ) {
             let partition = PartitionId(part.partition);
             match shell.leader_of(partition, 0).filter(|leader| *leader != shell.peer()) {
                 Some(leader) => routes
@@ -254,7 +259,7 @@ impl Transaction {
     ) -> Result<Page<Arc<Relationship>>, ClusterError> {
         self.inform().await;
         let mut rest = self.rest(after)?;
-        let parts = rest.take(FIRST_ROUND, self.page_shift);
+        let parts = rest.take(bound!(FIRST_ROUND, 2), self.page_shift);
         let question = Arc::new(Question::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
         let mut answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
         let resume =
@@ -311,7 +316,7 @@ impl Transactions {
             if recalls {
                 self.remembered.write().keep_page(name(&parts[place]), page.clone(), number);
             }
-            if page.items.len() >= FIRST_PAGE as usize {
+            if page.items.len() >= bound!(FIRST_PAGE) as usize {
                 // The driver may need this thread.
                 tokio::task::yield_now().await;
             }

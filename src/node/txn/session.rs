@@ -114,6 +114,7 @@ impl Session {
         let may_repeat = !self.open.has_statements && !statement.is_read_only();
         self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
         self.open.has_statements = true;
+        transaction.trace_statement(&parameters);
         let cursor =
             activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
         Ok(self

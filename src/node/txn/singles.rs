@@ -65,14 +65,14 @@ pub(super) async fn run(
             };
             let has_room = |batch: &[(Deferred, Reply)]| {
                 let size: usize = batch.iter().map(|(deferred, _)| deferred.block.len()).sum();
-                batch.len() < OPERATIONS_MAX && size + bytes.len() < ENTITY_BYTES_MAX
+                batch.len() < bound!(OPERATIONS_MAX, 2) && size + bytes.len() < ENTITY_BYTES_MAX
             };
             match waiting.iter_mut().find(|(of, batch)| *of == partition && has_room(batch)) {
                 Some((_, batch)) => batch.push((deferred, reply)),
                 None => waiting.push_back((partition, vec![(deferred, reply)])),
             }
         }
-        while running < AT_ONCE
+        while running < bound!(AT_ONCE)
             && let Some((partition, batch)) = waiting.pop_front()
         {
             running += 1;

@@ -47,6 +47,7 @@ impl Transactions {
             self.begin_on(activity, Terms { only_reads: true, ..terms }, None).await?
         };
         drop(waiting);
+        transaction.trace_statement(&parameters);
         let number = transaction.number;
         let cursor =
             activity.within(pin!(statement.run(transaction, parameters, context(activity)?))).await?;
@@ -77,6 +78,7 @@ impl Transactions {
             }
             let mut transaction = self.begin_on(activity, terms, age).await?;
             transaction.is_of_one_statement = true;
+            transaction.trace_statement(&parameters);
             let number = transaction.number;
             age = Some(transaction.age());
             let running = pin!(async {

@@ -62,7 +62,7 @@ impl Run {
             overlay_memory: Holding::default(),
             pending: PendingDeletes::default(),
             meter,
-            batch: (BATCH_VALUES / width.max(1)).clamp(1, BATCH),
+            batch: (BATCH_VALUES / width.max(1)).clamp(1, bound!(BATCH, 2)),
             is_out_of_memory: false,
             watch: Watch::default(),
             yielded: 0,
