@@ -22,6 +22,8 @@ pub mod madsim;
 pub mod profile;
 pub mod report;
 pub mod runner;
+#[cfg(any(test, madsim))]
+mod serial;
 pub mod shrink;
 pub mod situations;
 mod stream_hash;

@@ -526,6 +526,7 @@ fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
         tuning.log.cache_bytes = small.cache_bytes;
         tuning.raft.keep_bytes = tuning.raft.keep_bytes.max(small.keep_bytes);
     }
+    tuning.network.request_timeout = profile.request_timeout;
     tuning.store.persist_interval = profile.persist_interval;
     tuning.network.snapshot_bytes_per_second = profile.snapshot_bytes_per_second;
     tuning

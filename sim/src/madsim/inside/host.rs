@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::{
     clock::Clocks, dice::Dice, disk::Disks, false_alarms::FalseAlarms, overseer::Overseer,
-    profile::Conditions, wire::Wires,
+    profile::Conditions, wire::Wires, work_limit,
 };
 use crate::choice::Topic;
 
@@ -72,6 +72,7 @@ impl Host for World {
     }
 
     fn clock(&self) -> Instant {
+        work_limit::charge();
         simulator::<Clocks>().show(node())
     }
 
@@ -96,9 +97,13 @@ impl Host for World {
     }
 
     fn job(&self, thread: &'static str) -> Waiting<()> {
+        work_limit::charge();
         let (node, mut time) = (node(), self.conditions.job(&mut thread_rng(), thread));
         if thread.starts_with("wal") {
             time += simulator::<Disks>().flush_delay(node, TimeHandle::current().now_instant());
+        }
+        if thread == "applier" {
+            time += self.conditions.applier_stall(node);
         }
         Box::pin(async move {
             if time >= Duration::from_millis(1) {
@@ -119,12 +124,14 @@ impl Host for World {
     }
 
     fn overheard(&self, what: &'static str, bytes: &[u8]) {
+        work_limit::charge();
         self.ears.hear(TimeHandle::current().elapsed(), &node().to_string(), what, bytes);
     }
 }
 
 impl Watcher for World {
     fn watch(&self, moment: &Moment<'_>) {
+        work_limit::charge();
         self.overseer.watch(node(), moment);
         if matters(moment) {
             self.maybe_aim();

@@ -26,6 +26,7 @@ mod transactions;
 mod upgrade;
 mod verdict;
 mod wire;
+mod work_limit;
 
 pub use self::{
     main::main,

@@ -15,23 +15,29 @@
 //! | `judged` | every history is |
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use kotoba_db_cluster::FeatureLevel;
-use madsim::rand::{GlobalRng, Rng as _};
+use kotoba_db_cluster::{FeatureLevel, NetworkTuning};
+use madsim::{
+    rand::{GlobalRng, Rng as _},
+    task::NodeId,
+};
 
-use super::availability::Trial;
+use super::{availability::Trial, clients::now};
 use crate::{
     choice::{Chooser, Topic},
-    profile::{self, Setup},
+    history::TrueTime,
+    profile::{self, Scale, Setup},
 };
 
 /// An operation takes the processor a hundred times as long as in the world, so there are fewer.
 const CLIENTS_MAX: u32 = 6;
 const THINK_MIN: Duration = Duration::from_millis(100);
 const TRANSACTIONS_LEVEL: u32 = 3;
+const CATALOGUE_LEVEL: u32 = 4;
 const TRIAL_PARTITIONS: u32 = 8;
 
 /// What a run is like.
@@ -45,6 +51,10 @@ pub(super) struct Profile {
     pub(super) persist_interval: Duration,
     /// What snapshots may take of the network; zero: all of it.
     pub(super) snapshot_bytes_per_second: u64,
+    /// How long a node works on a request.
+    pub(super) request_timeout: Duration,
+    /// The seed of the program's internal bounds; zero for those of production.
+    pub(super) bounds: u64,
     /// Whether there are clients that run transactions.
     pub(super) transactions: bool,
     /// Whether the nodes stand in three regions.
@@ -67,7 +77,10 @@ impl Profile {
         let tls = pick(&[0, 0, 1]) == 1;
         let persist_interval = Duration::from_millis(pick(&[2_000, 500, 10_000]));
         let snapshot_bytes_per_second = pick(&[0, 0, 1 << 20]);
+        let is_shrunk = pick(&[0, 1, 1, 1, 1]) == 1 && setup.scale != Scale::Benchmark;
         Self {
+            request_timeout: NetworkTuning::default().request_timeout,
+            bounds: if is_shrunk { choices.below(Topic::Profile, 1, 1 << 32) } else { 0 },
             shared,
             tls,
             persist_interval,
@@ -93,11 +106,36 @@ impl Profile {
         Self { tls: trial.draw("tls", &[false, false, false, true]), trial: Some(trial), ..calm }
     }
 
-    /// The same with transactions: they need several partitions, and take the place of some clients.
-    pub(super) fn with_transactions(mut self) -> Self {
-        self.shared.groups = (self.shared.groups + 1).min(4);
-        self.shared.clients = self.shared.clients.min(2);
-        Self { transactions: true, ..self }
+    /// The same with transactions, which take the place of most other clients.
+    ///
+    /// A transaction takes dozens of round trips, and under the worst conditions few commit. So most of these runs have a fast
+    /// network and fast disks, and some have only the faults that are aimed at transactions.
+    pub(super) fn with_transactions(mut self, choices: &mut Chooser) -> Self {
+        let mut pick = |list: &[u32]| choices.one_of(Topic::Profile, 3, list);
+        let (shared, healthy) =
+            (&mut self.shared, profile::Profile::of(&mut Chooser::calm(), Setup::default()));
+        (shared.groups, shared.clients, shared.think) = (pick(&[2, 3, 2, 3, 4, 1]), 1, 3 * THINK_MIN);
+        // An upgrade needs its time.
+        if self.first_level == FeatureLevel::CURRENT {
+            shared.chaos = Duration::from_secs(pick(&[12, 12, 20]).into());
+        }
+        let harshness = pick(&[0, 0, 1, 1, 2]);
+        if harshness < 2 {
+            (shared.network.loss, shared.network.late) = (healthy.network.loss, healthy.network.late);
+            (shared.disk.latency, shared.process.aimed_crashes) = (healthy.disk.latency, 0);
+            shared.fault_every =
+                shared.fault_every.max(Duration::from_secs(if harshness == 0 { 600 } else { 2 }));
+        }
+        Self {
+            transactions: true,
+            request_timeout: Duration::from_millis(pick(&[5000, 2500, 2500]).into()),
+            ..self
+        }
+    }
+
+    /// Whether the first feature level has constraints.
+    pub(super) fn begins_with_catalogue(&self) -> bool {
+        self.first_level.number() >= CATALOGUE_LEVEL
     }
 
     /// Whether the first feature level has transactions.
@@ -122,18 +160,33 @@ fn small(number: u32) -> u8 {
 
 /// What the run is like now. Everybody asks here, so that all of it becomes calm at once.
 #[derive(Clone, Debug)]
-pub(super) struct Conditions(Arc<Mutex<profile::Profile>>);
+pub(super) struct Conditions {
+    profile: Arc<Mutex<profile::Profile>>,
+    /// Until when each node applies nothing.
+    stalled_appliers: Arc<Mutex<BTreeMap<NodeId, TrueTime>>>,
+}
 
 impl Conditions {
     /// Calm ones: a cluster that comes about has no quorum to lose yet.
     pub(super) fn new(mut profile: profile::Profile) -> Self {
         profile.calm_down();
-        Self(Arc::new(Mutex::new(profile)))
+        Self { profile: Arc::new(Mutex::new(profile)), stalled_appliers: Arc::default() }
+    }
+
+    /// Keeps a node from applying entries, while it goes on replicating and voting.
+    pub(super) fn stall_applier(&self, node: NodeId, until: TrueTime) {
+        self.stalled_appliers.lock().unwrap_or_else(PoisonError::into_inner).insert(node, until);
+    }
+
+    /// How much longer that lasts.
+    pub(super) fn applier_stall(&self, node: NodeId) -> Duration {
+        let stalled = self.stalled_appliers.lock().unwrap_or_else(PoisonError::into_inner);
+        Duration::from_nanos(stalled.get(&node).map_or(0, |until| until.saturating_sub(now())))
     }
 
     /// Asks for something.
     pub(super) fn ask<T>(&self, what: impl FnOnce(&mut profile::Profile) -> T) -> T {
-        what(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        what(&mut self.profile.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// How long a thread of a program takes for a job.

@@ -25,8 +25,10 @@ use super::{
     scenario::{OBSERVER, Report, Run, scenario},
     upgrade,
     wire::Wires,
+    work_limit::{self, LIVELOCK},
 };
 use crate::{
+    check::{Check, Violation},
     choice::{Chooser, Recorded, Recorder, Schedule, Seeded, Source},
     madsim::outcome::{Failure, Outcome},
     profile::Setup,
@@ -88,6 +90,7 @@ pub(super) fn run_on(nodes: Nodes, settings: &Settings) -> Outcome {
     let (mut outcome, report) = run.unwrap_or_else(|_| (Outcome::blank(seed), Report::default()));
     let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(PoisonError::into_inner));
     outcome.failure = match panics.into_iter().next() {
+        Some(message) if message.contains(LIVELOCK) => Some(Violation::new(Check::Bounds, message).into()),
         Some(message) => Some(Failure::assertion(message)),
         None => report.failure,
     };
@@ -117,9 +120,10 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
     if nodes.to_be_upgraded {
         profile.first_level = upgrade::draw_level(&mut choices);
     }
-    let profile = if transactions { profile.with_transactions() } else { profile };
+    let profile = if transactions { profile.with_transactions(&mut choices) } else { profile };
     let profile = if regions { Profile::of_regions() } else { profile };
     let profile = nodes.trial.map_or(profile, Profile::of_trial);
+    let _bounds = kotoba_db_cluster::bounds::shrink(profile.bounds);
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
     let overseer = Overseer::default();
@@ -158,6 +162,7 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
         Err(failure) => drop(report.failure.get_or_insert(failure)),
     }
     report.situations.extend(overseer.counts());
+    tracing::debug!(target: "kotoba_sim", "work in all, and in the busiest second: {:?}", work_limit::done());
     let (hash, events) = ears.digest();
     let named = |counts: &BTreeMap<&'static str, u64>| {
         counts.iter().map(|(&name, &count)| (name.to_owned(), count)).collect()

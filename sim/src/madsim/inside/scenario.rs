@@ -29,7 +29,7 @@ use super::{
     profile::{Conditions, Profile},
     regions,
     registers::Ask,
-    transactions::Tellers,
+    transactions::Workload,
     upgrade,
     verdict::{self, Judged},
     wire::Wires,
@@ -82,7 +82,12 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
         let failure = availability::play(trial, &cluster, &overseer, &run).await.err();
         return Report { faults: cluster.faults(), situations: met(&cluster), failure };
     }
-    let judged = Stage { cluster: Arc::clone(&cluster), overseer, run }.play().await;
+    let stage = Stage { cluster: Arc::clone(&cluster), overseer: overseer.clone(), run };
+    let judged = tokio::select! {
+        biased;
+        judged = stage.play() => judged,
+        failure = first_violation(&overseer) => Err(failure),
+    };
     let mut report = Report { faults: cluster.faults(), situations: met(&cluster), failure: None };
     match judged {
         Ok((book, judged)) => {
@@ -104,6 +109,15 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
         }
     }
     report
+}
+
+async fn first_violation(overseer: &Overseer) -> Failure {
+    loop {
+        sleep(GLANCE).await;
+        if let Some(failure) = overseer.failure() {
+            return failure;
+        }
+    }
 }
 
 fn met(cluster: &Cluster) -> BTreeMap<&'static str, u64> {
@@ -142,10 +156,10 @@ impl Stage {
             let drills = Drills { cluster, overseer, dice: dice.clone(), client: client.clone() };
             observer.spawn(drills.run()).await.expect("nobody kills the observer")?;
         }
-        // Before the tellers: their first reader is to meet writes while the feature level reaches the partitions.
+        // Before the transactions: their first reader is to meet writes while the feature level reaches the partitions.
         let clients = Clients::start(&self.cluster, profile, &registers, certificates, dice);
-        let mut tellers = match profile.transactions {
-            true => Some(Tellers::start(&self.cluster, &self.run, (&observer, &client)).await?),
+        let mut workload = match profile.transactions {
+            true => Some(Workload::start(&self.cluster, &self.overseer, &self.run).await?),
             false => None,
         };
         self.run.conditions.ask(|now| now.clone_from(&profile.shared));
@@ -159,8 +173,8 @@ impl Stage {
             clients: clients
                 .machines
                 .iter()
-                .chain(tellers.iter().flat_map(|all| &all.machines))
                 .copied()
+                .chain(workload.iter().flat_map(Workload::machines))
                 .collect(),
         };
         let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
@@ -169,16 +183,17 @@ impl Stage {
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
         let falsified = self.run.false_alarms.during(chaos.run()).await;
+        workload.iter().for_each(Workload::end_faults);
         self.cluster.count([("measurements-falsified", falsified)].into());
         if upgrade::has_risen(&self.cluster) {
             self.cluster.note("levels-raised-among-faults", "");
         }
-        self.run_core(&clients, tellers.as_ref()).await?;
+        self.run_core(&clients, workload.as_ref()).await?;
         let client = self.heal(&observer, client, &clients).await?;
         operator.restore(&self.cluster).await?;
         let (registers, book) = clients.stop().await;
-        if let Some(tellers) = &mut tellers {
-            tellers.stop().await;
+        if let Some(workload) = &mut workload {
+            workload.stop().await;
         }
         self.export(&book);
         let cluster = Arc::clone(&self.cluster);
@@ -188,8 +203,8 @@ impl Stage {
                 upgrade::ends(&client).await?;
             }
             verdict::delivers(&client).await?;
-            if let Some(tellers) = tellers {
-                cluster.count(tellers.judge(&cluster).await?);
+            if let Some(workload) = workload {
+                cluster.count(workload.check(&cluster, &client).await?);
             }
             verdict::converges(&client).await?;
             let judged = verdict::explains(&client, &registers, &book, disks_lost).await?;
@@ -216,7 +231,7 @@ impl Stage {
     }
 
     /// Only machines that hold a quorum of every group live on, undisturbed; they must serve.
-    async fn run_core(&self, clients: &Clients, tellers: Option<&Tellers>) -> Result<(), Failure> {
+    async fn run_core(&self, clients: &Clients, workload: Option<&Workload>) -> Result<(), Failure> {
         let cluster = &self.cluster;
         let sound = cluster.nodes().iter().filter(|node| !cluster.is_damaged(node)).map(|node| node.id);
         let enough = |core: &[NodeId]| self.overseer.have_quorum(core);
@@ -236,11 +251,11 @@ impl Stage {
         sleep(AFTERMATH).await;
         cluster.mend();
         clients.insist();
-        tellers.into_iter().for_each(Tellers::insist);
+        workload.into_iter().for_each(Workload::insist);
         // A core cannot raise the feature level without the others.
-        let tellers =
-            tellers.filter(|_| self.run.profile.begins_with_transactions() || upgrade::has_risen(cluster));
-        let commits = || tellers.map_or(Ok(()), Tellers::are_served);
+        let workload =
+            workload.filter(|_| self.run.profile.begins_with_transactions() || upgrade::has_risen(cluster));
+        let commits = || workload.map_or(Ok(()), Workload::is_served);
         let end = TimeHandle::current().elapsed() + liveness::PATIENCE;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {
             if !self.overseer.have_quorum(&core) {

@@ -11,7 +11,9 @@ use kotoba_db_cluster::{
     client::Client,
     graph::{applied, transaction::left_of},
     placement::PartitionId,
+    raft::GroupId,
     storage::graph_store::{GraphStore as _, RedbStore},
+    txn::Record,
 };
 use madsim::time::{TimeHandle, sleep};
 
@@ -39,11 +41,11 @@ impl Stores {
     }
 }
 
-/// Waits until no replica holds anything of a transaction.
-pub(super) async fn are_removed(client: &Client, cluster: &Cluster) -> Verdict {
+/// Waits until no replica holds anything of a transaction, except what depends on an unavailable partition.
+pub(super) async fn are_removed(client: &Client, cluster: &Cluster, unavailable: Option<GroupId>) -> Verdict {
     let end = TimeHandle::current().elapsed() + PATIENCE;
     let mut marks = BTreeMap::new();
-    while let Err(left) = look(client, &cluster.stores, &mut marks).await {
+    while let Err(left) = look(client, &cluster.stores, unavailable, &mut marks).await {
         if TimeHandle::current().elapsed() >= end {
             return Err(Violation::new(
                 Check::Convergence,
@@ -59,6 +61,7 @@ pub(super) async fn are_removed(client: &Client, cluster: &Cluster) -> Verdict {
 async fn look(
     client: &Client,
     stores: &Stores,
+    unavailable: Option<GroupId>,
     marks: &mut BTreeMap<u32, u64>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     for partition in marks.len() as u32..client.partitions().await? {
@@ -71,7 +74,12 @@ async fn look(
             if applied(&view, group)?.is_none_or(|applied| applied.position.index.0 < marks[&row.partition]) {
                 return Err(format!("the store of {node} is behind in {group}").into());
             }
-            let (records, holders) = left_of(&view, group)?;
+            let (mut records, mut holders) = left_of(&view, group)?;
+            if let Some(unavailable) = unavailable {
+                let waits = |record: &Record| matches!(record, Record::Committed { others, .. } if others.contains(&unavailable));
+                records.retain(|(_, record)| group != unavailable && !waits(record));
+                holders.retain(|holder| group != unavailable && holder.home != unavailable);
+            }
             if !records.is_empty() || !holders.is_empty() {
                 return Err(format!(
                     "{node} has the records {records:?} and locks of {holders:?} in {group}"

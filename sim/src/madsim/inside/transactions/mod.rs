@@ -1,26 +1,27 @@
-//! Clients that run Cypher, beside those of single operations.
+//! Clients that run generated Cypher, single operations and schema changes on one small graph.
 //!
-//! A transaction costs the processor much, so the few there are must meet: all tellers begin at the same beat, and do the
-//! same kind of work in it.
+//! [`worker`] runs them and writes the [`journal`], [`timestamps`] records what the database committed, and
+//! [`crate::serial`] replays the result. [`failpoints`] aims faults at the steps of the protocol.
 
-mod bank;
-mod counters;
-mod edges;
+mod convert;
+mod failpoints;
+mod journal;
 pub(super) mod leftovers;
-mod links;
-mod lists;
-mod teller;
-mod unique;
+mod schema;
+mod singles;
+mod timestamps;
+mod worker;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use kotoba_db_cluster::{
     client::{Client, ClientOptions},
-    error::ClusterError,
+    placement::PartitionId,
+    probe,
 };
 use madsim::{
     runtime::NodeHandle,
@@ -28,181 +29,179 @@ use madsim::{
     time::sleep,
 };
 
-use self::teller::Teller;
+use self::{
+    failpoints::{Failpoints, Injection},
+    journal::{Journal, Phase},
+    worker::Worker,
+};
 use super::{
     clients::{self, now},
     cluster::Cluster,
-    scenario::{OBSERVER, Run},
+    overseer::Overseer,
+    scenario::Run,
 };
 use crate::{
     check::{Check, Verdict, Violation},
-    history::{TrueTime, nanos},
+    choice::Topic,
+    serial::replay,
 };
 
-/// The numbers of the tellers, above those of other clients.
-const TELLERS: [u8; 3] = [101, 102, 103];
-const BEAT: Duration = Duration::from_millis(400);
-/// How much later than the beat a teller begins, at most: so others are met at every step of their commits.
-const LATE_MILLIS: u64 = 100;
-/// So many transactions must a core commit.
+/// The workers' numbers, above those of other clients.
+const WORKERS: [u8; 4] = [101, 102, 103, 104];
+/// Operations of each worker before the faults.
+const WARM_UP_OPERATIONS: u32 = 20;
+/// Operations of one worker alone, at the end.
+const SOLO_OPERATIONS: u32 = 8;
+/// Commits whose coordinators stop for good.
+const ABANDONED_COMMITS: usize = 8;
+/// Transactions that a core must commit.
 const COMMITS_MIN: u64 = 2;
 
-/// What tellers did and saw.
-#[derive(Debug, Default)]
-struct Book {
-    bank: bank::Bank,
-    lists: lists::Lists,
-    counters: counters::Counters,
-    targets: edges::Targets,
-    /// The names of relationships whose `MERGE` was acknowledged.
-    links: BTreeSet<u64>,
-    labels: unique::Labels,
-    /// The first answer that cannot be right.
-    violation: Option<Violation>,
-    situations: BTreeMap<&'static str, u64>,
-    /// Since when tellers are never idle.
-    insisting: Option<TrueTime>,
-    /// Transactions that were begun since, and committed.
-    commits: u64,
-    last_error: Option<ClusterError>,
-    is_over: bool,
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Book {
-    fn judge(&mut self, verdict: Verdict) {
-        if let Err(violation) = verdict {
-            tracing::info!(target: "kotoba_sim", "{:?} {violation}", Duration::from_nanos(now()));
-            self.violation.get_or_insert(violation);
-        }
-    }
-
-    fn count(&mut self, situation: &'static str) {
-        *self.situations.entry(situation).or_default() += 1;
-    }
-}
-
-fn lock(book: &Mutex<Book>) -> MutexGuard<'_, Book> {
-    book.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// All clients of a run that run transactions.
-pub(super) struct Tellers {
-    /// The one on the observer's machine, who opens the books and closes them.
-    auditor: Teller,
+/// The transactional workload of a run.
+pub(super) struct Workload {
+    workers: Vec<(NodeHandle, Worker)>,
     tasks: Vec<JoinHandle<()>>,
-    /// Their machines.
-    pub(super) machines: Vec<NodeId>,
+    journal: Arc<Mutex<Journal>>,
+    failpoints: Arc<Failpoints>,
 }
 
-impl Tellers {
-    /// Opens accounts, where the cluster has transactions already, and starts them.
+impl Workload {
+    /// Runs the workers on a healthy cluster for a while, if it has transactions already, and then among aimed faults.
     ///
     /// # Errors
-    /// Where a cluster without faults opens none.
+    /// The first violation before the faults.
     pub(super) async fn start(
-        cluster: &Cluster,
+        cluster: &Arc<Cluster>,
+        overseer: &Overseer,
         run: &Run,
-        (observer, client): (&NodeHandle, &Client),
     ) -> Result<Self, Violation> {
-        let auditor =
-            Teller { number: OBSERVER, client: client.clone(), dice: run.dice.clone(), book: Arc::default() };
-        let opening = auditor.clone();
-        if run.profile.begins_with_transactions() {
-            observer
-                .spawn(async move { bank::open(&opening).await })
-                .await
-                .expect("nobody kills the observer")?;
-        }
+        let failpoints = Failpoints::start(cluster, overseer, run);
+        probe::install(Arc::<Failpoints>::clone(&failpoints));
+        let mut workload =
+            Self { workers: Vec::new(), tasks: Vec::new(), journal: Arc::default(), failpoints };
         let mut addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address.to_string()).collect();
-        let start = |number: u8| {
+        for number in WORKERS {
             // Each has another node coordinate.
             addresses.rotate_left(1);
-            let (addresses, auditor) = (addresses.clone(), auditor.clone());
             let options = ClientOptions {
-                client_id: Some(format!("teller-{number}")),
+                client_id: Some(format!("worker-{number}")),
                 ..clients::options(&run.profile)
             };
             let machine = cluster.client_machine(number, &run.certificates);
-            let task = machine.spawn(async move {
-                let client =
-                    Client::connect(addresses, options).await.expect("addresses and certificates are good");
-                work(Teller { number, client, ..auditor }).await;
-            });
-            (task, machine.id())
-        };
-        let (tasks, machines) = TELLERS.into_iter().map(start).unzip();
-        Ok(Self { auditor, tasks, machines })
+            let client = machine
+                .spawn(Client::connect(addresses.clone(), options))
+                .await
+                .expect("nobody kills a client");
+            let client = client.expect("addresses and certificates are good");
+            workload.workers.push((machine, Worker::new(number, client, run, &workload.journal)));
+        }
+        if run.profile.begins_with_transactions() {
+            workload.spawn(WORKERS.len(), |worker| worker.work(WARM_UP_OPERATIONS));
+            workload.join().await;
+            workload.replay()?;
+        }
+        workload.enter(Phase::Faults, Injection::Faults);
+        workload.spawn(WORKERS.len(), |worker| worker.work(u32::MAX));
+        Ok(workload)
     }
 
-    /// Tellers are never idle from now on, and their commits are counted.
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, tasks: usize, task: impl Fn(Worker) -> F) {
+        let workers = self.workers.iter().cycle().take(tasks);
+        self.tasks.extend(workers.map(|(machine, worker)| machine.spawn(task(worker.clone()))));
+    }
+
+    async fn join(&mut self) {
+        for task in self.tasks.drain(..) {
+            task.await.expect("nobody kills a client");
+        }
+    }
+
+    fn enter(&self, phase: Phase, injection: Injection) {
+        let mut journal = lock(&self.journal);
+        (journal.phase, journal.phase_began) = (phase, now());
+        self.failpoints.inject(injection);
+    }
+
+    fn replay(&self) -> Verdict {
+        replay::check(&lock(&self.journal).history(&lock(&self.failpoints.timestamps))?)
+    }
+
+    pub(super) fn machines(&self) -> impl Iterator<Item = NodeId> {
+        self.workers.iter().map(|(machine, _)| machine.id())
+    }
+
+    /// Ends the aimed faults, and slows the workers down.
+    pub(super) fn end_faults(&self) {
+        self.enter(Phase::Recovery, Injection::Nothing);
+    }
+
+    /// Workers write from now on, until enough has committed.
     pub(super) fn insist(&self) {
-        self.auditor.book().insisting = Some(now());
+        lock(&self.journal).commits_owed = COMMITS_MIN;
     }
 
-    /// Whether transactions that were begun since were committed.
+    /// Whether it has.
     ///
     /// # Errors
-    /// Where too few were.
-    pub(super) fn are_served(&self) -> Verdict {
-        let book = self.auditor.book();
-        if book.commits >= COMMITS_MIN {
+    /// Where commits are missing.
+    pub(super) fn is_served(&self) -> Verdict {
+        let journal = lock(&self.journal);
+        if journal.commits_owed == 0 {
             return Ok(());
         }
-        let why = book.last_error.as_ref().map(ToString::to_string).unwrap_or_default();
-        Err(Violation::new(
-            Check::Liveness,
-            format!("a core commits {} transactions in time: {why}", book.commits),
-        ))
+        let why = journal.last_error.as_ref().map(ToString::to_string).unwrap_or_default();
+        Err(Violation::new(Check::Liveness, format!("a core commits too few transactions: {why}")))
     }
 
-    /// Lets each end what it is at.
+    /// Lets each worker finish its operation.
     pub(super) async fn stop(&mut self) {
-        self.auditor.book().is_over = true;
-        for task in self.tasks.drain(..) {
-            task.await.expect("nobody kills a client's machine");
-        }
+        self.enter(Phase::Stopped, Injection::Nothing);
+        self.join().await;
     }
 
-    /// Judges all answers by what the graph has come to, on the observer's machine. Returns what was met.
+    /// Checks a healed cluster and the whole history, on the machine of `observer`. Returns the situations that were met.
     ///
     /// # Errors
-    /// The first thing that does not fit.
-    pub(super) async fn judge(self, cluster: &Cluster) -> Result<BTreeMap<&'static str, u64>, Violation> {
-        let auditor = &self.auditor;
-        auditor.book().violation.take().map_or(Ok(()), Err)?;
-        // Before anybody reads: readers remove the locks that they meet.
-        leftovers::are_removed(&auditor.client, cluster).await?;
-        bank::judge(auditor).await?;
-        lists::judge(auditor).await?;
-        counters::judge(auditor).await?;
-        edges::judge(auditor).await?;
-        links::judge(auditor).await?;
-        unique::judge(auditor).await?;
-        Ok(std::mem::take(&mut auditor.book().situations))
+    /// The first violation.
+    pub(super) async fn check(
+        mut self,
+        cluster: &Cluster,
+        observer: &Client,
+    ) -> Result<BTreeMap<&'static str, u64>, Violation> {
+        self.check_cleanup(cluster, observer).await?;
+        self.spawn(1, |worker| async move { schema::settle(&worker).await });
+        self.join().await;
+        self.enter(Phase::Solo, Injection::Nothing);
+        self.spawn(1, |worker| async move {
+            worker.clone().work(SOLO_OPERATIONS).await;
+            worker.final_audit().await;
+        });
+        self.join().await;
+        self.replay()?;
+        Ok(std::mem::take(&mut lock(&self.journal).situations))
     }
-}
 
-async fn work(teller: Teller) {
-    while !teller.book().is_over {
-        teller.dice.with(|choices| choices.next_turn_of_client(teller.number.into()));
-        let beat = now() / nanos(BEAT) + 1;
-        let late = Duration::from_millis(teller.below(LATE_MILLIS));
-        sleep(Duration::from_nanos(beat * nanos(BEAT) - now()) + late).await;
-        // The calm answer is to do nothing, so that shrinking takes transactions out.
-        if teller.below(8) == 0 && teller.book().insisting.is_none() {
-            continue;
+    /// Leaders must clean up after dead coordinators without a reader's help, also while another partition is unavailable.
+    async fn check_cleanup(&mut self, cluster: &Cluster, observer: &Client) -> Verdict {
+        self.failpoints.inject(Injection::AbandonCommits);
+        self.spawn(ABANDONED_COMMITS, |worker| async move { worker.commit_impatiently().await });
+        self.join().await;
+        let worker = &self.workers[0].1;
+        let partitions = worker.profile.shared.groups;
+        if let Some(partition) =
+            (worker.dice.below(Topic::Core, 1, 2 * u64::from(partitions)) as u32).checked_sub(partitions)
+        {
+            let group = PartitionId(partition).group();
+            cluster.note("partitions-unavailable-to-cleanup", &group.to_string());
+            self.failpoints.inject(Injection::DropProposals(group));
+            leftovers::are_removed(observer, cluster, Some(group)).await?;
         }
-        if !teller.book().bank.is_open() {
-            bank::open_among_faults(&teller).await;
-            continue;
-        }
-        match beat % 8 {
-            0 | 1 => bank::work(&teller).await,
-            2 | 3 => lists::work(&teller).await,
-            4 => edges::work(&teller, beat).await,
-            5 => unique::work(&teller, beat).await,
-            6 => links::work(&teller, beat).await,
-            _ => counters::work(&teller, beat).await,
-        }
+        self.failpoints.inject(Injection::Nothing);
+        sleep(Duration::from_millis(100)).await;
+        leftovers::are_removed(observer, cluster, None).await
     }
 }

@@ -1,0 +1,104 @@
+//! Between the database's values and the reference graph's.
+
+use kotoba_db_cluster::{
+    client::{Records, v1},
+    graph::{Cid, Marks},
+    query::{Map, Value},
+};
+use v1::{operation::Kind, value::Kind as Wire};
+
+use crate::serial::{
+    generator::Known,
+    graph::{self, Entity, ID, Id, describe, join},
+    single::SingleWrite,
+    statement::{Change, Output},
+};
+
+pub(super) fn output(records: &Records) -> Output {
+    let mut rows: Vec<_> = records.rows.iter().map(|row| join(row.iter().map(literal), ", ")).collect();
+    rows.sort();
+    let count = |name| records.summary.counters.get(name).copied().unwrap_or_default();
+    let growth = count("nodes-created") + count("relationships-created")
+        - count("nodes-deleted")
+        - count("relationships-deleted");
+    Output { rows, growth }
+}
+
+fn literal(value: &Value) -> String {
+    let properties =
+        |map: &Map| map.iter().map(|(name, value)| (name.clone(), literal(value))).collect::<Vec<_>>();
+    match value {
+        Value::Null => "null".to_owned(),
+        Value::Integer(number) => number.to_string(),
+        Value::Float(number) => format!("{number:?}"),
+        Value::String(text) => format!("'{text}'"),
+        Value::List(items) => format!("[{}]", join(items.iter().map(literal), ", ")),
+        Value::Node(node) => describe(&node.labels, properties(&node.properties)),
+        Value::Relationship(relationship) => {
+            describe([&relationship.kind], properties(&relationship.properties))
+        }
+        other => format!("{other:?}"),
+    }
+}
+
+/// Adds the entities of a result.
+pub(super) fn discover(records: &Records, known: &mut Known) {
+    for value in records.rows.iter().flatten() {
+        let (known, properties, digest) = match value {
+            Value::Node(node) => (&mut known.nodes, &node.properties, node.id.0),
+            Value::Relationship(it) => (&mut known.relationships, &it.properties, it.id.0),
+            _ => continue,
+        };
+        if let Some(&Value::Integer(id)) = properties.get(ID) {
+            known.insert(id, Cid::from_digest(digest).to_string());
+        }
+    }
+}
+
+fn wire(value: graph::Value) -> v1::Value {
+    let kind = match value {
+        graph::Value::Integer(number) => Wire::IntValue(number),
+        graph::Value::Float(number) => Wire::FloatValue(f64::from(number as i32)),
+        graph::Value::Text(number) => Wire::StringValue(number.to_string()),
+        graph::Value::List(number) => {
+            Wire::ArrayValue(v1::ArrayValue { items: vec![wire(graph::Value::Integer(number))] })
+        }
+    };
+    v1::Value { kind: Some(kind) }
+}
+
+pub(super) fn request(write: &SingleWrite, operation: Id) -> (v1::Operation, Marks) {
+    let (mut content, mut unset) = (Entity::default(), Vec::new());
+    match write {
+        SingleWrite::CreateNode(entity) | SingleWrite::CreateRelationship(entity, _) => {
+            content = entity.clone()
+        }
+        SingleWrite::UpdateNode(_, change) | SingleWrite::UpdateRelationship(_, change) => {
+            change.apply(&mut content, operation);
+            if let Change::Set(name, None) = *change {
+                unset.push(name.to_owned());
+            }
+        }
+        SingleWrite::DeleteNode(_) | SingleWrite::DeleteRelationship(_) => {}
+    }
+    let properties =
+        content.properties.into_iter().map(|(name, value)| (name.to_owned(), wire(value))).collect();
+    let mut marks =
+        Marks { labels: content.labels.into_iter().map(str::to_owned).collect(), ..Marks::default() };
+    let kind = match write.clone() {
+        SingleWrite::CreateNode(_) => Kind::CreateNode(v1::CreateNode { properties, key: String::new() }),
+        SingleWrite::UpdateNode(node, _) => {
+            Kind::UpdateNode(v1::UpdateNode { cid: node.cid, properties, unset })
+        }
+        SingleWrite::DeleteNode(node) => Kind::DeleteNode(v1::DeleteNode { cid: node.cid }),
+        SingleWrite::CreateRelationship(_, [start, end]) => {
+            let label = marks.labels.pop_first().expect("a relationship has a type");
+            Kind::CreateEdge(v1::CreateEdge { source_cid: start.cid, target_cid: end.cid, properties, label })
+        }
+        SingleWrite::UpdateRelationship(it, _) => {
+            Kind::UpdateEdge(v1::UpdateEdge { cid: it.cid, properties, unset })
+        }
+        SingleWrite::DeleteRelationship(it) => Kind::DeleteEdge(v1::DeleteEdge { cid: it.cid }),
+    };
+    (v1::Operation { kind: Some(kind) }, marks)
+}

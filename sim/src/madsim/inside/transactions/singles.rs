@@ -1,0 +1,134 @@
+//! Single reads and writes on the graph that the transactions use.
+
+use std::time::Duration;
+
+use kotoba_db_cluster::{
+    client::{ReadFrom, Receipt, v1::value::Kind},
+    error::{ClusterError, ErrorCode},
+    raft::Index,
+};
+use madsim::time::sleep;
+
+use super::{
+    super::clients::now,
+    convert,
+    journal::{Phase, Request},
+    worker::{Turn, Worker},
+};
+use crate::{
+    check::Check,
+    history::nanos,
+    serial::{
+        generator::Known,
+        graph::{Entity, ID, Id, Value, WRITER},
+        history::{Ending, Fact, Observation},
+        single::SingleWrite,
+    },
+};
+
+/// How long a healed cluster may leave a write without an outcome.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
+    let own =
+        Entity::labelled("A").with(ID, Value::Integer(-Id::from(worker.number))).with("x", Value::Integer(0));
+    keep_causal(worker, &mut turn.generator.known);
+    let Some(write) = turn.generator.single_write(&own) else { return };
+    // Another client may revive its node at any time, so nobody could tell which life the relationship belongs to.
+    if matches!(&write, SingleWrite::CreateRelationship(_, [_, end]) if end.id < 0 && end.id != own.id()) {
+        return;
+    }
+    let outcome = execute(worker, turn.id, &write).await;
+    tracing::debug!(target: "kotoba_sim", "{}..{} worker {}: operation {} {write:?}: {outcome:?}", turn.begun, now(), worker.number, turn.id);
+    match (outcome.map_err(|error| error.code()), &write) {
+        (Ok(receipt), _) => {
+            if let SingleWrite::CreateNode(node) = &write {
+                worker.publish(&Known { nodes: [(node.id(), receipt.cid)].into(), ..Known::default() });
+            }
+            worker.journal().count("single-writes-replayed");
+            worker.record(turn, Request::Single(write, Some((receipt.partition, Index(receipt.index)))));
+        }
+        // The end node is checked again after the write.
+        (Err(ErrorCode::EndpointMissing), _) => worker.record(turn, Request::Single(write, None)),
+        (Err(ErrorCode::Constraint), _) => {
+            worker.journal().observations.push(Observation {
+                begun: turn.begun,
+                ended: now(),
+                fact: Fact::Constrained,
+            });
+        }
+        (
+            Err(ErrorCode::NotFound | ErrorCode::Deleted),
+            SingleWrite::UpdateNode(node, _) | SingleWrite::DeleteNode(node),
+        ) => {
+            worker.journal().observations.push(Observation {
+                begun: turn.begun,
+                ended: now(),
+                fact: Fact::Node(node.id, None),
+            });
+        }
+        (Err(_), _) => {}
+    }
+}
+
+/// A single write is ordered only after what its own client has seen. This leaves out entities newer than that.
+fn keep_causal(worker: &Worker, known: &mut Known) {
+    let journal = worker.journal();
+    let mut own = journal.calls.iter().rev().filter(|call| call.client == worker.number);
+    let seen = own
+        .find(|call| matches!(call.request, Request::Transaction(_, _, Ending::Committed)))
+        .map(|call| call.begun);
+    for entities in [&mut known.nodes, &mut known.relationships] {
+        entities.retain(|id, _| Some(journal.discovered[id]) < seen);
+    }
+}
+
+/// Repeats a request until its outcome is known.
+async fn execute(worker: &Worker, id: Id, write: &SingleWrite) -> Result<Receipt, ClusterError> {
+    let mut is_in_doubt = false;
+    loop {
+        let (operation, marks) = convert::request(write, id);
+        let error = match worker.client.execute_marked(Some(id.cast_unsigned()), operation, marks, None).await
+        {
+            Ok((receipt, _)) => return Ok(receipt),
+            Err(error)
+                if matches!(
+                    error.code(),
+                    ErrorCode::NotFound | ErrorCode::Deleted | ErrorCode::EndpointMissing
+                ) =>
+            {
+                return Err(error);
+            }
+            Err(error) => error,
+        };
+        {
+            let mut journal = worker.journal();
+            let ending = journal.ending_of(&format!("operation {id} {write:?}"), &error);
+            is_in_doubt |= ending == Ending::Unknown;
+            if ending == Ending::BreaksConstraint
+                || !is_in_doubt
+                || matches!(journal.phase, Phase::WarmUp | Phase::Solo)
+            {
+                return Err(error);
+            }
+            if journal.phase == Phase::Stopped && now() > journal.phase_began + nanos(PATIENCE) {
+                journal.fail(Check::Liveness, format!("a healed cluster does not settle {write:?}: {error}"));
+                return Err(error);
+            }
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// A strong read of the focus's node.
+pub(super) async fn read(worker: &Worker, turn: &mut Turn) {
+    let (Some(node), begun) = (turn.generator.node(), now()) else { return };
+    let Ok(found) = worker.client.entity(&node.cid, ReadFrom::default()).await else { return };
+    let writer = found.filter(|found| !found.deleted).map(|found| match found.properties.get(WRITER)?.kind {
+        Some(Kind::IntValue(writer)) => Some(writer),
+        _ => None,
+    });
+    let mut journal = worker.journal();
+    journal.count("single-reads-replayed");
+    journal.observations.push(Observation { begun, ended: now(), fact: Fact::Node(node.id, writer) });
+}

@@ -1,0 +1,180 @@
+//! Access paths: each `MATCH` as Cypher, and by brute force.
+
+use super::graph::{Entity, Graph, Id, Name, Value, join};
+
+/// An entity with its element id.
+#[derive(Clone, Debug)]
+pub(crate) struct Element {
+    pub(crate) id: Id,
+    pub(crate) cid: String,
+}
+
+/// A way to find nodes.
+#[derive(Clone, Debug)]
+pub(crate) enum Selector {
+    /// By element id.
+    Elements(Vec<Element>),
+    /// An index seek, or a scan without a label or value.
+    Like(Entity),
+    /// A batch of index seeks.
+    AnyOf(Name, Name, Vec<Value>),
+    /// A label scan with a filter that can be pushed down: the id's remainder by 2.
+    Parity(Name, Id),
+}
+
+impl Selector {
+    /// The clauses that bind the variable `n`.
+    pub(crate) fn cypher(&self, n: &str) -> String {
+        match self {
+            Self::Elements(elements) => by_element_id(&format!("({n})"), n, elements),
+            // Other clients' nodes have neither labels nor ids.
+            Self::Like(pattern) if *pattern == Entity::default() => {
+                format!("MATCH ({n}) WHERE {n}.id IS NOT NULL")
+            }
+            Self::Like(pattern) => format!("MATCH ({n}{pattern})"),
+            Self::AnyOf(label, name, values) => {
+                format!(
+                    "UNWIND [{}] AS {n}_value MATCH ({n}:{label} {{{name}: {n}_value}})",
+                    join(values, ", ")
+                )
+            }
+            Self::Parity(label, remainder) => format!("MATCH ({n}:{label}) WHERE {n}.id % 2 = {remainder}"),
+        }
+    }
+
+    pub(crate) fn find(&self, graph: &Graph) -> Vec<Id> {
+        let like = |pattern: Entity| graph.nodes().filter(move |node| node.matches(&pattern)).map(Entity::id);
+        match self {
+            Self::Elements(elements) => existing(elements, graph).collect(),
+            Self::Like(pattern) => like(pattern.clone()).collect(),
+            Self::AnyOf(label, name, values) => {
+                values.iter().flat_map(|value| like(Entity::labelled(label).with(name, *value))).collect()
+            }
+            Self::Parity(label, remainder) => {
+                like(Entity::labelled(label)).filter(|id| id % 2 == *remainder).collect()
+            }
+        }
+    }
+}
+
+fn by_element_id(pattern: &str, variable: &str, elements: &[Element]) -> String {
+    let cids = join(elements.iter().map(|element| format!("'{}'", element.cid)), ", ");
+    match elements {
+        [_] => format!("MATCH {pattern} WHERE elementId({variable}) = {cids}"),
+        _ => format!(
+            "UNWIND [{cids}] AS {variable}_id MATCH {pattern} WHERE elementId({variable}) = {variable}_id"
+        ),
+    }
+}
+
+fn existing(elements: &[Element], graph: &Graph) -> impl Iterator<Item = Id> {
+    elements.iter().map(|element| element.id).filter(|id| graph.entities.contains_key(id))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Out,
+    In,
+    Both,
+}
+
+/// The relationships that a traversal follows.
+#[derive(Clone, Debug)]
+pub(crate) struct Hop {
+    pub(crate) direction: Direction,
+    /// Empty for all types.
+    pub(crate) types: Vec<Name>,
+}
+
+impl Hop {
+    fn cypher(&self, variable: &str, length: &str) -> String {
+        let colon = if self.types.is_empty() { "" } else { ":" };
+        let inside = format!("-[{variable}{colon}{}{length}]-", self.types.join("|"));
+        match self.direction {
+            Direction::Out => format!("{inside}>"),
+            Direction::In => format!("<{inside}"),
+            Direction::Both => inside,
+        }
+    }
+
+    /// Each relationship of a node, with the node at its other end.
+    pub(crate) fn follow(&self, graph: &Graph, from: Id) -> impl Iterator<Item = (Id, Id)> {
+        let has_type = |id| {
+            self.types.is_empty() || self.types.iter().any(|name| graph.entities[&id].labels.contains(name))
+        };
+        graph.ends.iter().filter(move |(id, _)| has_type(**id)).filter_map(move |(&id, &[start, end])| {
+            let forward = (start == from && self.direction != Direction::In).then_some((id, end));
+            forward.or((end == from && self.direction != Direction::Out).then_some((id, start)))
+        })
+    }
+}
+
+/// A `MATCH` that binds the variable `t`, its target. Traversals also bind `n`, their start.
+#[derive(Clone, Debug)]
+pub(crate) enum Pattern {
+    Nodes(Selector),
+    /// The relationships of some nodes.
+    Relationships(Selector, Hop),
+    /// The nodes at their other ends that are like this.
+    Neighbours(Selector, Hop, Entity),
+    /// The ends of paths of one or two relationships.
+    Paths(Selector, Hop),
+    RelationshipScan(Hop),
+    RelationshipElements(Vec<Element>),
+}
+
+/// One row of a `MATCH`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Binding {
+    pub(crate) start: Option<Id>,
+    pub(crate) target: Id,
+}
+
+impl Pattern {
+    pub(crate) fn cypher(&self) -> String {
+        match self {
+            Self::Nodes(selector) => selector.cypher("t"),
+            Self::Relationships(from, hop) => {
+                format!("{} MATCH (n){}()", from.cypher("n"), hop.cypher("t", ""))
+            }
+            Self::Neighbours(from, hop, like) => {
+                format!("{} MATCH (n){}(t{like})", from.cypher("n"), hop.cypher("", ""))
+            }
+            Self::Paths(from, hop) => format!("{} MATCH (n){}(t)", from.cypher("n"), hop.cypher("", "*1..2")),
+            Self::RelationshipScan(hop) => format!("MATCH (){}()", hop.cypher("t", "")),
+            Self::RelationshipElements(elements) => by_element_id("()-[t]->()", "t", elements),
+        }
+    }
+
+    pub(crate) const fn has_start(&self) -> bool {
+        matches!(self, Self::Relationships(..) | Self::Neighbours(..) | Self::Paths(..))
+    }
+
+    pub(crate) fn find(&self, graph: &Graph) -> Vec<Binding> {
+        let alone = |target| Binding { start: None, target };
+        let traverse = |from: &Selector, hop: &Hop, targets: &dyn Fn(Id, Id) -> Vec<Id>| {
+            let mut bindings = Vec::new();
+            for start in from.find(graph) {
+                let targets =
+                    hop.follow(graph, start).flat_map(|(relationship, node)| targets(relationship, node));
+                bindings.extend(targets.map(|target| Binding { start: Some(start), target }));
+            }
+            bindings
+        };
+        match self {
+            Self::Nodes(selector) => selector.find(graph).into_iter().map(alone).collect(),
+            Self::Relationships(from, hop) => traverse(from, hop, &|relationship, _| vec![relationship]),
+            Self::Neighbours(from, hop, like) => traverse(from, hop, &|_, node| {
+                Vec::from_iter(graph.entities[&node].matches(like).then_some(node))
+            }),
+            Self::Paths(from, hop) => traverse(from, hop, &|first, node| {
+                let further = hop.follow(graph, node).filter(|(second, _)| *second != first);
+                further.map(|(_, end)| end).chain([node]).collect()
+            }),
+            Self::RelationshipScan(hop) => {
+                graph.nodes().flat_map(|node| hop.follow(graph, node.id())).map(|(id, _)| alone(id)).collect()
+            }
+            Self::RelationshipElements(elements) => existing(elements, graph).map(alone).collect(),
+        }
+    }
+}
