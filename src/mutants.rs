@@ -662,6 +662,86 @@ mutants! {
         "a lost checkpoint";
     M244 Raft Liveness "a late report of a stored chunk takes back a later one",
         "reports that overtake each other while nobody leads";
+    M245 Node Safety "a range read with an empty result does not enter the read set",
+        "two transactions that each insert what the other found absent";
+    M246 Node Safety "a one-phase commit is chosen although nodes were read in other partitions",
+        "write skew over two partitions, with reads by id only";
+    M247 Node Safety "a one-phase commit with an unknown outcome is reported as having had no effect",
+        "a committed entry whose responses are lost until the deadline";
+    M248 Node Linearizability "lock resolution rereads a row within the stable-leader window, without confirming leadership",
+        "a deposed leader that still holds an intent of a transaction that was cleaned up";
+    M249 Node Safety "the write set's value index loses a node that is written a second time",
+        "a write, a seek, another write of that node and another seek in one transaction";
+    M250 Node Safety "an expansion does not compare the generation of an edge's target",
+        "a target that single writes delete and create again";
+    M251 Node Safety "a node scan adds the transaction's own writes to every page",
+        "a write, then a scan of several pages in the same transaction";
+    M252 Node Safety "a batched seek returns stored versions of nodes that are in the write set",
+        "a transaction that changes or deletes a node, then seeks its old value";
+    M253 Node Durability "an expired intent is rolled back although the primary partition answered that it committed",
+        "a coordinator that stops or stalls around its commit point";
+    M254 Node Durability "cleanup ignores a failure to resolve intents, and deletes the transaction record",
+        "a dead coordinator, and a secondary partition that is unavailable until the deadline";
+    M255 Node Safety "an auto-commit statement is retried after a commit with an unknown outcome",
+        "a commit whose responses are lost until the deadline, and a client that still waits";
+    M256 Node Safety "a reader in the stable-leader window is admitted before the leader has applied its log",
+        "a write that is appended but not applied when a reader arrives";
+    M257 Node Liveness "a new leader does not ask for its timestamp again after a failure",
+        "an election in a partition while the oracle is unavailable until the deadline";
+    M258 Node Safety "a leader accepts a timestamp that it requested in an earlier term",
+        "a late response of the oracle, and leadership that leaves and returns meanwhile";
+    M259 Transactions Safety "one-phase validation ignores intents on the read set",
+        "a one-phase commit between another transaction's validation and the resolution of its intents";
+    M260 Transactions Safety "a read sees versions that were written at a partition clock equal to its timestamp",
+        "a single write or one-phase commit between two reads of the latest reader";
+    M261 Transactions Safety "a filtered read ignores an intent that takes a node out of its result",
+        "a seek or scan while a deletion, or a change of the sought value, commits";
+    M262 Transactions Safety "a reader ignores intents that were written exactly at its admission index",
+        "an intent in the last entry of a partition's log";
+    M263 Transactions Safety "validation of a range read compares the entities but not their versions",
+        "write skew on properties of entities that were found by a seek, scan or expansion";
+    M264 Transactions Safety "an older version is read with the deletion flag of the newest one",
+        "an updated entity that is deleted after a reader got its timestamp";
+    M265 Node Safety "a partition is pruned from a read although it holds intents",
+        "a seek for a value, or for incoming edges, that only an intent has so far";
+    M266 Node Safety "the in-memory value map keeps the first node of a value when a second one gets it",
+        "two nodes of one partition that have, or had, the same value";
+    M267 Node Safety "uniqueness is not checked for a node that had another value before",
+        "a transaction that updates a unique property to a value in use";
+    M268 Node Safety "single writes in one batch are not checked for uniqueness against each other",
+        "concurrent single writes of one value to two nodes of one partition";
+    M269 Node Safety "constraint creation does not wait for intents that are older than the constraint",
+        "a duplicate that is locked before the constraint and gets its commit timestamp after the scan's";
+    M270 Transactions Safety "a one-phase commit that was checked against an older catalogue is accepted",
+        "a constraint that is created between a transaction's check and its log entry";
+    M271 Transactions Safety "a single write is checked only if its node has the labels of all constraints",
+        "constraints on two labels, and a single write that violates one";
+    M272 Transactions Safety "a partition keeps its constraints in memory only",
+        "a restart after a store flush, or a snapshot, then a single write to a constrained property";
+    M273 Raft Liveness "a damaged entry still counts as missing after the log is truncated exactly there",
+        "a damaged uncommitted entry that is the first one a new leader overwrites";
+    M274 Raft Liveness "a repair request for the last compacted entry gets neither the entry nor a snapshot",
+        "a damaged entry up to which exactly the other replicas have compacted";
+    M275 Log Durability "a repair does not rewrite entries that were appended earlier in the same batch",
+        "an append and a repaired entry of one group in one flush";
+    M276 Node Durability "a received snapshot is deleted before the imported state is flushed",
+        "a crash between an installation and the store's next flush";
+    M277 Node Safety "the state machine is not reopened after a snapshot is installed",
+        "a replica that has applied entries since its start and then needs a snapshot";
+    M278 Node Safety "a replica that was lost with the node's placement map starts empty under its old id",
+        "a damaged meta replica and store on a node that got a replica after it joined";
+    M279 Log Liveness "readers are not told the new locations of entries that a segment rotation rewrote",
+        "a quiet group whose entries are rewritten, then read from disk";
+    M280 Log Durability "rewritten entries do not advance their group's record sequence number",
+        "a rewrite, another write of that group, then a restart before the next rotation";
+    M281 Log Durability "the check for a full segment leaves out the batch's second copies of terms and votes",
+        "votes in a batch that just fills its segment, then a restart";
+    M282 Log Durability "the flush mark beside the segments is updated only at a rotation",
+        "a killed process, and damage to its last acknowledged batch";
+    M283 Node Safety "a stored commit index is extended to the log's last entry of the same term",
+        "a restart with an uncommitted tail that another leader overwrites";
+    M284 Node Liveness "log compaction stops for good after a round in which nothing became durable",
+        "a store that has not flushed when it is asked, then more writes than the log's budget";
     M300 Raft Liveness "the repair timer is not restarted while a repaired entry is written",
         "a timeout during that write";
     M301 Log Durability "the flush mark is not flushed when a segment begins",

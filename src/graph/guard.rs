@@ -115,7 +115,9 @@ impl Guard {
             Ok::<Vec<_>, StoreError>(self.watched.iter().map(value).collect())
         };
         let next = values(next)?;
-        Ok(next.iter().any(Option::is_some) && before.map(values).transpose()? != Some(next))
+        let is_constrained =
+            if mutant!(M271) { next.iter().all(Option::is_some) } else { next.iter().any(Option::is_some) };
+        Ok(is_constrained && before.map(values).transpose()? != Some(next))
     }
 }
 
@@ -134,7 +136,9 @@ impl<S: ReadView> Applying<'_, S> {
         if guard.version > self.defined.guard.version {
             *self.defined = Defined { guard, since: self.index.0 };
             let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
-            self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
+            if !mutant!(M272) {
+                self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
+            }
         }
         // Such a transaction was not checked, and may commit at a number that is drawn much later.
         for (_, row) in
@@ -155,7 +159,8 @@ impl<S: ReadView> Applying<'_, S> {
         terms: &Terms,
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
-        let writes = matches!(entry, Entry::Write { .. } | Entry::Transact { .. } | Entry::Lock { .. });
+        let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. })
+            || matches!(entry, Entry::Transact { .. }) && !mutant!(M270);
         if writes && terms.version < self.defined.guard.version {
             return Ok(Outcome::Refused);
         }

@@ -184,6 +184,7 @@ impl Looked {
         }
         let mut hasher = blake3::Hasher::new();
         for Found { of, identity, version, deleted, .. } in &self.found {
+            let version = if mutant!(M263) { identity } else { version };
             hasher.update(&of.to_le_bytes()).update(identity).update(version).update(&[u8::from(*deleted)]);
         }
         hasher.update(&(self.names.labels.len() as u64).to_le_bytes());
@@ -680,6 +681,7 @@ impl<V: ReadView> Looking<'_, V> {
         for (place, intent) in locked {
             let holder = intent.holder;
             let counts = intent.since <= self.look.admitted.0
+                && (!mutant!(M262) || intent.since < self.look.admitted.0)
                 && !self.look.ignored.contains(&holder.attempt)
                 && !met.contains(&holder);
             if counts && self.concerns(&asked, &place, &intent)? {
@@ -701,7 +703,7 @@ impl<V: ReadView> Looking<'_, V> {
                 is_node
                     && (passes(becomes, filters)? && !mutant!(M201)
                         || match self.moment.node(Cid::from_digest(*identity))? {
-                            Some(was) => passes(&was.block, filters)?,
+                            Some(was) => !mutant!(M261) && passes(&was.block, filters)?,
                             None => false,
                         })
             }

@@ -104,7 +104,11 @@ impl<'v, V: ReadView> Moment<'v, V> {
         (head.index, head.number) = (when.index, when.number);
         let first = (None, crate::graph::Generation::FIRST, false);
         (head.version, head.generation, head.deleted) = match Block::decode(&block) {
-            Ok(Block::Version(version)) => (Some(Cid::of(&block)), version.generation, version.deleted),
+            Ok(Block::Version(version)) => (
+                Some(Cid::of(&block)),
+                version.generation,
+                if mutant!(M264) { head.deleted } else { version.deleted },
+            ),
             Ok(Block::Node(_) | Block::Edge(_)) => first,
             Err(_) => return Err(StoreError::Damaged("a block")),
         };

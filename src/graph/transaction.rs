@@ -374,7 +374,9 @@ pub(super) fn first_unseen(
     view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |key, row| {
         let index = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
         match (parse_clock(row), index) {
-            (Ok(clock), _) if clock < number => return std::ops::ControlFlow::Break(()),
+            (Ok(clock), _) if clock < number || mutant!(M260) && clock == number => {
+                return std::ops::ControlFlow::Break(());
+            }
             (Ok(_), Some(index)) => first = index,
             (Err(error), _) => failure = Some(error),
             (Ok(_), None) => failure = Some(StoreError::Damaged("a partition's clock")),
@@ -468,7 +470,8 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
 
     fn is_as_read(&mut self, read: &Seen) -> Result<bool, StoreError> {
         let version = self.current(&read.place)?.map(|current| *current.version().digest());
-        Ok(version == read.version && self.holder_of(&read.place.row(self.group))?.is_none())
+        Ok(version == read.version
+            && (mutant!(M259) || self.holder_of(&read.place.row(self.group))?.is_none()))
     }
 
     fn write(&mut self, write: Write, at: Timestamp) -> Result<(), StoreError> {

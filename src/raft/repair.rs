@@ -67,7 +67,7 @@ impl Lacking {
 
     /// Entries from `from` on are void.
     pub(super) fn cut(&mut self, from: Index) {
-        self.entries.retain(|entry| *entry < from);
+        self.entries.retain(|entry| *entry < from || mutant!(M273) && *entry == from);
     }
 
     /// A write brings the entries from `first` to `last` back, or a state with their effect.
@@ -243,7 +243,9 @@ impl Replica {
         if self.damaged || self.settings.witness {
             return;
         }
-        if wanted.last.index > self.log.start().index {
+        if wanted.last.index > self.log.start().index
+            || mutant!(M274) && wanted.last.index == self.log.start().index
+        {
             self.give_entries(from, wanted);
         } else if let Role::Leader(_) = self.role {
             self.send_state_for(now, from, wanted.first);

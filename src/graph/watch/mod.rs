@@ -89,7 +89,8 @@ impl<S: GraphStore> Watched<S> {
 
     /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
     pub fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
-        let lacks = |watch: &Watch| watch.locked.is_empty() && watch.sieves.lack_all(question);
+        let lacks =
+            |watch: &Watch| (watch.locked.is_empty() || mutant!(M265)) && watch.sieves.lack_all(question);
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
     }
 

@@ -161,7 +161,10 @@ impl Sieves {
         match &mut sieve.nodes {
             Some(nodes) if named + new.len() <= bound!(NAMED_VALUES_MAX, 2) => {
                 for &(print, node) in new {
-                    nodes.entry(print).or_insert(Some(node)).take_if(|known| *known != node);
+                    nodes
+                        .entry(print)
+                        .or_insert(Some(node))
+                        .take_if(|known| *known != node && !mutant!(M266));
                 }
             }
             nodes => *nodes = None,

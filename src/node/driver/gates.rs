@@ -85,14 +85,16 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A number was drawn for the leader of a partition, or could not be.
     pub(super) fn on_number(&mut self, group: GroupId, term: Term, number: Option<Timestamp>) {
-        let Some(led) = self.led(group).filter(|led| led.term == term) else { return };
+        let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(M258)) else { return };
         match number {
             Some(number) => {
                 led.gate.on_number(number);
                 self.propose_nothing(group);
             }
             None => {
-                led.is_asked = false;
+                if !mutant!(M257) {
+                    led.is_asked = false;
+                }
                 self.look_at_gate(group);
             }
         }
@@ -133,7 +135,7 @@ impl<V: Send + 'static> Driver<V> {
             return None;
         }
         gate.admit(number);
-        if is_applied {
+        if is_applied || mutant!(M256) {
             return Some(Admission::Now(state.applied));
         }
         let (reader, admitted) = oneshot::channel();

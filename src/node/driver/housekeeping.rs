@@ -135,6 +135,9 @@ impl<V: Send + 'static> Driver<V> {
 
     /// The state is durable up to these indexes.
     pub(super) fn compact(&mut self, reached: &[(GroupId, Index)]) {
+        if mutant!(M284) && reached.is_empty() {
+            return;
+        }
         self.housekeeping.persisting = false;
         // Entries that a follower still needs may be in the oldest segment of all: it gets a snapshot then.
         let keep_bytes = if self.log_is_long() { 0 } else { self.settings.keep_bytes };

@@ -69,7 +69,7 @@ impl<V: Send + 'static> Driver<V> {
         if self.groups.contains_key(&group) || self.ending.contains(&group) {
             return;
         }
-        if self.forgotten.remove(&group) == Some(id) {
+        if self.forgotten.remove(&group) == Some(id) && !mutant!(M278) {
             self.hold(group, id);
             let what = "this node lost its map of replicas, and with it what this one may have promised";
             return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));

@@ -294,7 +294,9 @@ impl<S: GraphStore> Applier<S> {
     }
 
     fn install(&mut self, group: GroupId, token: WriteToken, meta: &SnapshotMeta, file: &std::path::Path) {
-        self.machines.remove(&group);
+        if !mutant!(M277) {
+            self.machines.remove(&group);
+        }
         self.failed.remove(&group);
         let installed = super::snapshots::import(&self.store, group, meta, file);
         let opened = installed.and_then(|()| Ok(self.machine(group)?));

@@ -378,7 +378,9 @@ pub(crate) fn import<S: GraphStore>(
     }
     file.rewind()?;
     snapshot::import(store, group, &mut file)?;
-    store.persist()?;
+    if !mutant!(M276) {
+        store.persist()?;
+    }
     fs::remove_file(path)?;
     Ok(())
 }

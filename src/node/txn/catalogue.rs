@@ -152,7 +152,9 @@ impl Transactions {
 
     async fn define(&self, partition: PartitionId, entry: bytes::Bytes) -> Result<(), ClusterError> {
         let until = self.deadline();
-        while let Outcome::Met(_) = self.enter(partition, entry.clone(), Reach::All, until).await? {
+        while let Outcome::Met(_) = self.enter(partition, entry.clone(), Reach::All, until).await?
+            && !mutant!(M269)
+        {
             sleep(PAUSE * 10).await;
         }
         Ok(())

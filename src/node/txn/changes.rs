@@ -314,7 +314,9 @@ impl Changes {
             if let Some(old) = changed.now.as_ref().and_then(|node| entry_of(node, name)) {
                 index.remove(&old);
             }
-            index.extend(now.as_ref().and_then(|node| entry_of(node, name)));
+            if !mutant!(M249) || changed.now.is_none() {
+                index.extend(now.as_ref().and_then(|node| entry_of(node, name)));
+            }
         }
         (changed.is_first, changed.now) = (false, now);
         changed

@@ -212,7 +212,8 @@ async fn carry_out(
         while let Some(output) = commit.poll_output() {
             match output {
                 Output::Propose(Request { number, to, entry }) => {
-                    may_be_done |= matches!(entry, Entry::Commit { .. } | Entry::Transact { .. });
+                    may_be_done |= matches!(entry, Entry::Commit { .. })
+                        || matches!(entry, Entry::Transact { .. }) && !mutant!(M247);
                     // A request that is made again is the same one.
                     let (shell, terms, earlier) = (&shell, &terms, met.remove(&number));
                     under_way.push(async move {

@@ -40,7 +40,7 @@ impl Transaction {
                 }
                 nodes.retain(|node| {
                     let before = before.get(&node.id.0).and_then(|before| constraint.values_of(before));
-                    before.is_none() || before != constraint.values_of(node)
+                    before.is_none() || before != constraint.values_of(node) && !mutant!(M267)
                 });
             }
             if let Some(breach) = self.breaches(&constraint, &nodes).await?.into_iter().flatten().next() {

@@ -126,7 +126,7 @@ impl Transactions {
         if let Outcome::Decided(decision) = outcome
             && home != partition
         {
-            self.finish(partition, holder.attempt, decision, until).await?;
+            self.finish(partition, holder.attempt, decision.filter(|_| !mutant!(M253)), until).await?;
         }
         Ok(())
     }

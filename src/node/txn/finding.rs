@@ -144,7 +144,7 @@ impl Transaction {
                 for stored in answers.iter().flat_map(|answer| &answer.found) {
                     self.activity.check().map_err(cluster_error)?;
                     let (node, of) = (values::node(stored)?, stored.of as usize);
-                    if !self.changes.nodes.contains_key(&stored.identity)
+                    if (!self.changes.nodes.contains_key(&stored.identity) || mutant!(M252))
                         && values::passes(&node, &filters[of])
                     {
                         memory.add(values::node_bytes(&node)).map_err(cluster_error)?;

@@ -207,7 +207,7 @@ impl Transaction {
             let target = if is_incoming { entered[from].as_ref()? } else { &far };
             let is_second =
                 is_incoming && expansion.direction == Direction::Both && far.node.id == target.node.id;
-            if target.generation != link.target_generation || is_second {
+            if target.generation != link.target_generation && !mutant!(M250) || is_second {
                 return None;
             }
             Some(Hop {

@@ -100,7 +100,7 @@ impl Asked {
         }
         ask.until.get_or_insert_with(|| answer.resume.clone().map_or(Until::End, Until::Place));
         let last = self.others.last().map(|(last, _)| last);
-        if last == Some(&ask) {
+        if last == Some(&ask) || mutant!(M245) && answer.found.is_empty() {
             return;
         }
         let question_bytes = match &*ask.question {
@@ -159,7 +159,7 @@ impl Asked {
         if self.lost.is_some()
             || !self.others.is_empty()
             || !self.sought.is_empty()
-            || self.nodes.keys().any(|partition| *partition != home)
+            || self.nodes.keys().any(|partition| *partition != home && !mutant!(M246))
         {
             return None;
         }
@@ -336,7 +336,9 @@ impl Transactions {
             });
             let looked = self.look_all(visits.collect(), reading, &memory, attempt).await;
             // A second look at a locked row must not be at a deposed leader.
-            reading.calm = None;
+            if !mutant!(M248) {
+                reading.calm = None;
+            }
             let mut failure = None;
             for (mut one, looked) in std::mem::take(&mut pending).into_iter().zip(looked) {
                 let partition = asks[one.place].partition;

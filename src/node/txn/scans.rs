@@ -179,7 +179,7 @@ impl Transaction {
                 && (filter.equal.is_empty() || values::passes(node, filter))
         });
         let resume = rest.into_resume(read);
-        if resume.is_none() {
+        if resume.is_none() || mutant!(M251) {
             items.extend(self.changes.nodes_like(filter));
         }
         Ok(Page { items, resume })

@@ -137,8 +137,11 @@ impl Transactions {
         for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
             let (breaches, mut taken) = (transaction.breaches(&constraint, &nodes).await?, BTreeSet::new());
             for ((refusal, breach), node) in refusals.iter_mut().zip(breaches).zip(&nodes) {
-                let second =
-                    || unique(&constraint, node).is_some_and(|values| !taken.insert(values)).then(conflict);
+                let second = || {
+                    unique(&constraint, node)
+                        .is_some_and(|values| !taken.insert(values) && !mutant!(M268))
+                        .then(conflict)
+                };
                 *refusal = refusal.take().or(breach).or_else(second);
             }
         }

@@ -15,7 +15,7 @@ use super::{
     terms::Terms,
 };
 use crate::{
-    error::{CONFLICT, ClusterError, of_statement},
+    error::{CONFLICT, ClusterError, UNKNOWN_OUTCOME, of_statement},
     graph::Cid,
     query::{Context, DateTime, Error, Map, Share, Statement, Zone},
     runtime::{Step, clock},
@@ -103,6 +103,7 @@ impl Transactions {
             let has_time = turn.as_ref().is_none_or(|(_, since)| since.elapsed() < REPEATING);
             match done {
                 Err(error) if error.code == CONFLICT && has_time => queue.note(text, &parameters),
+                Err(error) if mutant!(M255) && error.code == UNKNOWN_OUTCOME && has_time => activity.reopen(),
                 done => return Ok((Rows::Buffered(done?), number)),
             }
         }

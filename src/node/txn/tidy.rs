@@ -64,7 +64,10 @@ impl Transactions {
             if let Record::Committed { at, others } = record {
                 for other in others {
                     let other = super::encounters::partition_of(other)?;
-                    self.finish(other, attempt, Some(at), until).await?;
+                    let finished = self.finish(other, attempt, Some(at), until).await;
+                    if !mutant!(M254) {
+                        finished?;
+                    }
                 }
                 self.enter_once(partition, &Entry::Forget(attempt), until).await?;
             }

@@ -76,8 +76,10 @@ impl<D: Disk> WalWriter<D> {
         let damaged = WriteError::Damaged(write.group);
         let kept = reads.and_then(|reads| read_entries(&self.disk, self.log, write.group, &reads).ok());
         let mut entries = write.entries.clone();
-        let behind =
-            kept.ok_or(damaged)?.into_iter().chain(added.into_iter().filter(|entry| entry.index > given));
+        let behind = kept
+            .ok_or(damaged)?
+            .into_iter()
+            .chain(added.into_iter().filter(|entry| entry.index > given && !mutant!(M275)));
         entries.extend(behind.filter(|_| !mutant!(M126)));
         Ok(GroupWrite { truncate_from: entries.first().map(|entry| entry.index), entries, ..write.clone() })
     }

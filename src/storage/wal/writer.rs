@@ -243,7 +243,8 @@ impl<D: Disk> WalWriter<D> {
         }
         let writes = &*self.with_successors(writes)?;
         let size = size_of(writes);
-        if self.segment.tail + size.bytes > self.segment.mirror_low.saturating_sub(size.mirror_bytes) {
+        let reserved = if mutant!(M281) { 0 } else { size.mirror_bytes };
+        if self.segment.tail + size.bytes > self.segment.mirror_low.saturating_sub(reserved) {
             self.roll(size.bytes + size.mirror_bytes)?;
         }
         let to = Destination {
@@ -388,7 +389,9 @@ impl<D: Disk> WalWriter<D> {
         self.next = self.next.next();
         self.counters.batches += 1;
         self.counters.bytes += (self.buffers.batch.len() + self.buffers.mirrors.len()) as u64;
-        self.note_flushed();
+        if !mutant!(M282) {
+            self.note_flushed();
+        }
         Ok(())
     }
 

@@ -76,14 +76,17 @@ impl<D: Disk> WalWriter<D> {
         })?;
 
         for (id, state) in self.groups.iter_mut() {
-            let entries = rewrites.get(id).map_or(0, |entries| entries.len() as u64);
+            let entries =
+                rewrites.get(id).filter(|_| !mutant!(M280)).map_or(0, |entries| entries.len() as u64);
             state.chain = Chain(state.chain.0.wrapping_add(1 + entries));
         }
         for &(group, position, place) in &moved {
             let state = self.groups.get_mut(&group).expect("a group that was rewritten is there");
             state.index.locate(position, place);
         }
-        self.moved.extend(moved);
+        if !mutant!(M279) {
+            self.moved.extend(moved);
+        }
         self.counters.records += u64::from(records);
         self.counters.batches += 1;
         self.counters.segments += 1;
