@@ -742,6 +742,8 @@ mutants! {
         "a restart with an uncommitted tail that another leader overwrites";
     M284 Node Liveness "log compaction stops for good after a round in which nothing became durable",
         "a store that has not flushed when it is asked, then more writes than the log's budget";
+    M285 Node Liveness "cleanup of abandoned locks does not get past one that fails",
+        "dead coordinators, and one unavailable partition";
     M300 Raft Liveness "the repair timer is not restarted while a repaired entry is written",
         "a timeout during that write";
     M301 Log Durability "the flush mark is not flushed when a segment begins",

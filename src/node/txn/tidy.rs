@@ -1,4 +1,6 @@
-//! What the leaders of partitions do about transactions whose coordinators are gone.
+//! Cleanup of abandoned locks and transaction records, by the leaders of their partitions.
+//!
+//! Each leftover gets its own task, because it may wait for an unavailable partition that the others do not need.
 
 use std::{
     collections::BTreeMap,
@@ -6,85 +8,104 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
-use super::Transactions;
+use super::{Transactions, encounters::partition_of};
 use crate::{
     error::ClusterError,
     graph::transaction::Entry,
     level::FeatureLevel,
     placement::PartitionId,
-    txn::{Attempt, Holder, Record},
+    raft::GroupId,
+    txn::{Attempt, Holder, Record, Timestamp},
 };
 
-/// The pause between two looks.
-const LOOK: Duration = Duration::from_millis(500);
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Since when this node has seen something that is left.
-type Since = BTreeMap<(PartitionId, Attempt), Instant>;
+/// What a transaction has left in a partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Leftover {
+    /// The record of a commit, whose secondary partitions may still hold intents.
+    Record {
+        attempt: Attempt,
+        commit_ts: Timestamp,
+        secondaries: Vec<GroupId>,
+    },
+    Locks(Holder),
+}
 
-/// Looks after the partitions that this node leads, as long as it runs.
+struct Cleanup {
+    first_seen: Instant,
+    task: Option<JoinHandle<()>>,
+}
+
+/// Scans the partitions that this node leads, as long as it runs.
 pub(super) async fn keep(transactions: Weak<Transactions>) {
-    let mut since = Since::new();
+    let mut cleanups = BTreeMap::<(PartitionId, Leftover), Cleanup>::new();
     loop {
-        sleep(LOOK).await;
+        sleep(SCAN_INTERVAL).await;
         let Some(transactions) = transactions.upgrade() else { return };
         if transactions.coordinator.handle.shared.level() < FeatureLevel::TRANSACTIONS {
             continue;
         }
-        let mut seen = Since::new();
-        for partition in transactions.partitions() {
-            if transactions.coordinator.routing.leads(partition.group()) {
-                // What fails now is tried again.
-                let _ = transactions.tidy(partition, &since, &mut seen).await;
+        let mut before = std::mem::take(&mut cleanups);
+        for key in transactions.leftovers() {
+            let mut cleanup =
+                before.remove(&key).unwrap_or_else(|| Cleanup { first_seen: Instant::now(), task: None });
+            let (Leftover::Record { attempt, .. } | Leftover::Locks(Holder { attempt, .. })) = key.1;
+            let is_expired = cleanup.first_seen.elapsed() >= transactions.lock_timeout(attempt);
+            if is_expired && cleanup.task.as_ref().is_none_or(JoinHandle::is_finished) {
+                let (transactions, (partition, leftover)) = (Arc::clone(&transactions), key.clone());
+                cleanup.task = Some(tokio::spawn(async move {
+                    // After a failure the next scan finds it again.
+                    let outcome = transactions.clean_up(partition, &leftover).await;
+                    tracing::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
+                }));
+            }
+            cleanups.insert(key, cleanup);
+            if mutant!(M285) {
+                break;
             }
         }
-        since = seen;
     }
 }
 
 impl Transactions {
-    async fn tidy(
-        self: &Arc<Self>,
-        partition: PartitionId,
-        since: &Since,
-        seen: &mut Since,
-    ) -> Result<(), ClusterError> {
-        let (records, holders) = self.coordinator.reads.left_of_transactions(partition)?;
-        let now = Instant::now();
-        let mut is_late = |attempt| {
-            let since = since.get(&(partition, attempt)).copied().unwrap_or(now);
-            seen.insert((partition, attempt), since);
-            now.duration_since(since) >= self.lock_timeout(attempt)
-        };
-        let records: Vec<_> = records.into_iter().filter(|(attempt, _)| is_late(*attempt)).collect();
-        let holders: Vec<_> = holders.into_iter().filter(|holder| is_late(holder.attempt)).collect();
-        let until = now + self.coordinator.deadline;
-        for (attempt, record) in records {
-            if let Record::Committed { at, others } = record {
-                for other in others {
-                    let other = super::encounters::partition_of(other)?;
-                    let finished = self.finish(other, attempt, Some(at), until).await;
+    fn leftovers(&self) -> Vec<(PartitionId, Leftover)> {
+        let mut leftovers = Vec::new();
+        for partition in
+            self.partitions().filter(|partition| self.coordinator.routing.leads(partition.group()))
+        {
+            let Ok((records, holders)) = self.coordinator.reads.left_of_transactions(partition) else {
+                continue;
+            };
+            for (attempt, record) in records {
+                if let Record::Committed { at: commit_ts, others: secondaries } = record {
+                    leftovers.push((partition, Leftover::Record { attempt, commit_ts, secondaries }));
+                }
+            }
+            leftovers.extend(holders.into_iter().map(|holder| (partition, Leftover::Locks(holder))));
+        }
+        leftovers
+    }
+
+    async fn clean_up(&self, partition: PartitionId, leftover: &Leftover) -> Result<(), ClusterError> {
+        match *leftover {
+            Leftover::Locks(holder) => self.remove(partition, holder, self.deadline()).await,
+            Leftover::Record { attempt, commit_ts, ref secondaries } => {
+                for &secondary in secondaries {
+                    let finished = self
+                        .finish(partition_of(secondary)?, attempt, Some(commit_ts), self.deadline())
+                        .await;
                     if !mutant!(M254) {
                         finished?;
                     }
                 }
-                self.enter_once(partition, &Entry::Forget(attempt), until).await?;
+                self.enter_once(partition, &Entry::Forget(attempt), self.deadline()).await.map(drop)
             }
         }
-        for holder in holders {
-            self.remove_left(partition, holder, until).await?;
-        }
-        Ok(())
-    }
-
-    async fn remove_left(
-        &self,
-        partition: PartitionId,
-        holder: Holder,
-        until: Instant,
-    ) -> Result<(), ClusterError> {
-        tracing::debug!(%partition, ?holder, "rows were locked for too long");
-        self.remove(partition, holder, until).await
     }
 }
