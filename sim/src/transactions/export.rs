@@ -3,11 +3,27 @@
 use std::collections::BTreeMap;
 
 use kotoba_db_cluster::graph::{Change, Cid};
+use serde::Serialize;
 
-use super::{
-    event::Event,
-    history::{History, Operation},
-};
+use super::history::{History, Kind, Operation};
+
+/// One line. Its fields are a released format.
+#[derive(Serialize)]
+struct Event {
+    kind: Kind,
+    client: u32,
+    begun: u64,
+    ended: Option<u64>,
+    reads: BTreeMap<u32, Vec<u32>>,
+    writes: Vec<u32>,
+    /// `None`: the client does not know the outcome.
+    done: Option<bool>,
+    /// The target of a single write's edge.
+    target: Option<u32>,
+    is_refused: bool,
+    /// A node that the transaction deletes.
+    deletes: Option<u32>,
+}
 
 pub(super) fn json_lines(history: &History) -> Vec<u8> {
     let mut committed: Vec<_> =
@@ -32,6 +48,9 @@ pub(super) fn json_lines(history: &History) -> Vec<u8> {
             operation.mutations.iter().find(|write| write.content.is_none() && write.origin.ends.is_none());
         let value = |version| values.get(version).cloned().unwrap_or_default();
         let event = Event {
+            kind: operation.kind,
+            client: operation.client,
+            begun: operation.begun,
             ended: operation.reply.map(|reply| reply.time),
             reads: found
                 .map(|found| (number(Cid::from_digest(found.identity)), value(&found.version)))
@@ -41,7 +60,6 @@ pub(super) fn json_lines(history: &History) -> Vec<u8> {
             target: single.and_then(|single| single.target).map(|(target, _)| number(target)),
             is_refused: single.is_some_and(|single| single.is_refused),
             deletes: deleted.map(|write| number(write.identity)),
-            ..Event::new(operation.kind, operation.client, operation.begun)
         };
         serde_json::to_writer(&mut lines, &event).expect("plain data");
         lines.push(b'\n');

@@ -12,8 +12,8 @@ use kotoba_db_cluster::{
     },
     txn::{Decision, Outcome, Timestamp},
 };
+use serde::Serialize;
 
-pub(crate) use super::event::Kind;
 use super::{
     cluster::{Purpose, Response},
     data::{Constraint, Content, Name, Origin},
@@ -30,6 +30,14 @@ pub(crate) struct History {
     pub(crate) audits: Vec<(Timestamp, Read)>,
     pub(crate) single_reads: Vec<SingleRead>,
     pub(crate) admissions: Vec<Admission>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kind {
+    Single,
+    Query,
+    Transaction,
 }
 
 /// A transaction, a query or a single write.

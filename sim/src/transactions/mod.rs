@@ -38,16 +38,12 @@ macro_rules! ensure {
 mod checker;
 mod cluster;
 mod data;
-pub(crate) mod event;
 mod executor;
 mod export;
 mod faults;
 mod history;
-#[cfg(madsim)]
-pub(crate) mod judge;
 mod node;
 mod profile;
-pub(crate) mod rows;
 mod workload;
 mod world;
 
