@@ -6,7 +6,7 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
 const TABLE: &str = include_str!("../ARCHITECTURE.md");
 /// They see everything: the crate's front, the program, and its back door for the fuzz targets.
-const FREE: [&str; 5] = ["lib.rs", "main.rs", "allocator.rs", "fuzzing.rs", "mutants.rs"];
+const FREE: [&str; 6] = ["lib.rs", "main.rs", "allocator.rs", "fuzzing.rs", "mutants.rs", "mutants/table.rs"];
 
 /// A row of the table. `node/driver` is a part of `node`, and may use whatever that may.
 #[derive(Debug)]

@@ -88,6 +88,8 @@ pub enum Event<'a> {
     NextBatch { previous: Attempt, attempt: Attempt, start_ts: Timestamp },
     /// An attempt proposes the entry that would commit it.
     Proposed { attempt: Attempt, entry: &'a [u8] },
+    /// A partition's new leader accepts the timestamp that it will write above.
+    LeaderTimestamp { group: GroupId, timestamp: Timestamp },
     /// A replica has applied an entry that reports a commit, or a single write.
     Applied { group: GroupId, index: Index, entry: &'a [u8], commit_ts: Timestamp },
 }

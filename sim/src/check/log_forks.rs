@@ -4,10 +4,10 @@
 //! acknowledged data. Recovery must find what was acknowledged, or report the loss. Nothing here changes the run.
 
 use kotoba_db_cluster::{
-    raft::GroupId,
+    raft::{GroupId, HardState, Index, Position, Term},
     storage::wal::{
-        Disk as _, GroupWrite, LogReader, MemDisk, PlannedRead, ReadDisk as _, ReadPlan, SegmentNumber,
-        WalWriter, WriteError,
+        Disk as _, Entry, EntryKind, GroupWrite, LogReader, MemDisk, PlannedRead, ReadDisk as _, ReadPlan,
+        SegmentNumber, WalWriter, WriteError,
         codec::{ALIGNMENT, DATA_START, RECORD_HEADER_BYTES, SEGMENT_BYTES_MIN},
         recovery::{segment_name, segment_of},
     },
@@ -26,6 +26,9 @@ const OTHER_FILES_MAX: usize = 9;
 const REWRITTEN_BYTES: u64 = SEGMENT_BYTES_MIN / 4;
 /// About the number of file operations that open a log.
 const OPENING_OPERATIONS: u64 = 16;
+
+/// A group that no run has.
+const FILLER: GroupId = GroupId(1000);
 
 type Writer = WalWriter<MemDisk>;
 
@@ -53,7 +56,22 @@ pub(crate) fn check(
         0 => fork.fail().map_err(supposing("an I/O error in a batch")),
         1 if is_clean => fork.lose_data().map_err(supposing("a loss of flushed data")),
         _ => fork.interrupt().map_err(supposing("a crash in a batch")),
+    }?;
+    fork.share_flush().map_err(supposing("an append earlier in the same batch"))?;
+    if !fork.rotates() && fork.below(16) == 0 {
+        fork.fill_segment().map_err(supposing("a batch that just fits its segment"))?;
     }
+    Ok(())
+}
+
+fn append(group: GroupId, position: Position, bytes: usize) -> GroupWrite {
+    let entry = Entry {
+        index: position.index,
+        term: position.term,
+        kind: EntryKind::Normal,
+        payload: vec![1; bytes].into(),
+    };
+    GroupWrite { entries: vec![entry], ..GroupWrite::of(group) }
 }
 
 /// A log before and after a batch.
@@ -120,6 +138,44 @@ impl Fork<'_> {
         }
         let message = format!("host {} needs segments from {needed} on, and keeps {names:?}", self.host);
         Err(Violation::new(Check::Bounds, message))
+    }
+
+    /// Group commit changes nothing: a write into the middle of a log gives the same result in one batch with an append as after it.
+    fn share_flush(&mut self) -> Verdict {
+        let earlier = self.writes.iter().find_map(|write| {
+            let last = self.writer.durable(write.group)?.2.last();
+            (write.entries.first()?.index <= last.index)
+                .then(|| append(write.group, Position::new(last.index.next(), last.term), 8))
+        });
+        let Some(earlier) = earlier else { return Ok(()) };
+        let batch = [&[earlier], self.writes].concat();
+        let (mut apart, mut together) = (self.writer.clone(), self.writer.clone());
+        if batch.chunks(1).any(|write| apart.write(write).is_err()) || together.write(&batch).is_err() {
+            return Ok(());
+        }
+        self.after = Kept::of(&apart, self.after.groups());
+        self.acknowledged(&together).map(drop)
+    }
+
+    /// Adds a vote to the batch, and the largest entry that causes no rotation.
+    fn fill_segment(&mut self) -> Verdict {
+        let (segment, hard_state) =
+            (self.writer.tail().0, Some(HardState { term: Term(1), ..HardState::default() }));
+        let mut sizes = 0..size(self.writer.disk().length(&segment_name(segment)).unwrap_or_default());
+        let mut fullest = None;
+        while sizes.len() > ALIGNMENT / 2 {
+            let (bytes, mut writer) = (sizes.start.midpoint(sizes.end), self.writer.clone());
+            let filler = GroupWrite { hard_state, ..append(FILLER, Position::new(Index(1), Term(1)), bytes) };
+            let batch = [self.writes, &[filler]].concat();
+            if writer.write(&batch).is_ok() && writer.tail().0 == segment {
+                (sizes.start, fullest) = (bytes, Some((writer, batch)));
+            } else {
+                sizes.end = bytes;
+            }
+        }
+        let Some((writer, batch)) = fullest else { return Ok(()) };
+        self.after = self.before.clone().with(&batch);
+        self.acknowledged(&writer).map(drop)
     }
 
     fn interrupt(&mut self) -> Verdict {

@@ -20,9 +20,15 @@ const TYPES: [Name; 2] = ["R", "RS"];
 const NAMES: [Name; 2] = ["x", "y"];
 const VALUES: [Value; 5] =
     [Value::Integer(0), Value::Integer(1), Value::Integer(2), Value::Text(1), Value::List(1)];
-/// One for each label.
-pub(crate) const CONSTRAINTS: [Constraint; 3] =
-    [Constraint::Unique("A", &["x"]), Constraint::Unique("B", &NAMES), Constraint::NotNull("C", "x")];
+/// The label of scripted races, which no drawn statement names.
+pub(crate) const RACE_LABEL: Name = "D";
+/// One for each label, and the last for races.
+pub(crate) const CONSTRAINTS: [Constraint; 4] = [
+    Constraint::Unique("A", &["x"]),
+    Constraint::Unique("B", &NAMES),
+    Constraint::NotNull("C", "x"),
+    Constraint::Unique(RACE_LABEL, &["x"]),
+];
 /// The number of nodes, and of relationships, that the graph hovers around.
 const SIZE: u64 = 9;
 /// Odd, so that first ids have both parities.
@@ -125,7 +131,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     /// A node that no other statement is aimed at.
-    fn plain_node(&mut self) -> Entity {
+    pub(crate) fn plain_node(&mut self) -> Entity {
         Entity::default().with(ID, Value::Integer(self.id()))
     }
 
@@ -135,7 +141,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         if self.one_in(3) { self.with_value(node) } else { self.with_values(node) }
     }
 
-    fn new_relationship(&mut self) -> Entity {
+    pub(crate) fn new_relationship(&mut self) -> Entity {
         Entity::labelled(self.focused("type", &TYPES)).with(ID, Value::Integer(self.id()))
     }
 

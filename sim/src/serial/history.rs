@@ -106,7 +106,9 @@ impl Operation {
             (Action::Snapshot(..), Action::Snapshot(..))
             | (Action::Indeterminate(..), _)
             | (_, Action::Indeterminate(..)) => false,
-            (Action::Single(_, (partition, index)), Action::Single(_, later)) if *partition == later.0 => {
+            (Action::Single(_, (partition, index)), Action::Single(_, later))
+                if *partition == later.0 && self.position == other.position =>
+            {
                 *index < later.1
             }
             (_, Action::Single(..)) => is_earlier && self.client.is_some() && self.client == other.client,

@@ -6,7 +6,10 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::{
-    node::handle::{Admission, ProposalResult, ReadUntil, RequestError, Responder},
+    node::{
+        handle::{Admission, ProposalResult, ReadUntil, RequestError, Responder},
+        probe::{self, Event},
+    },
     raft::{GroupId, Index, ReadMode, Refusal, Replica, Term},
     txn::{AtOnce, Calm, Gate, Reach, Timestamp},
 };
@@ -88,6 +91,7 @@ impl<V: Send + 'static> Driver<V> {
         let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(M258)) else { return };
         match number {
             Some(number) => {
+                probe::trace(Event::LeaderTimestamp { group, timestamp: number });
                 led.gate.on_number(number);
                 self.propose_nothing(group);
             }

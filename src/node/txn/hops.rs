@@ -107,8 +107,10 @@ impl Transaction {
         };
         let (mut steps, mut leaving) = (Vec::new(), BTreeMap::<PartitionId, Vec<usize>>::new());
         rest.entered.clear();
-        while let Some(&NodeId(node)) =
-            expansion.from.get(rest.next).filter(|_| steps.len() < bound!(PAGE) >> self.page_shift)
+        while let Some(&NodeId(node)) = expansion
+            .from
+            .get(rest.next)
+            .filter(|_| steps.len() < (bound!(PAGE) >> self.page_shift).max(1) && !mutant!(M286))
         {
             let from = rest.next;
             rest.next += 1;

@@ -46,6 +46,9 @@ pub trait Host: Send + Sync + 'static {
     /// The node heard or said this over a connection, in plain text.
     fn overheard(&self, what: &'static str, bytes: &[u8]);
 
+    /// A statement has done some work, which takes no simulated time.
+    fn checkpoint(&self) {}
+
     /// Bits from which the node's failure detector derives wrong measurements for this tick, if it is to.
     fn false_alarm(&self) -> Option<u64> {
         None

@@ -5,7 +5,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
-use super::tasks;
+use super::{host::host, tasks};
 use crate::runtime::{Interrupt, Step};
 
 pub(crate) const INLINE_MAX: Duration = Duration::MAX;
@@ -20,6 +20,7 @@ pub(crate) struct RunnerHandle;
 pub(crate) struct JobGuard(JoinHandle<()>);
 
 pub(crate) fn checkpoint(_step: Step, _gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
+    host().checkpoint();
     Ok(())
 }
 

@@ -129,7 +129,11 @@ impl Drills {
                 self.settle().await?;
                 self.turn_logs_over().await?;
             }
-            Drill::Move => self.move_replicas(victim).await?,
+            Drill::Move => {
+                self.move_replicas(victim).await?;
+                // Its replicas are no longer those of the cluster's first map, which is all that a lost store leaves it.
+                self.repair(victim, Loss::State).await?;
+            }
             Drill::Outage => self.outage(victim).await?,
             Drill::Snapshot => {
                 self.kill(victim);
@@ -427,7 +431,7 @@ impl Drills {
 
     /// Damages the state of a partition, or loses the whole store.
     fn damage_state(&self, machine: &Machine, groups: &[GroupId]) {
-        let damage = match self.pick(groups) {
+        let damage = match self.pick(&[GroupId::META, self.pick(groups)]) {
             GroupId::META => groups.iter().copied().map(StoreDamage::Lost).collect(),
             group => vec![self.pick(&[StoreDamage::Lost(group), StoreDamage::Garbled(group)])],
         };

@@ -119,6 +119,10 @@ impl Host for World {
         })
     }
 
+    fn checkpoint(&self) {
+        work_limit::charge();
+    }
+
     fn false_alarm(&self) -> Option<u64> {
         self.false_alarms.bits(node(), TimeHandle::current().elapsed())
     }

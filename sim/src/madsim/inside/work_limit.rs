@@ -1,6 +1,7 @@
 //! Ends a run that is in a livelock. Computation takes no simulated time, so the time limit would never be reached.
 //!
-//! Work is counted wherever a node calls into the simulator: messages, steps of the core, jobs, clock readings and failpoints.
+//! Work is counted wherever a node calls into the simulator: messages, steps of the core, jobs, clock readings, failpoints
+//! and the checkpoints of statements.
 
 use std::sync::{Mutex, PoisonError};
 

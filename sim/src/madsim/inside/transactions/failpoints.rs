@@ -19,7 +19,7 @@ use madsim::{
     task::NodeId,
     time::sleep,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{
     super::{
@@ -56,6 +56,12 @@ pub(super) enum Injection {
     AbandonCommits,
     /// No transaction's entry reaches this partition.
     DropProposals(GroupId),
+    /// Tasks wait at one failpoint until this time.
+    Hold(Failpoint, TrueTime),
+    /// From its deciding entry until its deadline, a coordinator gets no response from that partition.
+    LoseDecisions,
+    /// Every task at this failpoint waits until its node begins the step again, as it does in a later term.
+    HoldAcrossTerms(Step),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +112,10 @@ pub(super) struct Failpoints {
     injection: Mutex<Injection>,
     /// When the faults began, and when each failpoint strikes next.
     due: Mutex<(TrueTime, BTreeMap<Failpoint, TrueTime>)>,
+    /// Until when each node gets no response from each partition.
+    muted: Mutex<BTreeMap<(NodeId, GroupId), TrueTime>>,
+    /// Dropping one releases a task.
+    held: Mutex<BTreeMap<(NodeId, GroupId), oneshot::Sender<()>>>,
     /// The longest time between two faults of one failpoint. Zero: there are none.
     period: TrueTime,
     delays_permille: u32,
@@ -127,6 +137,8 @@ impl Failpoints {
             timestamps: Mutex::default(),
             injection: Mutex::new(Injection::Delays),
             due: Mutex::default(),
+            muted: Mutex::default(),
+            held: Mutex::default(),
             period: nanos(Duration::from_secs(pick(&[0, 25, 25, 50, 50, 100]).into())),
             delays_permille: pick(&[0, 20, 50, 100]),
             memory_errors_permille: pick(&[0, 0, 20]),
@@ -148,6 +160,7 @@ impl Failpoints {
 
     pub(super) fn inject(&self, injection: Injection) {
         *lock(&self.injection) = injection;
+        lock(&self.held).clear();
         *lock(&self.due) = (now(), BTreeMap::new());
     }
 
@@ -220,13 +233,17 @@ impl Failpoints {
                 let links: Vec<_> = others().flat_map(|other| [(victim, other), (other, victim)]).collect();
                 cut(&links, election + self.up_to(election * 3)).await;
             }
-            Fault::Outage => {
-                let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (from.id, to.id)));
-                let links: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
-                cut(&links, self.profile.request_timeout + self.up_to(election)).await;
-            }
+            Fault::Outage => outage(&self.cluster, self.profile.request_timeout + self.up_to(election)).await,
         }
     }
+}
+
+/// Cuts all links between nodes for a while.
+pub(super) async fn outage(cluster: &Cluster, duration: Duration) {
+    let nodes = cluster.nodes();
+    let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (from.id, to.id)));
+    let links: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
+    cut(&links, duration).await;
 }
 
 async fn cut(links: &[(NodeId, NodeId)], duration: Duration) {
@@ -243,7 +260,33 @@ impl Probe for Failpoints {
     fn reach(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         work_limit::charge();
         let injection = *lock(&self.injection);
+        if failpoint == Failpoint::Before(Step::LeaderTimestamp) {
+            lock(&self.timestamps).leader_asks(node(), group);
+        }
         let pause = match (injection, failpoint) {
+            (Injection::Hold(at, until), _) if at == failpoint => {
+                Duration::from_nanos(until.saturating_sub(now()))
+            }
+            (Injection::LoseDecisions, Failpoint::Before(Step::Commit | Step::OnePhaseCommit)) => {
+                lock(&self.muted)
+                    .entry((node(), group))
+                    .or_insert(now() + nanos(self.profile.request_timeout));
+                Duration::ZERO
+            }
+            (Injection::LoseDecisions, Failpoint::After(Step::Proposal))
+                if lock(&self.muted).get(&(node(), group)) > Some(&now()) =>
+            {
+                return Box::pin(pending());
+            }
+            (Injection::HoldAcrossTerms(held), Failpoint::Before(step)) if step == held => {
+                lock(&self.held).remove(&(node(), group));
+                Duration::ZERO
+            }
+            (Injection::HoldAcrossTerms(held), Failpoint::After(step)) if step == held => {
+                let (release, released) = oneshot::channel();
+                lock(&self.held).insert((node(), group), release);
+                return Box::pin(async { _ = released.await });
+            }
             (Injection::AbandonCommits, Failpoint::After(Step::Commit)) => return Box::pin(pending()),
             (Injection::AbandonCommits, Failpoint::After(Step::Prewrite)) if self.chance(250) => {
                 return Box::pin(pending());
@@ -265,7 +308,7 @@ impl Probe for Failpoints {
     }
 
     fn trace(&self, event: Event<'_>) {
-        lock(&self.timestamps).record(event, now());
+        lock(&self.timestamps).record(node(), event, now());
     }
 
     fn is_out_of_memory(&self) -> bool {

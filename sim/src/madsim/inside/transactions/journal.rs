@@ -104,7 +104,9 @@ impl Journal {
                 (self.phase == Phase::Solo).then_some(Check::Liveness),
             ),
             // Drivers must not retry a statement that has committed some batches, so its errors have another class.
-            _ if says("atch") && says("committed") => ("batches-cut-short", Ending::Unknown, None),
+            _ if says("rows are committed") || says("batch is committed") || says("A batch met") => {
+                ("batches-cut-short", Ending::Unknown, None)
+            }
             ErrorCode::Statement | ErrorCode::Internal => {
                 ("statements-failed", Ending::Unknown, Some(Check::Assertion))
             }
@@ -126,7 +128,7 @@ impl Journal {
     /// # Errors
     /// A violation that a worker saw, or an answer that contradicts what was committed.
     pub(super) fn history(&self, timestamps: &Timestamps) -> Result<History, Violation> {
-        self.violation.clone().map_or(Ok(()), Err)?;
+        self.violation.clone().or_else(|| timestamps.violation.clone()).map_or(Ok(()), Err)?;
         let mut operations = Vec::new();
         for call in &self.calls {
             operations.extend(call.operations(timestamps)?);

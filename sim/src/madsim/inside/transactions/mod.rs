@@ -1,9 +1,11 @@
 //! Clients that run generated Cypher, single operations and schema changes on one small graph.
 //!
 //! [`worker`] runs them and writes the [`journal`], [`timestamps`] records what the database committed, and
-//! [`crate::serial`] replays the result. [`failpoints`] aims faults at the steps of the protocol.
+//! [`crate::serial`] replays the result. [`failpoints`] aims faults at the steps of the protocol, and [`drills`] scripts
+//! those that chance seldom lines up.
 
 mod convert;
+mod drills;
 mod failpoints;
 mod journal;
 pub(super) mod leftovers;
@@ -15,18 +17,15 @@ mod worker;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
 use kotoba_db_cluster::{
     client::{Client, ClientOptions},
-    placement::PartitionId,
     probe,
 };
 use madsim::{
     runtime::NodeHandle,
     task::{JoinHandle, NodeId},
-    time::sleep,
 };
 
 use self::{
@@ -42,7 +41,6 @@ use super::{
 };
 use crate::{
     check::{Check, Verdict, Violation},
-    choice::Topic,
     serial::replay,
 };
 
@@ -52,8 +50,6 @@ const WORKERS: [u8; 4] = [101, 102, 103, 104];
 const WARM_UP_OPERATIONS: u32 = 20;
 /// Operations of one worker alone, at the end.
 const SOLO_OPERATIONS: u32 = 8;
-/// Commits whose coordinators stop for good.
-const ABANDONED_COMMITS: usize = 8;
 /// Transactions that a core must commit.
 const COMMITS_MIN: u64 = 2;
 
@@ -102,6 +98,8 @@ impl Workload {
         if run.profile.begins_with_transactions() {
             workload.spawn(WORKERS.len(), |worker| worker.work(WARM_UP_OPERATIONS));
             workload.join().await;
+            workload.replay()?;
+            workload.drill(cluster).await;
             workload.replay()?;
         }
         workload.enter(Phase::Faults, Injection::Faults);
@@ -172,36 +170,16 @@ impl Workload {
         cluster: &Cluster,
         observer: &Client,
     ) -> Result<BTreeMap<&'static str, u64>, Violation> {
-        self.check_cleanup(cluster, observer).await?;
+        self.abandon_commits(cluster, observer).await?;
         self.spawn(1, |worker| async move { schema::settle(&worker).await });
         self.join().await;
         self.enter(Phase::Solo, Injection::Nothing);
         self.spawn(1, |worker| async move {
             worker.clone().work(SOLO_OPERATIONS).await;
-            worker.final_audit().await;
+            worker.audit(&mut worker.begin_turn(), 1).await;
         });
         self.join().await;
         self.replay()?;
         Ok(std::mem::take(&mut lock(&self.journal).situations))
-    }
-
-    /// Leaders must clean up after dead coordinators without a reader's help, also while another partition is unavailable.
-    async fn check_cleanup(&mut self, cluster: &Cluster, observer: &Client) -> Verdict {
-        self.failpoints.inject(Injection::AbandonCommits);
-        self.spawn(ABANDONED_COMMITS, |worker| async move { worker.commit_impatiently().await });
-        self.join().await;
-        let worker = &self.workers[0].1;
-        let partitions = worker.profile.shared.groups;
-        if let Some(partition) =
-            (worker.dice.below(Topic::Core, 1, 2 * u64::from(partitions)) as u32).checked_sub(partitions)
-        {
-            let group = PartitionId(partition).group();
-            cluster.note("partitions-unavailable-to-cleanup", &group.to_string());
-            self.failpoints.inject(Injection::DropProposals(group));
-            leftovers::are_removed(observer, cluster, Some(group)).await?;
-        }
-        self.failpoints.inject(Injection::Nothing);
-        sleep(Duration::from_millis(100)).await;
-        leftovers::are_removed(observer, cluster, None).await
     }
 }

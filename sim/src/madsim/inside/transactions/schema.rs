@@ -41,6 +41,11 @@ impl Schema {
         self.0.iter().map(|creation| creation.lifetime).collect()
     }
 
+    /// Whether a constraint may be in the catalogue.
+    pub(super) fn has(&self, which: usize) -> bool {
+        self.0.iter().any(|it| it.lifetime.constraint == CONSTRAINTS[which] && it.lifetime.removed == NEVER)
+    }
+
     /// The next statement about a constraint, and the creation that it belongs to.
     fn next(&mut self, which: usize) -> Option<(usize, String)> {
         let constraint = CONSTRAINTS[which];

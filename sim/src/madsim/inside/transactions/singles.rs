@@ -22,6 +22,7 @@ use crate::{
         generator::Known,
         graph::{Entity, ID, Id, Value, WRITER},
         history::{Ending, Fact, Observation},
+        pattern::Element,
         single::SingleWrite,
     },
 };
@@ -38,7 +39,30 @@ pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
     if matches!(&write, SingleWrite::CreateRelationship(_, [_, end]) if end.id < 0 && end.id != own.id()) {
         return;
     }
+    let Some(cid) = send(worker, turn, write.clone()).await else { return };
+    if matches!(&write, SingleWrite::CreateNode(node) if *node == own)
+        && let Some(other) = turn.generator.node()
+    {
+        revive(worker, own, cid, other).await;
+    }
+}
+
+/// Gives a node a relationship, deletes it and creates it again. The relationship must not come back.
+async fn revive(worker: &Worker, node: Entity, cid: String, other: Element) {
+    let (own, mut turn) = (Element { id: node.id(), cid }, worker.begin_turn());
+    let ends =
+        if other.id > 0 && turn.generator.one_in(3) { [own.clone(), other] } else { [other, own.clone()] };
+    let link = SingleWrite::CreateRelationship(turn.generator.new_relationship(), ends);
+    for write in [link, SingleWrite::DeleteNode(own), SingleWrite::CreateNode(node)] {
+        sleep(Duration::from_millis(1)).await;
+        send(worker, &worker.begin_turn(), write).await;
+    }
+}
+
+/// Returns the entity's element id if the write succeeds.
+pub(super) async fn send(worker: &Worker, turn: &Turn, write: SingleWrite) -> Option<String> {
     let outcome = execute(worker, turn.id, &write).await;
+    let cid = outcome.as_ref().ok().map(|receipt| receipt.cid.clone());
     tracing::debug!(target: "kotoba_sim", "{}..{} worker {}: operation {} {write:?}: {outcome:?}", turn.begun, now(), worker.number, turn.id);
     match (outcome.map_err(|error| error.code()), &write) {
         (Ok(receipt), _) => {
@@ -69,6 +93,7 @@ pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
         }
         (Err(_), _) => {}
     }
+    cid
 }
 
 /// A single write is ordered only after what its own client has seen. This leaves out entities newer than that.

@@ -8,9 +8,11 @@ use kotoba_db_cluster::{
     raft::{GroupId, Index},
     txn::Attempt,
 };
+use madsim::task::NodeId;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
+    check::{Check, Violation},
     history::TrueTime,
     serial::{graph::Id, statement::OPERATION},
 };
@@ -31,10 +33,18 @@ pub(super) struct Timestamps {
     /// By the hash of the entry that would commit it.
     proposed: BTreeMap<u128, Attempt>,
     entries: BTreeMap<(GroupId, Index), u64>,
+    highest: u64,
+    /// What `highest` was when each leader last asked for its timestamp.
+    before_leaders: BTreeMap<(NodeId, GroupId), u64>,
+    pub(super) violation: Option<Violation>,
 }
 
 impl Timestamps {
-    pub(super) fn record(&mut self, event: Event<'_>, now: TrueTime) {
+    pub(super) fn leader_asks(&mut self, node: NodeId, group: GroupId) {
+        self.before_leaders.insert((node, group), self.highest);
+    }
+
+    pub(super) fn record(&mut self, node: NodeId, event: Event<'_>, now: TrueTime) {
         match event {
             Event::Statement { attempt, start_ts, parameters } => {
                 if let Some(&Value::Integer(operation)) = parameters.get(OPERATION) {
@@ -45,6 +55,17 @@ impl Timestamps {
                 self.begin(self.attempts[&previous].0, attempt, start_ts.0)
             }
             Event::Proposed { attempt, entry } => _ = self.proposed.insert(xxh3_128(entry), attempt),
+            // Earlier leaders may have admitted any reader up to then, so this need not wait for a write below one.
+            Event::LeaderTimestamp { group, timestamp } => {
+                if let Some(reader) =
+                    self.before_leaders.get(&(node, group)).filter(|reader| timestamp.0 <= **reader)
+                {
+                    let what = format!(
+                        "n{node} leads {group} from timestamp {timestamp}, after a reader at {reader}"
+                    );
+                    self.violation.get_or_insert(Violation::new(Check::Monotonicity, what));
+                }
+            }
             Event::Applied { group, index, entry, commit_ts } => {
                 self.entries.insert((group, index), commit_ts.0);
                 if let Some(attempt) = self.proposed.remove(&xxh3_128(entry))
@@ -59,6 +80,7 @@ impl Timestamps {
     }
 
     fn begin(&mut self, operation: Id, attempt: Attempt, start_ts: u64) {
+        self.highest = self.highest.max(start_ts);
         self.attempts.entry(attempt).or_insert_with(|| {
             let executions = self.executions.entry(operation).or_default();
             executions.push(Execution { start_ts, commit: None });

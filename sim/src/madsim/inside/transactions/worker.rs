@@ -82,7 +82,7 @@ impl Worker {
         lock(&self.journal)
     }
 
-    fn below(&self, bound: u64) -> u64 {
+    pub(super) fn below(&self, bound: u64) -> u64 {
         self.dice.below(Topic::Client, self.number.into(), bound)
     }
 
@@ -90,7 +90,7 @@ impl Worker {
         sleep(Duration::from_millis(1 + self.below(millis_max))).await;
     }
 
-    fn begin_turn(&self) -> Turn {
+    pub(super) fn begin_turn(&self) -> Turn {
         let (mut journal, worker) = (self.journal(), self.clone());
         if journal.operations % FOCUS_OPERATIONS == 0 {
             journal.focus = self.below(1 << 16);
@@ -120,7 +120,9 @@ impl Worker {
                 Phase::Stopped => return,
             }
             if self.journal().commits_owed > 0 {
-                self.commit_blindly(PATIENCE).await;
+                let committed = self.write_blindly(3, PATIENCE).await;
+                let mut journal = self.journal();
+                journal.commits_owed = journal.commits_owed.saturating_sub(committed.into());
             } else if self.below(16) == 0 {
                 // The default choice is to do nothing, so that shrinking takes operations out.
                 sleep(Duration::from_millis(50)).await;
@@ -171,7 +173,7 @@ impl Worker {
     }
 
     /// Reads one snapshot by several access paths: one in `stride` of them, beside the two scans.
-    async fn audit(&self, turn: &mut Turn, stride: u64) {
+    pub(super) async fn audit(&self, turn: &mut Turn, stride: u64) {
         let reads = turn.generator.audit().into_iter().enumerate();
         let plan = reads
             .filter(|(at, _)| *at < 2 || turn.generator.one_in(stride))
@@ -188,22 +190,19 @@ impl Worker {
         }
     }
 
-    pub(super) async fn final_audit(&self) {
-        self.audit(&mut self.begin_turn(), 1).await;
-    }
-
-    /// Begins a commit, and does not wait long for it.
-    pub(super) async fn commit_impatiently(&self) {
-        self.commit_blindly(Duration::from_millis(300)).await;
-    }
-
-    async fn commit_blindly(&self, patience: Duration) {
+    /// Runs one auto-commit statement. Returns whether it was acknowledged.
+    pub(super) async fn run(
+        &self,
+        patience: Duration,
+        draw: impl FnOnce(&mut Generator) -> Statement,
+    ) -> bool {
         let mut turn = Turn { patience, ..self.begin_turn() };
-        let write = Statement::Write(turn.generator.blind_write(3), false);
-        if self.transact(&mut turn, Mode::AutoCommit, vec![Planned::Given(write)]).await {
-            let mut journal = self.journal();
-            journal.commits_owed = journal.commits_owed.saturating_sub(1);
-        }
+        let plan = vec![Planned::Given(draw(&mut turn.generator))];
+        self.transact(&mut turn, Mode::AutoCommit, plan).await
+    }
+
+    pub(super) async fn write_blindly(&self, nodes: usize, patience: Duration) -> bool {
+        self.run(patience, |generator| Statement::Write(generator.blind_write(nodes), false)).await
     }
 
     /// Returns whether the transaction was acknowledged.

@@ -1,0 +1,176 @@
+//! Scripted races and faults in an otherwise healthy cluster. The replay judges them like all other operations.
+//!
+//! Among random faults, a deadline seldom passes at just one step, and the next fault hides what got stuck.
+
+use std::time::Duration;
+
+use kotoba_db_cluster::{
+    client::Client,
+    placement::PartitionId,
+    probe::{
+        Failpoint::{After, Before},
+        Step,
+    },
+};
+use madsim::time::sleep;
+
+use super::{
+    super::{clients::now, cluster::Cluster},
+    WORKERS, Workload,
+    failpoints::{Injection, outage},
+    journal::Phase,
+    leftovers, lock, schema, singles,
+    worker::{Generator, PATIENCE, Worker},
+};
+use crate::{
+    check::Verdict,
+    choice::Topic,
+    history::nanos,
+    serial::{
+        generator::{CONSTRAINTS, RACE_LABEL},
+        graph::{Entity, Value},
+        pattern::{Pattern, Selector},
+        single::SingleWrite,
+        statement::{Projection, Statement, Write},
+    },
+};
+
+const RACE_CONSTRAINT: usize = CONSTRAINTS.len() - 1;
+/// Commits or single writes at a time.
+const BURST: usize = 8;
+/// Long enough for a commit without faults.
+const IMPATIENCE: Duration = Duration::from_millis(300);
+/// The longest time until a leader begins to clean up.
+const CLEANUP_DELAY: Duration = Duration::from_secs(4);
+
+impl Workload {
+    fn first(&self) -> &Worker {
+        &self.workers[0].1
+    }
+
+    fn below(&self, bound: u32) -> u32 {
+        self.first().dice.below(Topic::Core, 1, bound.into()) as u32
+    }
+
+    /// Runs before the random faults. Afterwards the cluster must serve.
+    pub(super) async fn drill(&mut self, cluster: &Cluster) {
+        if self.first().profile.begins_with_catalogue() {
+            self.race_with_constraint().await;
+        }
+        self.enter(Phase::Faults, Injection::Nothing);
+        if self.below(3) > 0 {
+            cluster.note("decisions-lost", "");
+            self.failpoints.inject(Injection::LoseDecisions);
+            self.spawn(WORKERS.len(), |worker| async move {
+                _ = worker.write_blindly(1 + usize::from(worker.number % 2), PATIENCE).await
+            });
+            self.join().await;
+        }
+        if self.below(3) > 0 {
+            cluster.note("leader-timestamps-delayed", "");
+            self.delay_leader_timestamps(cluster).await;
+        }
+        self.enter(Phase::WarmUp, Injection::Nothing);
+        self.spawn(1, |worker| async move { worker.audit(&mut worker.begin_turn(), 4).await });
+        self.join().await;
+    }
+
+    /// A constraint is created while the commit of a duplicate is held at one step. Then single writes compete for one value.
+    async fn race_with_constraint(&mut self) {
+        let steps = [
+            Before(Step::OnePhaseCommit),
+            Before(Step::Prewrite),
+            Before(Step::CommitTimestamp),
+            After(Step::Validation),
+        ];
+        for step in steps {
+            if self.below(3) == 0 {
+                continue;
+            }
+            self.failpoints.inject(Injection::Nothing);
+            self.spawn(1, |worker| async move {
+                _ = worker.run(PATIENCE, |generator| create(generator, 1)).await
+            });
+            self.join().await;
+            self.failpoints.inject(Injection::Hold(step, now() + nanos(IMPATIENCE * 2 / 3)));
+            let nodes = if step == Before(Step::OnePhaseCommit) { 1 } else { 3 };
+            self.spawn(1, |worker| async move {
+                _ = worker.run(PATIENCE, |generator| create(generator, nodes)).await
+            });
+            sleep(IMPATIENCE / 8).await;
+            self.spawn(1, |worker| async move { schema::change(&worker, RACE_CONSTRAINT).await });
+            self.join().await;
+            let exists = lock(&self.journal).schema.has(RACE_CONSTRAINT);
+            self.spawn(if exists { BURST } else { 0 }, |worker| async move {
+                let mut turn = worker.begin_turn();
+                let write = SingleWrite::CreateNode(racer(&mut turn.generator, 1));
+                singles::send(&worker, &turn, write).await;
+            });
+            self.join().await;
+            self.spawn(1, |worker| async move {
+                let pattern = Pattern::Nodes(Selector::Like(Entity::labelled(RACE_LABEL)));
+                worker.run(PATIENCE, |_| Statement::Read(pattern.clone(), Projection::Count)).await;
+                worker
+                    .run(PATIENCE, |_| {
+                        Statement::Write(Write::Delete { pattern, limit: 2 * BURST, detaches: true }, false)
+                    })
+                    .await;
+                if exists {
+                    schema::change(&worker, RACE_CONSTRAINT).await;
+                }
+            });
+            self.join().await;
+        }
+    }
+
+    /// New leaders get their timestamps only in a later term, and then not before their deadline.
+    async fn delay_leader_timestamps(&mut self, cluster: &Cluster) {
+        let (election, deadline) =
+            (self.first().profile.shared.election, self.first().profile.request_timeout);
+        self.failpoints.inject(Injection::HoldAcrossTerms(Step::LeaderTimestamp));
+        for round in 0..3 {
+            if round == 2 {
+                self.failpoints.inject(Injection::Hold(
+                    Before(Step::LeaderTimestamp),
+                    now() + nanos(election * 7 + deadline),
+                ));
+            }
+            // A reader takes a newer timestamp, and wakes hibernating groups so that their leaders notice the outage.
+            let scan = |_: &mut Generator| {
+                Statement::Read(Pattern::Nodes(Selector::Like(Entity::default())), Projection::Count)
+            };
+            self.spawn(1, |worker| async move { _ = worker.run(IMPATIENCE, scan).await });
+            sleep(Duration::from_millis(30)).await;
+            outage(cluster, election * 3).await;
+            sleep(election * 4).await;
+        }
+        sleep(deadline).await;
+        self.join().await;
+    }
+
+    /// Leaders must clean up after dead coordinators without a reader's help, also while another partition is unavailable.
+    pub(super) async fn abandon_commits(&mut self, cluster: &Cluster, observer: &Client) -> Verdict {
+        self.failpoints.inject(Injection::AbandonCommits);
+        self.spawn(BURST, |worker| async move { _ = worker.write_blindly(3, IMPATIENCE).await });
+        self.join().await;
+        let partitions = self.first().profile.shared.groups;
+        if let Some(partition) = self.below(2 * partitions).checked_sub(partitions) {
+            let group = PartitionId(partition).group();
+            cluster.note("partitions-unavailable-to-cleanup", &group.to_string());
+            self.failpoints.inject(Injection::DropProposals(group));
+            sleep(CLEANUP_DELAY + self.first().profile.request_timeout).await;
+            leftovers::are_removed(observer, cluster, Some(group)).await?;
+        }
+        self.failpoints.inject(Injection::Nothing);
+        leftovers::are_removed(observer, cluster, None).await
+    }
+}
+
+fn racer(generator: &mut Generator, value: i64) -> Entity {
+    Entity { labels: [RACE_LABEL].into(), ..generator.plain_node().with("x", Value::Integer(value)) }
+}
+
+fn create(generator: &mut Generator, nodes: usize) -> Statement {
+    let nodes = (0..nodes).map(|_| racer(generator, 0)).collect();
+    Statement::Write(Write::Create { nodes, relationships: Vec::new(), change: None }, false)
+}
