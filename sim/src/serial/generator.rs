@@ -110,7 +110,9 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn value(&mut self, name: Name) -> Value {
-        match self.focused(name, &VALUES) {
+        // Indexes keep the rows of old values, so only a new one is absent from them.
+        let (new, old) = (Value::Integer(self.focus.cast_signed()), self.focused(name, &VALUES));
+        match self.focused("novelty", &[old, old, new]) {
             Value::Integer(number) if self.one_in(6) => Value::Float(number),
             value => value,
         }

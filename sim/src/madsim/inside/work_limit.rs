@@ -9,8 +9,8 @@ use madsim::time::TimeHandle;
 
 /// What the panic that ends the run begins with.
 pub(super) const LIVELOCK: &str = "livelock";
-/// Both are over ten times what the busiest seeds need.
-const PER_SECOND_MAX: u64 = 1_000_000;
+/// A busy seed needs about a twentieth of the first, and a hundredth of the second.
+const PER_SECOND_MAX: u64 = 300_000;
 const PER_RUN_MAX: u64 = 30_000_000;
 
 struct Work {

@@ -31,13 +31,13 @@ use crate::{
         graph::{Entity, Value},
         pattern::{Pattern, Selector},
         single::SingleWrite,
-        statement::{Projection, Statement, Write},
+        statement::{Change, Projection, Statement, Write},
     },
 };
 
 const RACE_CONSTRAINT: usize = CONSTRAINTS.len() - 1;
-/// Commits or single writes at a time.
-const BURST: usize = 8;
+/// Commits whose coordinators stop for good.
+const ABANDONED: usize = 8;
 /// Long enough for a commit without faults.
 const IMPATIENCE: Duration = Duration::from_millis(300);
 /// The longest time until a leader begins to clean up.
@@ -75,7 +75,7 @@ impl Workload {
         self.join().await;
     }
 
-    /// A constraint is created while the commit of a duplicate is held at one step. Then single writes compete for one value.
+    /// A constraint is created while the commit of a duplicate is held at one step.
     async fn race_with_constraint(&mut self) {
         let steps = [
             Before(Step::OnePhaseCommit),
@@ -83,6 +83,7 @@ impl Workload {
             Before(Step::CommitTimestamp),
             After(Step::Validation),
         ];
+        let mut has_competed = false;
         for step in steps {
             if self.below(3) == 0 {
                 continue;
@@ -101,18 +102,15 @@ impl Workload {
             self.spawn(1, |worker| async move { schema::change(&worker, RACE_CONSTRAINT).await });
             self.join().await;
             let exists = lock(&self.journal).schema.has(RACE_CONSTRAINT);
-            self.spawn(if exists { BURST } else { 0 }, |worker| async move {
-                let mut turn = worker.begin_turn();
-                let write = SingleWrite::CreateNode(racer(&mut turn.generator, 1));
-                singles::send(&worker, &turn, write).await;
-            });
-            self.join().await;
+            if exists && !std::mem::replace(&mut has_competed, true) {
+                self.compete_for_values().await;
+            }
             self.spawn(1, |worker| async move {
                 let pattern = Pattern::Nodes(Selector::Like(Entity::labelled(RACE_LABEL)));
                 worker.run(PATIENCE, |_| Statement::Read(pattern.clone(), Projection::Count)).await;
                 worker
                     .run(PATIENCE, |_| {
-                        Statement::Write(Write::Delete { pattern, limit: 2 * BURST, detaches: true }, false)
+                        Statement::Write(Write::Delete { pattern, limit: 100, detaches: true }, false)
                     })
                     .await;
                 if exists {
@@ -121,6 +119,36 @@ impl Workload {
             });
             self.join().await;
         }
+    }
+
+    /// Single writes queue up at one node and compete for unique values. Then transactions make duplicates in every way.
+    async fn compete_for_values(&mut self) {
+        self.failpoints.inject(Injection::Hold(Before(Step::Prewrite), now() + nanos(IMPATIENCE / 4)));
+        for value in 1..=4 {
+            for _ in 0..4 {
+                self.spawn(1, |worker| async move {
+                    let mut turn = worker.begin_turn();
+                    let write = SingleWrite::CreateNode(racer(&mut turn.generator, value));
+                    singles::send(&worker, &turn, write).await;
+                });
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        self.join().await;
+        self.spawn(1, |worker| async move {
+            let set = |value| Change::Set("x", Some(Value::Integer(value)));
+            for (like, change) in [
+                (Entity::labelled(RACE_LABEL), set(0)),
+                (Entity::labelled(RACE_LABEL), set(5)),
+                (Entity::default().with("x", Value::Integer(0)), Change::AddLabel(RACE_LABEL)),
+            ] {
+                let pattern = Pattern::Nodes(Selector::Like(like));
+                worker
+                    .run(PATIENCE, |_| Statement::Write(Write::Update { pattern, limit: 2, change }, true))
+                    .await;
+            }
+        });
+        self.join().await;
     }
 
     /// New leaders get their timestamps only in a later term, and then not before their deadline.
@@ -151,14 +179,15 @@ impl Workload {
     /// Leaders must clean up after dead coordinators without a reader's help, also while another partition is unavailable.
     pub(super) async fn abandon_commits(&mut self, cluster: &Cluster, observer: &Client) -> Verdict {
         self.failpoints.inject(Injection::AbandonCommits);
-        self.spawn(BURST, |worker| async move { _ = worker.write_blindly(3, IMPATIENCE).await });
+        self.spawn(ABANDONED, |worker| async move { _ = worker.write_blindly(3, IMPATIENCE).await });
         self.join().await;
         let partitions = self.first().profile.shared.groups;
-        if let Some(partition) = self.below(2 * partitions).checked_sub(partitions) {
-            let group = PartitionId(partition).group();
+        if partitions > 1 && self.below(4) > 0 {
+            let group = PartitionId(self.below(partitions)).group();
             cluster.note("partitions-unavailable-to-cleanup", &group.to_string());
             self.failpoints.inject(Injection::DropProposals(group));
-            sleep(CLEANUP_DELAY + self.first().profile.request_timeout).await;
+            // Every cleanup that needs it fails, and so does one that began meanwhile.
+            sleep(CLEANUP_DELAY + self.first().profile.request_timeout * 5 / 2).await;
             leftovers::are_removed(observer, cluster, Some(group)).await?;
         }
         self.failpoints.inject(Injection::Nothing);

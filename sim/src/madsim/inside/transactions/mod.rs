@@ -95,6 +95,13 @@ impl Workload {
             let client = client.expect("addresses and certificates are good");
             workload.workers.push((machine, Worker::new(number, client, run, &workload.journal)));
         }
+        if run.profile.begins_with_catalogue() {
+            // On the empty graph, creation succeeds.
+            workload.spawn(1, |worker| async move {
+                schema::change(&worker, worker.begin_turn().generator.constraint()).await
+            });
+            workload.join().await;
+        }
         if run.profile.begins_with_transactions() {
             workload.spawn(WORKERS.len(), |worker| worker.work(WARM_UP_OPERATIONS));
             workload.join().await;
