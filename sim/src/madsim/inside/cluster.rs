@@ -362,7 +362,7 @@ impl Cluster {
                     self.later(machine, Duration::from_millis(700));
                 } else if self.is_up(machine) && self.handle.is_exit(machine.id) {
                     self.note("process-ended", &format!("n{}", machine.number));
-                    if self.is_damaged(machine) {
+                    if self.is_damaged(machine) || self.overseer.has_discarded_all(machine.id) {
                         self.replace(machine, "it does not start");
                     } else {
                         self.kill(machine, End::Killed);

@@ -109,7 +109,7 @@ impl Profile {
     /// The same with transactions, which take the place of most other clients.
     ///
     /// A transaction takes dozens of round trips, and under the worst conditions few commit. So most of these runs have a fast
-    /// network and fast disks, and some have only the faults that are aimed at transactions.
+    /// network, and some have only the faults that are aimed at transactions.
     pub(super) fn with_transactions(mut self, choices: &mut Chooser) -> Self {
         let mut pick = |list: &[u32]| choices.one_of(Topic::Profile, 3, list);
         let (shared, healthy) =
@@ -122,7 +122,9 @@ impl Profile {
         let harshness = pick(&[0, 0, 1, 1, 2]);
         if harshness < 2 {
             (shared.network.loss, shared.network.late) = (healthy.network.loss, healthy.network.late);
-            (shared.disk.latency, shared.process.aimed_crashes) = (healthy.disk.latency, 0);
+            // Where a flush takes longer than getting a timestamp, readers overtake writes.
+            shared.disk.latency = Duration::from_micros(pick(&[300, 15_000, 40_000]).into());
+            shared.process.aimed_crashes = 0;
             shared.fault_every =
                 shared.fault_every.max(Duration::from_secs(if harshness == 0 { 600 } else { 2 }));
         }

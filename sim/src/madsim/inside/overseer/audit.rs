@@ -77,6 +77,15 @@ impl Overseer {
         (watched.audit.loss, watched.harmed) = (loss, false);
     }
 
+    /// Whether a repair has removed every group from a node's log. Until a new replica writes, a restart cannot tell that from a
+    /// lost log, and needs an operator.
+    pub(in super::super) fn has_discarded_all(&self, machine: NodeId) -> bool {
+        let mut overseen = self.lock();
+        let watched = overseen.of(machine);
+        watched.audit.loss.is_some()
+            && watched.kept.as_ref().is_some_and(|kept| kept.groups().next().is_none())
+    }
+
     /// A machine's process has ended.
     pub(in super::super) fn killed(&self, machine: NodeId) {
         self.lock().of(machine).groups.values_mut().for_each(|known| known.status = None);

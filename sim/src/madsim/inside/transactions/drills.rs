@@ -57,6 +57,7 @@ impl Workload {
         if self.first().profile.begins_with_catalogue() {
             self.race_with_constraint().await;
         }
+        self.read_before_apply(cluster).await;
         self.enter(Phase::Faults, Injection::Nothing);
         if self.below(3) > 0 {
             cluster.note("decisions-lost", "");
@@ -151,6 +152,19 @@ impl Workload {
         self.join().await;
     }
 
+    /// A reader arrives while an entry of a one-phase or two-phase commit is in the log, and no replica has applied it.
+    async fn read_before_apply(&mut self, cluster: &Cluster) {
+        for nodes in [1, 3] {
+            for node in cluster.nodes() {
+                self.failpoints.conditions.stall_applier(node.id, now() + nanos(IMPATIENCE / 2));
+            }
+            self.spawn(1, |worker| async move { _ = worker.write_blindly(nodes, PATIENCE).await });
+            sleep(IMPATIENCE / 8).await;
+            self.spawn(1, |worker| async move { _ = worker.run(PATIENCE, scan).await });
+            self.join().await;
+        }
+    }
+
     /// New leaders get their timestamps only in a later term, and then not before their deadline.
     async fn delay_leader_timestamps(&mut self, cluster: &Cluster) {
         let (election, deadline) =
@@ -164,9 +178,6 @@ impl Workload {
                 ));
             }
             // A reader takes a newer timestamp, and wakes hibernating groups so that their leaders notice the outage.
-            let scan = |_: &mut Generator| {
-                Statement::Read(Pattern::Nodes(Selector::Like(Entity::default())), Projection::Count)
-            };
             self.spawn(1, |worker| async move { _ = worker.run(IMPATIENCE, scan).await });
             sleep(Duration::from_millis(30)).await;
             outage(cluster, election * 3).await;
@@ -193,6 +204,10 @@ impl Workload {
         self.failpoints.inject(Injection::Nothing);
         leftovers::are_removed(observer, cluster, None).await
     }
+}
+
+fn scan(_: &mut Generator) -> Statement {
+    Statement::Read(Pattern::Nodes(Selector::Like(Entity::default())), Projection::Count)
 }
 
 fn racer(generator: &mut Generator, value: i64) -> Entity {

@@ -124,7 +124,7 @@ pub(super) struct Failpoints {
     strikes: mpsc::UnboundedSender<(Fault, NodeId)>,
     cluster: Arc<Cluster>,
     overseer: Overseer,
-    conditions: Conditions,
+    pub(super) conditions: Conditions,
     profile: Profile,
     dice: Dice,
 }

@@ -160,7 +160,16 @@ impl Worker {
             32..34 => (Mode::Explicit, vec![Planned::Given(Statement::Write(turn.generator.write(), false))]),
             34..36 => (Mode::Explicit, vec![write(), write()]),
             36 => (Mode::Explicit, vec![write(), read(), write(), read()]),
-            37 | 38 => {
+            37 => {
+                let mut plan =
+                    vec![Planned::Given(Statement::Write(turn.generator.create(3), true)), write()];
+                // `db.labels()` still lists a label that the transaction itself has removed.
+                let reads =
+                    turn.generator.audit().into_iter().filter(|read| !matches!(read, Statement::Labels));
+                plan.extend(reads.filter(|_| turn.generator.one_in(2)).map(Planned::Given));
+                (Mode::RolledBack, plan)
+            }
+            38 => {
                 (Mode::RolledBack, vec![write(), read(), write(), read(), write(), write(), read(), read()])
             }
             _ => (Mode::Batches, Vec::new()),
