@@ -621,6 +621,8 @@ mutants! {
         "dead coordinators, and one unavailable partition";
     M286 Node Liveness "an expansion returns empty pages without advancing",
         "any traversal";
+    M287 Host Liveness "the backoff after a failed snapshot has no limit",
+        "a long attempt that fails, and a follower that the quorum needs";
     M300 Raft Liveness "the repair timer is not restarted while a repaired entry is written",
         "a timeout during that write";
     M301 Log Durability "the flush mark is not flushed when a segment begins",

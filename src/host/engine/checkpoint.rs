@@ -22,6 +22,8 @@ const POSTPONED_BYTES_MAX: u64 = 1 << 30;
 const CATCH_UP_FACTOR: u64 = 4;
 /// After a failed snapshot for a follower, the next waits this many times as long as the attempt took.
 const BACKOFF_FACTOR: u32 = 4;
+/// The attempt may have spanned a stall or a clock jump, and the group may need that follower to commit.
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// What a compaction leaves of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,8 +201,9 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
         if let Some(since) = requested {
             if file.is_none() {
+                let backoff = now.monotonic.since(since) * BACKOFF_FACTOR;
                 known(&mut self.groups, id).snapshots.backoff_until =
-                    now.monotonic + now.monotonic.since(since) * BACKOFF_FACTOR;
+                    now.monotonic + if mutant!(M287) { backoff } else { backoff.min(BACKOFF_MAX) };
             }
             self.offer(now, id, file);
         }
