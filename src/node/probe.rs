@@ -3,6 +3,8 @@
 //! At a failpoint the simulator may hold the task, and aim a fault at the node or at the group that the step is about. The
 //! events tell it the timestamps of transactions, which clients do not learn.
 
+#![cfg_attr(not(madsim), expect(unreachable_pub, reason = "exported only to the simulator"))]
+
 #[cfg(madsim)]
 use std::sync::{Arc, OnceLock};
 
