@@ -221,10 +221,12 @@ impl Drills {
             };
             self.cluster.note(class, &format!("{}: {effect:?} in {site:?}", machine.name()));
             let needs_restart = match site {
-                Site::CommitFiles | Site::SnapshotBuild | Site::SnapshotReceipt => false,
-                Site::Log | Site::Rotation | Site::StoreFlush | Site::Installation => {
-                    effect == Effect::IoError
-                }
+                Site::CommitFiles | Site::SnapshotBuild => false,
+                Site::Log
+                | Site::Rotation
+                | Site::StoreFlush
+                | Site::SnapshotReceipt
+                | Site::Installation => effect == Effect::IoError,
             };
             if needs_restart {
                 self.write(2).await;
