@@ -5,7 +5,7 @@
 //!
 //! | left out | because |
 //! |---|---|
-//! | `limits`, `apply_batch`, `cache_bytes`, `segment_bytes` | a program has its own bounds, and refuses smaller ones |
+//! | `limits`, `apply_batch`, `cache_bytes`, `segment_bytes` | a program has its own, which `bounds` shrinks |
 //! | `snapshot_padding`, `failed_builds` | snapshots are those of a real store |
 //! | `burst`, `reused_ids` | the client library asks for one thing at a time, and numbers requests itself |
 //! | `duplication`, `replay`, `queue_max` | TCP delivers once, in order, and makes the sender wait |
