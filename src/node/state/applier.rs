@@ -194,7 +194,7 @@ impl<S: GraphStore> Applier<S> {
                 }
                 self.report(ApplyEvent::Applied(done));
             }
-            Job::Resume { group, applied } => _ = self.applied.insert(group, applied),
+            Job::Resume { group, applied } => self.applied.insert(group, applied),
             Job::Install { group, token, meta, file } => self.install(group, token, &meta, &file),
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
             Job::Forget { group } => self.forget(group),
