@@ -271,9 +271,10 @@ async fn converse(
         let mut routes = routes.clone();
         async move {
             host().overheard("call", request.uri().path().as_bytes());
-            let request = request.map(|body| Overheard { body, what: "asked" });
+            let is_opaque = request.uri().path().ends_with("/Tunnel");
+            let request = request.map(|body| Overheard { body, what: "asked", is_opaque });
             let response = code_refusal(routes.call(request).await?);
-            Ok::<_, Infallible>(response.map(|body| Overheard { body, what: "answered" }))
+            Ok::<_, Infallible>(response.map(|body| Overheard { body, what: "answered", is_opaque }))
         }
     });
     let mut settings = http2::Builder::new(Tasks);
@@ -297,6 +298,8 @@ async fn converse(
 struct Overheard<B> {
     body: B,
     what: &'static str,
+    /// A tunnel carries TLS records, whose keys are really random. Its messages are heard at its far end.
+    is_opaque: bool,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for Overheard<B> {
@@ -311,7 +314,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Overheard<B> {
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && let Some(data) = frame.data_ref()
         {
-            host().overheard(self.what, data);
+            let length = (data.len() as u64).to_le_bytes();
+            host().overheard(self.what, if self.is_opaque { &length } else { data });
         }
         polled
     }
