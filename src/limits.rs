@@ -39,8 +39,10 @@ pub const GROUPS_PER_NODE_MAX: usize = 65_536;
 
 /// Bytes of one operation as a client sends it.
 pub const OPERATION_BYTES_MAX: usize = 1 << 20;
-/// Bytes that one transaction writes in one partition.
+/// Bytes that one transaction writes in one partition, below feature level 8.
 pub const TRANSACTION_BYTES_MAX: usize = 8 << 20;
+/// Bytes of a transaction that one log entry locks or resolves. Part of the log format.
+pub const TRANSACTION_CHUNK_BYTES: usize = 512 << 10;
 /// Unused: nodes go by `ResourceLimits::statement_memory_bytes`.
 pub const STATEMENT_MEMORY_BYTES_MAX: usize = 64 << 20;
 /// Unused: nodes go by `ResourceLimits::transaction_memory_bytes`.

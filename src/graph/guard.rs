@@ -159,7 +159,7 @@ impl<S: ReadView> Applying<'_, S> {
         terms: &Terms,
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
-        let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. })
+        let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
             || matches!(entry, Entry::Transact { .. }) && !mutant!(M270);
         if writes && terms.version < self.defined.guard.version {
             return Ok(Outcome::Refused);

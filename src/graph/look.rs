@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 pub use super::index::{Brief, brief};
 use crate::{
     graph::{
-        Block, Cid, Generation, Marks, index,
+        Block, Cid, Generation, Marks,
+        cursor::Cursor,
+        index,
         moment::Moment,
         rows::{self, INTENT, KEY_PREFIX, LABELLED, NODE, OUT, VALUED, label_part},
         stored::Stored,
@@ -27,6 +29,8 @@ use crate::{
 const EXAMINED_MAX: usize = 65_536;
 /// Rows that are read at once.
 const ROWS_AT_ONCE: usize = 512;
+/// Nodes whose intents are sought one by one. More are found faster by a scan.
+const SEEKS_MAX: usize = 64;
 
 /// Names an entity.
 pub type Identity = [u8; 32];
@@ -650,42 +654,62 @@ impl<V: ReadView> Looking<'_, V> {
         })
     }
 
-    /// All intents, with the places of their entities.
-    fn intents(&self) -> Result<Vec<(Vec<u8>, Intent)>, StoreError> {
-        let mut intents = Vec::new();
-        let mut add = |key: &[u8], row: &[u8]| {
-            intents.push(Intent::parse(row).map(|intent| (key[KEY_PREFIX..].to_vec(), intent)));
-            Flow::Continue(())
+    /// The ranges of the intents that may concern the question.
+    fn intent_ranges(&self, asked: &Asked) -> Vec<KeyRange> {
+        let range = |parts: &[&[u8]]| KeyRange::prefix(&rows::key(self.group, INTENT, parts));
+        let of_named = |tables: &[u8]| {
+            tables
+                .iter()
+                .flat_map(|table| asked.0.iter().map(move |node| range(&[&[*table], node])))
+                .collect()
         };
-        if let Some(keys) = &self.hints.locked {
-            for key in keys {
-                _ = self.view.get(key)?.map(|row| add(key, &row));
+        match self.look.question {
+            Question::Nodes(_) if asked.0.len() <= bound!(SEEKS_MAX) => of_named(&[NODE]),
+            Question::Out(_) if asked.0.len() <= bound!(SEEKS_MAX) => of_named(&[NODE, OUT]),
+            Question::Out(_) => vec![range(&[])],
+            Question::Nodes(_) | Question::NodesLike(_) | Question::Names { of_edges: false } => {
+                vec![range(&[&[NODE]])]
             }
-        } else {
-            self.view.scan(
-                &KeyRange::prefix(&rows::key(self.group, INTENT, &[])),
-                Order::Ascending,
-                &mut add,
-            )?;
+            Question::Edges(_)
+            | Question::EdgesLike(_)
+            | Question::In(_)
+            | Question::Names { of_edges: true } => {
+                vec![range(&[&[OUT]])]
+            }
+            Question::Record(_) => Vec::new(),
         }
-        intents.into_iter().collect()
     }
 
     /// Who had locked something that the answer depends on, when the reader was let in.
     fn met(&self) -> Result<Vec<Holder>, StoreError> {
-        let (mut met, locked) = (Vec::new(), self.intents()?);
-        if locked.is_empty() || mutant!(M186) {
+        let mut met = Vec::new();
+        if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(M186) {
             return Ok(met);
         }
         let asked = Asked::of(self.look.question);
-        for (place, intent) in locked {
+        let mut examine = |key: &[u8], row: &[u8]| {
+            let intent = Intent::parse(row)?;
             let holder = intent.holder;
             let counts = intent.since <= self.look.admitted.0
                 && (!mutant!(M262) || intent.since < self.look.admitted.0)
                 && !self.look.ignored.contains(&holder.attempt)
                 && !met.contains(&holder);
-            if counts && self.concerns(&asked, &place, &intent)? {
+            if counts && self.concerns(&asked, &key[KEY_PREFIX..], &intent)? {
                 met.push(holder);
+            }
+            Ok::<(), StoreError>(())
+        };
+        if let Some(keys) = &self.hints.locked {
+            for key in keys {
+                self.view.get(key)?.map_or(Ok(()), |row| examine(key, &row))?;
+            }
+            return Ok(met);
+        }
+        // A staged commit may have more intents than fit in memory.
+        for range in self.intent_ranges(&asked) {
+            let mut cursor = Cursor::new(self.view, range);
+            while let Some((key, row)) = cursor.next()? {
+                examine(&key, &row)?;
             }
         }
         Ok(met)

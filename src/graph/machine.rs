@@ -5,6 +5,8 @@
 //! applied position and the new digest reach the store together, so a restart can repeat entries but never
 //! apply one twice. Entries of a batch see the effects of those before them.
 
+use std::collections::BTreeMap;
+
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -28,7 +30,7 @@ use crate::{
     level::FeatureLevel,
     raft::{GroupId, Index, Position, Term},
     storage::graph_store::{Batch, GraphStore, ReadView, StoreError, clear_prefix},
-    txn::{self, Timestamp},
+    txn::{self, Attempt, Timestamp},
 };
 
 pub use crate::limits::ENTITY_BYTES_MAX;
@@ -69,6 +71,8 @@ pub struct GraphMachine {
     clock: Timestamp,
     /// How many rows are locked. Mostly none, and then no write has to look for a lock.
     locked: u64,
+    /// The key at which each transaction's next page of intents begins. It only spares a scan the tombstones of earlier pages.
+    resolved: BTreeMap<Attempt, Vec<u8>>,
     sessions: Sessions,
     living: Living,
     defined: Defined,
@@ -137,6 +141,7 @@ impl GraphMachine {
             level,
             clock,
             locked,
+            resolved: BTreeMap::new(),
             sessions,
             living,
             defined,
@@ -250,6 +255,7 @@ impl GraphMachine {
             level: self.level,
             clock: self.clock,
             locked: &mut self.locked,
+            resolved: &mut self.resolved,
             index: position.index,
             living: &self.living,
             overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), room),
@@ -313,6 +319,7 @@ pub(super) struct Applying<'s, S> {
     pub(super) defined: &'s mut Defined,
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
+    pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
     pub(super) living: &'s Living,
@@ -349,7 +356,7 @@ impl<S: ReadView> Applying<'_, S> {
             return Ok(Told::Transaction(Ok(self.define(guard)?)));
         }
         let (terms, entry) = self.prefix(KIND_TERMS, payload);
-        match transaction::decode(self.group, entry).filter(|_| self.has_transactions()) {
+        match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {
             Some((request, entry)) => self.transaction(sessions, request.as_ref(), &terms, entry),
             None => Ok(Told::Operation(Err(GraphError::Malformed), Report::default())),
         }

@@ -26,10 +26,11 @@ use crate::{
         session::Request,
         stored::{Next, Stored, decode_storable},
     },
-    limits::LABEL_BYTES_MAX,
+    level::FeatureLevel,
+    limits::{LABEL_BYTES_MAX, TRANSACTION_CHUNK_BYTES},
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
-    txn::{self, Attempt, Decision, Holder, Outcome, Record, Timestamp},
+    txn::{self, Attempt, Decision, Holder, Outcome, Record, Staging, Timestamp},
 };
 
 /// Where an entity lies in its partition.
@@ -92,7 +93,28 @@ pub struct Write {
     pub then: Option<Vec<u8>>,
 }
 
+/// Bytes of a staged commit that may be in flight. Other requests wait behind them in the applier.
+const WINDOW_BYTES: usize = 2 << 20;
+/// Rows of [`HELD`] that are read at once.
+const HELD_AT_ONCE: usize = 256;
+
+/// How coordinators split a write set, from feature level 8.
+#[must_use]
+pub fn staging() -> Staging<Write> {
+    Staging {
+        chunk_bytes: bound!(TRANSACTION_CHUNK_BYTES, 250),
+        window_bytes: bound!(WINDOW_BYTES, 300),
+        size: Write::size,
+    }
+}
+
 impl Write {
+    /// Its approximate size in a log entry. Pages of intents are measured by it, so it is part of the log format.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.block.len() + self.then.as_ref().map_or(0, Vec::len) + 128
+    }
+
     /// Whether a node is deleted by it.
     #[must_use]
     pub fn deletes_node(&self) -> bool {
@@ -174,7 +196,11 @@ pub fn entry_bytes(client_id: &str, request_id: RequestId, acked_below: RequestI
 
 /// An entry as the log has it, and its session, which only one that raises the clock lacks. Nothing where it is none that may
 /// be applied.
-pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request<'_>>, Entry)> {
+pub(super) fn decode(
+    group: GroupId,
+    level: FeatureLevel,
+    payload: &[u8],
+) -> Option<(Option<Request<'_>>, Entry)> {
     let (client_id, request_id, acked_below, body) = command::split_session(KIND_TRANSACTION, payload)?;
     let entry: Entry = exactly(body)?;
     if client_id.is_empty() {
@@ -183,8 +209,10 @@ pub(super) fn decode(group: GroupId, payload: &[u8]) -> Option<(Option<Request<'
     let (writes, reads): (&[Write], &[Seen]) = match &entry {
         Entry::Write { write, .. } => (std::slice::from_ref(write), &[]),
         Entry::Transact { reads, writes, .. } => (writes, reads),
-        Entry::Lock { writes, .. } => (writes, &[]),
+        Entry::Stage { .. } | Entry::Renew { .. } if level < FeatureLevel::STAGED_COMMITS => return None,
+        Entry::Lock { writes, .. } | Entry::Stage { writes, .. } => (writes, &[]),
         Entry::Advance(_)
+        | Entry::Renew { .. }
         | Entry::Commit { .. }
         | Entry::Abort(_)
         | Entry::Finish { .. }
@@ -299,8 +327,24 @@ pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError>
         }
         std::ops::ControlFlow::Continue(())
     })?;
-    let holders = holders_of(view, group, Concern::Everything)?.unwrap_or_default();
-    failure.map_or(Ok((records, holders)), Err)
+    failure.map_or(Ok((records, all_holders(view, group)?)), Err)
+}
+
+/// The transactions that have intents in a partition. Costs one seek for each, however many rows it has locked.
+fn all_holders(view: &impl ReadView, group: GroupId) -> Result<BTreeSet<Holder>, StoreError> {
+    let (mut holders, mut range) = (BTreeSet::new(), KeyRange::prefix(&rows::key(group, HELD, &[])));
+    while !range.is_empty() {
+        let mut first = None;
+        view.scan(&range, Order::Ascending, &mut |key, _| {
+            first = Some(key.to_vec());
+            std::ops::ControlFlow::Break(())
+        })?;
+        let Some(first) = first else { break };
+        let (prefix, _, intent) = damaged(split_held_key(group, &first))?;
+        holders.insert(Intent::parse(&damaged(view.get(&intent)?)?)?.holder);
+        range.start = damaged(KeyRange::prefix(prefix).end)?;
+    }
+    Ok(holders)
 }
 
 /// What a reader without a number looks at. Other locks hide nothing from it.
@@ -314,14 +358,32 @@ pub enum Concern<'a> {
     Lives(&'a [Cid]),
 }
 
-/// The transactions whose locks concern a reader. `None`: no row is locked at all.
+/// The transactions whose intents may hide a commit from a reader. `None`: no row is locked at all.
 pub(super) fn holders_of(
     view: &impl ReadView,
     group: GroupId,
     concern: Concern<'_>,
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
+    let Some(mut holders) = lock_holders(view, group, concern)? else { return Ok(None) };
+    // The primary knows the decision itself. Its intents outlast the commit only if they fill several pages.
+    for holder in Vec::from_iter(holders.iter().copied().filter(|holder| holder.home == group)) {
+        if !matches!(record_of(view, group, holder.attempt)?, Some(Record::Committed { .. })) || mutant!(M293)
+        {
+            holders.remove(&holder);
+        }
+    }
+    Ok(Some(holders))
+}
+
+fn lock_holders(
+    view: &impl ReadView,
+    group: GroupId,
+    concern: Concern<'_>,
+) -> Result<Option<BTreeSet<Holder>>, StoreError> {
     let (entity, nodes): (_, BTreeSet<Cid>) = match concern {
-        Concern::Everything => (None, BTreeSet::new()),
+        Concern::Everything => {
+            return Ok(Some(all_holders(view, group)?).filter(|holders| !holders.is_empty()));
+        }
         // An edge also ends with its source.
         Concern::Entity(cid) => {
             let place = view.get(&rows::edge_key(group, cid))?;
@@ -336,7 +398,7 @@ pub(super) fn holders_of(
     view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |key, row| {
         let (holders, identity) =
             (holders.get_or_insert_default(), key.last_chunk().copied().map(Cid::from_digest));
-        let is_read = matches!(concern, Concern::Everything) || identity == entity;
+        let is_read = identity == entity;
         if is_read || identity.is_some_and(|node| nodes.contains(&node)) {
             match Intent::parse(row) {
                 Ok(intent) if is_read || intent.may_change_life() => drop(holders.insert(intent.holder)),
@@ -509,6 +571,9 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         let Write { place, block, then } = write;
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
         self.overlay.replace(&held, &[])?;
+        if !mutant!(M294) {
+            self.resolved.remove(&holder.attempt);
+        }
         let intent = Intent { holder, since: self.index.0, block, then };
         let intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
         let key = rows::key(self.group, INTENT, &[&place.0]);
@@ -516,19 +581,39 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         self.overlay.replace(&key, &intent)
     }
 
-    fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<(), StoreError> {
+    fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<bool, StoreError> {
         let prefix = rows::key(self.group, HELD, &[&attempt_part(attempt)]);
-        for (key, _) in self.overlay.scan(&KeyRange::prefix(&prefix), usize::MAX)? {
-            let place = Place(key[prefix.len()..].to_vec());
-            self.take(&key)?;
-            let intent = self.take(&rows::key(self.group, INTENT, &[&place.0]))?;
-            let Intent { block, then, .. } = Intent::parse(&damaged(intent)?)?;
-            *self.locked -= 1;
-            if let Some(at) = decision {
-                self.write(Write { place, block, then }, at)?;
+        let page_bytes =
+            if self.level >= FeatureLevel::STAGED_COMMITS { staging().chunk_bytes } else { usize::MAX };
+        let (mut range, mut bytes) = (KeyRange::prefix(&prefix), 0);
+        if let Some(start) = self.resolved.remove(&attempt) {
+            range.start = start;
+        }
+        while *self.locked > 0 {
+            let held = self.overlay.scan(&range, bound!(HELD_AT_ONCE))?;
+            for (key, _) in &held {
+                let place = Place(key[prefix.len()..].to_vec());
+                let intent_key = rows::key(self.group, INTENT, &[&place.0]);
+                let Intent { block, then, .. } = Intent::parse(&damaged(self.overlay.get(&intent_key)?)?)?;
+                let write = Write { place, block, then };
+                if bytes > 0 && bytes + write.size() > page_bytes {
+                    self.resolved.insert(attempt, key.clone());
+                    return Ok(false);
+                }
+                bytes += write.size();
+                self.take(key)?;
+                self.take(&intent_key)?;
+                *self.locked -= 1;
+                if let Some(at) = decision {
+                    self.write(write, at)?;
+                }
+            }
+            match held.last().filter(|_| held.len() == bound!(HELD_AT_ONCE)) {
+                Some((last, _)) => range = range.after(last),
+                None => break,
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     fn record(&mut self, attempt: Attempt) -> Result<Option<Record>, StoreError> {

@@ -623,6 +623,20 @@ mutants! {
         "any traversal";
     M287 Host Liveness "the backoff after a failed snapshot has no limit",
         "a long attempt that fails, and a follower that the quorum needs";
+    M288 Transactions Safety "a later chunk of a staged commit recreates the transaction record",
+        "an abort between two chunks";
+    M289 Transactions Safety "a staged commit gets its timestamp while its record still says that it is staging",
+        "a reader with a higher timestamp before the decision";
+    M290 Transactions Safety "a delayed renewal undoes the end of staging",
+        "a renewal that is overtaken, and a reader before the decision";
+    M291 Transactions Safety "a commit in one partition deletes its record although pages of intents are left",
+        "a reader, or the coordinator's death, before the last page";
+    M292 Transactions Safety "cleanup deletes a record while the primary still has intents",
+        "a coordinator that dies after a staged commit";
+    M293 Transactions Safety "a single read ignores the intents of a committed transaction in its primary partition",
+        "a read between two pages of intents";
+    M294 Transactions Safety "a page of intents resumes behind a chunk that was locked later",
+        "chunks that arrive while an aborted transaction is cleaned up";
     M300 Raft Liveness "the repair timer is not restarted while a repaired entry is written",
         "a timeout during that write";
     M301 Log Durability "the flush mark is not flushed when a segment begins",

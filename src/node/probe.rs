@@ -53,7 +53,7 @@ impl Step {
     /// The step that proposes this entry.
     pub(crate) const fn of<W, R>(entry: &Entry<W, R>) -> Self {
         match entry {
-            Entry::Lock { .. } => Self::Prewrite,
+            Entry::Lock { .. } | Entry::Stage { .. } | Entry::Renew { .. } => Self::Prewrite,
             Entry::Commit { .. } => Self::Commit,
             Entry::Transact { .. } | Entry::Write { .. } => Self::OnePhaseCommit,
             Entry::Abort(_) => Self::Abort,

@@ -1,26 +1,45 @@
-//! Commits one transaction.
+//! The coordinator of one two-phase commit.
+//!
+//! ```text
+//! Locking ──(staged: EndingStaging)──> Drawing ──> Refreshing ──> Deciding ──> Ending ──> Ended
+//! ```
+//!
+//! A large write set is *staged*: it is locked in chunks and resolved in pages, a window of them at a time, so that no log entry
+//! is long and other transactions get their turn in between.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
+use core::mem::take;
 
 use super::{Attempt, Decision, Entry, Holder, Outcome, Timestamp};
 use crate::raft::GroupId;
 
-/// What a transaction has come to when its client wants it committed.
+/// A transaction that is ready to commit.
 #[derive(Clone, Debug)]
 pub struct Plan<W, R> {
     /// Which run of the transaction this is.
     pub attempt: Attempt,
-    /// What it read at.
+    /// The start timestamp.
     pub from: Timestamp,
-    /// The partition that is to decide: one of those with writes.
+    /// The primary partition: one of those with writes.
     pub home: GroupId,
-    /// Its changes. There is at least one.
+    /// The write set, which is not empty.
     pub writes: BTreeMap<GroupId, Vec<W>>,
-    /// All that it read, where that and all its changes lie in the home: then one entry is enough.
+    /// The read set, if it lies in the primary partition. With all writes there, one entry is enough.
     pub reads: Option<Vec<R>>,
+}
+
+/// How a write set is split into log entries.
+#[derive(Debug)]
+pub struct Staging<W> {
+    /// A chunk has at most this many bytes, or one write. Partitions resolve intents in pages of the same size.
+    pub chunk_bytes: usize,
+    /// No further chunk or page is proposed while this many bytes are in flight.
+    pub window_bytes: usize,
+    /// The bytes of a write.
+    pub size: fn(&W) -> usize,
 }
 
 /// An entry to be proposed until its outcome is known.
@@ -39,15 +58,15 @@ pub struct Request<W, R> {
 pub enum Output<W, R> {
     /// Propose this, and tell [`Coordinator::on_outcome`].
     Propose(Request<W, R>),
-    /// Draw a number, and tell [`Coordinator::on_number`].
+    /// Get the commit timestamp, and tell [`Coordinator::on_number`].
     Draw,
-    /// Read again at this number all that was read, and tell [`Coordinator::on_refreshed`] whether all is the same.
+    /// Validate the read set at this timestamp, and tell [`Coordinator::on_refreshed`].
     Refresh(Timestamp),
-    /// This is what became of the transaction. What follows is tidying up, which others do as well.
+    /// The transaction's outcome. Only cleanup follows, which others do as well.
     Answer(Decision),
 }
 
-/// Takes a transaction from the wish to commit to the last unlocked row.
+/// Takes a transaction from its first lock to the last resolved intent.
 ///
 /// It may be lost at any moment: rows that it leaves locked are unlocked by whoever finds them.
 #[derive(Debug)]
@@ -56,80 +75,136 @@ pub struct Coordinator<W, R> {
     home: GroupId,
     parts: BTreeMap<GroupId, Part<W>>,
     phase: Phase,
-    /// What was asked for and is not answered yet.
-    asked: BTreeMap<u64, Asked>,
+    is_staged: bool,
+    is_preempted: bool,
+    window_bytes: usize,
+    /// The bytes of the chunks and pages that are proposed and not answered.
+    bytes_in_flight: usize,
+    in_flight: BTreeMap<u64, Purpose>,
     next: u64,
     outputs: VecDeque<Output<W, R>>,
 }
 
+/// The write set in one partition.
 #[derive(Debug)]
 struct Part<W> {
+    chunks: Vec<Chunk<W>>,
+    /// Chunks from this one on have not been proposed.
+    next: usize,
+    /// Chunks that are proposed, or wait for the abort of a younger transaction.
+    pending: usize,
+    locked: usize,
+    is_resolving: bool,
+}
+
+#[derive(Debug)]
+struct Chunk<W> {
     writes: Vec<W>,
-    lock: Lock,
-    /// The request that locks it. It keeps its number: were a late copy of it taken for another one, rows would be locked
-    /// after the end.
+    bytes: usize,
+    /// A retry keeps its request number: otherwise a delayed duplicate could lock rows after the transaction has ended.
     request: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Lock {
-    /// Not taken, and not asked for.
-    Free,
-    /// Asked for, or somebody younger is being removed first.
-    Wanted,
-    Taken,
+#[derive(Clone, Copy, Debug)]
+struct ChunkId {
+    partition: GroupId,
+    index: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Locking,
+    /// All chunks are locked, and the primary is told that a commit timestamp follows.
+    EndingStaging,
     Drawing,
     Refreshing(Timestamp),
-    /// The home was told to commit or to abort.
-    Deciding,
-    /// What was decided is carried out.
+    /// The commit waits for a renewal, so that it is the only request whose outcome can be unknown.
+    Validated(Timestamp),
+    /// The primary was told to commit.
+    Committing,
+    Aborting,
+    /// Intents are resolved.
     Ending(Decision),
     Ended,
 }
 
-/// What a request was for.
+/// What a request is for.
 #[derive(Clone, Copy, Debug)]
-enum Asked {
-    Whole,
-    Lock(GroupId),
-    /// Aborts one who holds a row there.
-    Removal(GroupId, Holder),
-    /// Unlocks that row.
-    Clearing(GroupId),
+enum Purpose {
+    OnePhase,
+    Lock(ChunkId),
+    /// Aborts a younger transaction that holds a row of the chunk.
+    AbortOther(ChunkId, Holder),
+    /// Resolves that transaction's intents.
+    ResolveOther(ChunkId),
+    Renewal,
+    EndOfStaging,
     Decision,
-    Finish(GroupId),
+    Resolve(GroupId),
     Forget,
 }
 
+impl<W> Part<W> {
+    fn new(writes: Vec<W>, staging: &Staging<W>) -> Self {
+        let mut chunks: Vec<Chunk<W>> = Vec::new();
+        for write in writes {
+            let bytes = (staging.size)(&write);
+            match chunks.last_mut().filter(|last| last.bytes + bytes <= staging.chunk_bytes) {
+                Some(last) => {
+                    last.writes.push(write);
+                    last.bytes += bytes;
+                }
+                None => chunks.push(Chunk { writes: alloc::vec![write], bytes, request: None }),
+            }
+        }
+        Self { chunks, next: 0, pending: 0, locked: 0, is_resolving: false }
+    }
+
+    fn is_locked(&self) -> bool {
+        self.locked == self.chunks.len()
+    }
+}
+
 impl<W: Clone, R> Coordinator<W, R> {
-    /// Begins to commit.
+    /// Begins a commit with one entry for each partition's writes, however large.
     ///
     /// # Panics
-    /// Where nothing is written at the home.
+    /// If nothing is written in the primary partition.
     #[must_use]
     pub fn new(plan: Plan<W, R>) -> Self {
+        Self::with_staging(plan, &Staging { chunk_bytes: usize::MAX, window_bytes: usize::MAX, size: |_| 0 })
+    }
+
+    /// Begins a commit that is staged if it is large.
+    ///
+    /// # Panics
+    /// If nothing is written in the primary partition.
+    #[must_use]
+    pub fn with_staging(plan: Plan<W, R>, staging: &Staging<W>) -> Self {
         let Plan { attempt, from, home, writes, reads } = plan;
-        assert!(writes.contains_key(&home), "the home is a partition with writes");
-        let part = |writes| Part { writes, lock: Lock::Free, request: None };
+        let parts = writes.into_iter().map(|(partition, writes)| (partition, Part::new(writes, staging)));
+        let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).collect();
+        assert!(parts.contains_key(&home), "the primary is a partition with writes");
+        let bytes: usize = parts.values().flat_map(|part| &part.chunks).map(|chunk| chunk.bytes).sum();
+        let is_split = parts.values().any(|part| part.chunks.len() > 1);
         let mut coordinator = Self {
             attempt,
             home,
-            parts: writes.into_iter().map(|(place, writes)| (place, part(writes))).collect(),
+            parts,
             phase: Phase::Locking,
-            asked: BTreeMap::new(),
+            is_staged: is_split || bytes > staging.window_bytes,
+            is_preempted: false,
+            window_bytes: staging.window_bytes,
+            bytes_in_flight: 0,
+            in_flight: BTreeMap::new(),
             next: 0,
             outputs: VecDeque::new(),
         };
-        match reads.filter(|_| coordinator.parts.len() == 1) {
+        match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
             Some(reads) => {
-                let writes = coordinator.parts[&home].writes.clone();
-                coordinator.phase = Phase::Deciding;
-                coordinator.propose(home, Entry::Transact { from, reads, writes }, Asked::Whole);
+                let writes = take(&mut coordinator.part(home).chunks[0].writes);
+                coordinator.phase = Phase::Committing;
+                coordinator.propose(home, Entry::Transact { from, reads, writes }, Purpose::OnePhase);
             }
             None if mutant!(M183) => coordinator.draw(),
             None => coordinator.lock_next(),
@@ -145,19 +220,199 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// Whether nothing of it is left.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.phase == Phase::Ended && self.outputs.is_empty() && self.asked.is_empty()
+        self.phase == Phase::Ended && self.outputs.is_empty() && self.in_flight.is_empty()
     }
 
-    /// A number was drawn.
+    /// Whether another transaction, or the cleanup of abandoned locks, has aborted it.
+    #[must_use]
+    pub fn is_preempted(&self) -> bool {
+        self.is_preempted
+    }
+
+    /// Renews the transaction's locks, unless it is decided or a renewal is in flight. Only for partitions that can stage.
+    pub fn renew(&mut self) {
+        let is_undecided = matches!(self.phase, Phase::Locking | Phase::Drawing | Phase::Refreshing(_));
+        if is_undecided && self.parts[&self.home].locked > 0 && !self.is_renewing() {
+            let is_staging = self.is_staged && self.phase == Phase::Locking;
+            self.propose(self.home, Entry::Renew { attempt: self.attempt, is_staging }, Purpose::Renewal);
+        }
+    }
+
+    /// The commit timestamp has arrived.
     pub fn on_number(&mut self, at: Timestamp) {
         if self.phase != Phase::Drawing {
             return;
         }
         self.phase = Phase::Refreshing(at);
-        if mutant!(M183) && self.parts.values().any(|part| part.lock != Lock::Taken) {
+        if mutant!(M183) && !self.parts.values().all(Part::is_locked) {
             return self.lock_next();
         }
         self.refresh(at);
+    }
+
+    /// The read set was validated. `is_same`: nothing in it has changed, and no older transaction is changing it.
+    pub fn on_refreshed(&mut self, is_same: bool) {
+        let Phase::Refreshing(at) = self.phase else { return };
+        if is_same {
+            self.phase = Phase::Validated(at);
+            self.commit();
+        } else {
+            self.abort();
+        }
+    }
+
+    /// A request has this outcome.
+    pub fn on_outcome(&mut self, number: u64, outcome: Outcome) {
+        let Some(purpose) = self.in_flight.remove(&number) else { return };
+        match (purpose, outcome) {
+            (Purpose::OnePhase, outcome) => {
+                let decision = if let Outcome::Committed(at) = outcome { Some(at) } else { None };
+                self.outputs.push_back(Output::Answer(decision));
+                self.phase = Phase::Ended;
+            }
+            (Purpose::Lock(chunk), Outcome::Locked) => self.on_locked(chunk),
+            (Purpose::Lock(chunk), Outcome::Met(holder))
+                if self.is_locking() && holder.attempt >= self.attempt =>
+            {
+                self.propose(holder.home, Entry::Abort(holder.attempt), Purpose::AbortOther(chunk, holder));
+            }
+            (Purpose::AbortOther(chunk, holder), Outcome::Decided(decision)) => {
+                let finish = Entry::Finish { attempt: holder.attempt, decision };
+                self.propose(chunk.partition, finish, Purpose::ResolveOther(chunk));
+            }
+            (Purpose::ResolveOther(chunk), _) if self.is_locking() => self.lock(chunk),
+            (Purpose::Lock(chunk) | Purpose::ResolveOther(chunk) | Purpose::AbortOther(chunk, _), _) => {
+                self.release(chunk);
+                if self.is_locking() {
+                    self.abort();
+                }
+            }
+            (Purpose::Renewal, Outcome::Done) => self.commit(),
+            (Purpose::EndOfStaging, Outcome::Done) if self.phase == Phase::EndingStaging => self.draw(),
+            (Purpose::Renewal | Purpose::EndOfStaging, _) => {
+                if !matches!(self.phase, Phase::Aborting | Phase::Ending(_)) {
+                    self.is_preempted = true;
+                    self.abort();
+                }
+            }
+            (Purpose::Decision, outcome) => {
+                let decision = if let Outcome::Decided(decision) = outcome { decision } else { None };
+                self.is_preempted |= self.phase == Phase::Committing && decision.is_none();
+                self.end(decision);
+            }
+            (Purpose::Resolve(partition), Outcome::Unfinished) => {
+                let Phase::Ending(decision) = self.phase else {
+                    unreachable!("intents are resolved at the end")
+                };
+                self.propose_as(
+                    number,
+                    partition,
+                    Entry::Finish { attempt: self.attempt, decision },
+                    purpose,
+                );
+            }
+            (Purpose::Resolve(partition), _) => {
+                self.bytes_in_flight -= self.parts[&partition].chunks[0].bytes;
+                let part = self.part(partition);
+                (part.locked, part.is_resolving) = (0, false);
+            }
+            (Purpose::Forget, _) => {}
+        }
+        self.resolve_next();
+    }
+
+    fn part(&mut self, partition: GroupId) -> &mut Part<W> {
+        self.parts.get_mut(&partition).expect("the transaction writes in this partition")
+    }
+
+    fn is_locking(&self) -> bool {
+        self.phase == Phase::Locking || mutant!(M183) && matches!(self.phase, Phase::Refreshing(_))
+    }
+
+    fn is_renewing(&self) -> bool {
+        self.in_flight.values().any(|purpose| matches!(purpose, Purpose::Renewal))
+    }
+
+    fn propose(&mut self, to: GroupId, entry: Entry<W, R>, purpose: Purpose) {
+        let number = self.next;
+        self.next += 1;
+        self.propose_as(number, to, entry, purpose);
+    }
+
+    fn propose_as(&mut self, number: u64, to: GroupId, entry: Entry<W, R>, purpose: Purpose) {
+        self.in_flight.insert(number, purpose);
+        self.outputs.push_back(Output::Propose(Request { number, to, entry }));
+    }
+
+    /// Proposes chunks as far as the window allows. The primary's first one goes alone: it creates the transaction record, without
+    /// which readers take an intent for aborted.
+    fn lock_next(&mut self) {
+        let has_record = self.parts[&self.home].locked > 0;
+        let others_are_first = mutant!(M184)
+            && self.parts.iter().any(|(partition, part)| *partition != self.home && !part.is_locked());
+        for partition in Vec::from_iter(self.parts.keys().copied()) {
+            let chunks = match partition == self.home {
+                true if others_are_first => 0,
+                true if !has_record => 1,
+                false if !has_record && !others_are_first => 0,
+                true | false => self.parts[&partition].chunks.len(),
+            };
+            while self.parts[&partition].next < chunks && self.bytes_in_flight < self.window_bytes {
+                let part = self.part(partition);
+                let (index, bytes) = (part.next, part.chunks[part.next].bytes);
+                (part.next, part.pending) = (index + 1, part.pending + 1);
+                self.bytes_in_flight += bytes;
+                self.lock(ChunkId { partition, index });
+            }
+        }
+        if !self.parts.values().all(Part::is_locked) {
+            return;
+        }
+        match self.phase {
+            Phase::Refreshing(at) => self.refresh(at),
+            // Readers ignore the intents of a staging transaction, because its commit timestamp will be above theirs.
+            _ if self.is_staged && !mutant!(M289) => {
+                self.phase = Phase::EndingStaging;
+                let entry = Entry::Renew { attempt: self.attempt, is_staging: false };
+                self.propose(self.home, entry, Purpose::EndOfStaging);
+            }
+            _ => self.draw(),
+        }
+    }
+
+    fn lock(&mut self, id: ChunkId) {
+        let (holder, next) = (Holder { attempt: self.attempt, home: self.home }, self.next);
+        let chunk = &mut self.part(id.partition).chunks[id.index];
+        let (number, writes) = (*chunk.request.get_or_insert(next), chunk.writes.clone());
+        let entry =
+            if id.index == 0 { Entry::Lock { holder, writes } } else { Entry::Stage { holder, writes } };
+        self.next = next.max(number + 1);
+        self.propose_as(number, id.partition, entry, Purpose::Lock(id));
+    }
+
+    fn on_locked(&mut self, chunk: ChunkId) {
+        self.release(chunk);
+        self.part(chunk.partition).locked += 1;
+        if !self.is_locking() {
+            return;
+        }
+        self.lock_next();
+        if self.is_staged && chunk.partition == self.home && chunk.index == 0 {
+            self.renew();
+        }
+    }
+
+    /// Takes an answered chunk out of the window.
+    fn release(&mut self, id: ChunkId) {
+        let part = self.part(id.partition);
+        part.pending -= 1;
+        part.chunks[id.index].writes = Vec::new();
+        self.bytes_in_flight -= part.chunks[id.index].bytes;
+    }
+
+    fn draw(&mut self) {
+        self.phase = Phase::Drawing;
+        self.outputs.push_back(Output::Draw);
     }
 
     fn refresh(&mut self, at: Timestamp) {
@@ -167,167 +422,57 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.outputs.push_back(Output::Refresh(at));
     }
 
-    /// All reads were made again. `is_same`: each had the same answer, and met nobody who is older.
-    pub fn on_refreshed(&mut self, is_same: bool) {
-        let Phase::Refreshing(at) = self.phase else { return };
-        if is_same {
-            let others = self.others().collect();
-            self.phase = Phase::Deciding;
-            self.propose(self.home, Entry::Commit { attempt: self.attempt, at, others }, Asked::Decision);
-        } else {
-            self.give_up();
+    fn commit(&mut self) {
+        if let Phase::Validated(at) = self.phase
+            && !self.is_renewing()
+        {
+            let others = self.parts.keys().copied().filter(|partition| *partition != self.home).collect();
+            self.phase = Phase::Committing;
+            self.propose(self.home, Entry::Commit { attempt: self.attempt, at, others }, Purpose::Decision);
         }
     }
 
-    /// What came of a request.
-    pub fn on_outcome(&mut self, number: u64, outcome: Outcome) {
-        let Some(asked) = self.asked.remove(&number) else { return };
-        match (asked, outcome) {
-            (Asked::Whole, outcome) => {
-                let decision = if let Outcome::Committed(at) = outcome { Some(at) } else { None };
-                self.outputs.push_back(Output::Answer(decision));
-                self.phase = Phase::Ended;
-            }
-            (Asked::Lock(place), Outcome::Locked) => {
-                self.set_lock(place, Lock::Taken);
-                match self.phase {
-                    Phase::Locking | Phase::Refreshing(_) => self.lock_next(),
-                    // It gave up meanwhile.
-                    Phase::Ending(decision) => self.finish(place, decision),
-                    Phase::Drawing | Phase::Deciding | Phase::Ended => {}
-                }
-            }
-            (Asked::Lock(place), Outcome::Met(holder)) if self.is_locking() => {
-                if holder.attempt < self.attempt {
-                    self.set_lock(place, Lock::Free);
-                    self.give_up();
-                } else {
-                    let removal = Asked::Removal(place, holder);
-                    self.propose(holder.home, Entry::Abort(holder.attempt), removal);
-                }
-            }
-            (Asked::Removal(place, holder), Outcome::Decided(decision)) => {
-                let finish = Entry::Finish { attempt: holder.attempt, decision };
-                self.propose(place, finish, Asked::Clearing(place));
-            }
-            (Asked::Clearing(place), _) if self.is_locking() => self.lock(place),
-            (Asked::Lock(place) | Asked::Clearing(place) | Asked::Removal(place, _), _) => {
-                self.set_lock(place, Lock::Free);
-                if self.is_locking() {
-                    self.give_up();
-                }
-            }
-            (Asked::Decision, outcome) => {
-                self.end(if let Outcome::Decided(decision) = outcome { decision } else { None });
-            }
-            (Asked::Finish(place), _) => self.set_lock(place, Lock::Free),
-            (Asked::Forget, _) => {}
-        }
-        self.conclude();
-    }
-
-    /// The partitions beside the home.
-    fn others(&self) -> impl Iterator<Item = GroupId> {
-        self.parts.keys().copied().filter(|place| *place != self.home)
-    }
-
-    fn is_locking(&self) -> bool {
-        self.phase == Phase::Locking || mutant!(M183) && matches!(self.phase, Phase::Refreshing(_))
-    }
-
-    fn set_lock(&mut self, place: GroupId, lock: Lock) {
-        if let Some(part) = self.parts.get_mut(&place) {
-            part.lock = lock;
-        }
-    }
-
-    fn propose(&mut self, to: GroupId, entry: Entry<W, R>, asked: Asked) {
-        let number = self.next;
-        self.next += 1;
-        self.propose_as(number, to, entry, asked);
-    }
-
-    fn propose_as(&mut self, number: u64, to: GroupId, entry: Entry<W, R>, asked: Asked) {
-        self.asked.insert(number, asked);
-        self.outputs.push_back(Output::Propose(Request { number, to, entry }));
-    }
-
-    /// The home first: from then on somebody knows that the transaction is not decided. Then all others together.
-    fn lock_next(&mut self) {
-        let is_home_last = mutant!(M184);
-        let (home, others): (Vec<_>, Vec<_>) =
-            self.parts.keys().copied().partition(|place| *place == self.home);
-        let stages = if is_home_last { [others, home] } else { [home, others] };
-        for stage in stages {
-            let is_taken = |place: &GroupId| self.parts[place].lock == Lock::Taken;
-            if stage.iter().all(is_taken) {
-                continue;
-            }
-            for place in stage {
-                if self.parts[&place].lock == Lock::Free {
-                    self.lock(place);
-                }
-            }
-            return;
-        }
-        match self.phase {
-            Phase::Refreshing(at) => self.refresh(at),
-            _ => self.draw(),
-        }
-    }
-
-    fn lock(&mut self, place: GroupId) {
-        let holder = Holder { attempt: self.attempt, home: self.home };
-        let Some(part) = self.parts.get_mut(&place) else { return };
-        part.lock = Lock::Wanted;
-        let number = *part.request.get_or_insert(self.next);
-        let entry = Entry::Lock { holder, writes: part.writes.clone() };
-        self.next = self.next.max(number + 1);
-        self.propose_as(number, place, entry, Asked::Lock(place));
-    }
-
-    fn draw(&mut self) {
-        self.phase = Phase::Drawing;
-        self.outputs.push_back(Output::Draw);
-    }
-
-    /// Makes sure that nobody commits it.
-    fn give_up(&mut self) {
-        if self.parts[&self.home].lock == Lock::Free {
+    fn abort(&mut self) {
+        if self.parts[&self.home].locked == 0 {
             return self.end(None);
         }
-        self.phase = Phase::Deciding;
-        self.propose(self.home, Entry::Abort(self.attempt), Asked::Decision);
+        self.phase = Phase::Aborting;
+        self.propose(self.home, Entry::Abort(self.attempt), Purpose::Decision);
     }
 
-    /// The client gets its answer, and rows in other partitions are unlocked as far as they are known to be locked. The
-    /// others follow when that is known.
+    /// Answers the client, and begins the cleanup.
     fn end(&mut self, decision: Decision) {
         self.phase = Phase::Ending(decision);
         self.outputs.push_back(Output::Answer(decision));
-        self.set_lock(self.home, Lock::Free);
+        // The deciding entry has resolved one page.
+        let home = self.part(self.home);
+        if home.chunks.len() == 1 {
+            home.locked = 0;
+        }
         if decision.is_some() && mutant!(M191) {
-            self.propose(self.home, Entry::Forget(self.attempt), Asked::Forget);
+            self.propose(self.home, Entry::Forget(self.attempt), Purpose::Forget);
         }
-        let locked = |place: &GroupId| self.parts[place].lock == Lock::Taken;
-        let locked: Vec<_> = self.others().filter(locked).collect();
-        for place in locked {
-            self.finish(place, decision);
-        }
-        self.conclude();
+        self.resolve_next();
     }
 
-    fn finish(&mut self, place: GroupId, decision: Decision) {
-        self.propose(place, Entry::Finish { attempt: self.attempt, decision }, Asked::Finish(place));
-    }
-
-    /// When all rows are unlocked, the home may forget the transaction.
-    fn conclude(&mut self) {
+    /// Resolves intents where no chunk is pending, as far as the window allows. When none are left, the record goes.
+    fn resolve_next(&mut self) {
         let Phase::Ending(decision) = self.phase else { return };
-        if self.asked.is_empty() && self.parts.values().all(|part| part.lock == Lock::Free) {
+        let is_due = |part: &Part<W>| part.locked > 0 && part.pending == 0 && !part.is_resolving;
+        let due = self.parts.iter().filter(|(_, part)| is_due(part)).map(|(partition, _)| *partition);
+        for partition in Vec::from_iter(due) {
+            if self.bytes_in_flight >= self.window_bytes {
+                break;
+            }
+            self.bytes_in_flight += self.parts[&partition].chunks[0].bytes;
+            self.part(partition).is_resolving = true;
+            let finish = Entry::Finish { attempt: self.attempt, decision };
+            self.propose(partition, finish, Purpose::Resolve(partition));
+        }
+        if self.in_flight.is_empty() {
             self.phase = Phase::Ended;
-            if decision.is_some() && self.parts.len() > 1 && !mutant!(M191) {
-                self.propose(self.home, Entry::Forget(self.attempt), Asked::Forget);
+            if decision.is_some() && (self.parts.len() > 1 || self.is_staged) && !mutant!(M191) {
+                self.propose(self.home, Entry::Forget(self.attempt), Purpose::Forget);
             }
         }
     }

@@ -17,7 +17,7 @@ pub enum Reader {
 /// What is to be done at a locked row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The transaction will not commit: what is in the row counts.
+    /// The transaction will not commit below the reader's timestamp: what is in the row counts.
     Ignore,
     /// It has committed with this number: what the row is to become counts for readers above it.
     Committed(Timestamp),
@@ -35,6 +35,7 @@ pub enum Verdict {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Encounter {
     forgotten: Option<Attempt>,
+    renewals: u64,
 }
 
 impl Encounter {
@@ -43,6 +44,12 @@ impl Encounter {
     pub fn with(holder: Option<Holder>, reader: Reader) -> Option<Holder> {
         let is_own = |holder: &Holder| reader == Reader::Committing(holder.attempt);
         holder.filter(|holder| !is_own(holder))
+    }
+
+    /// Whether the holder has renewed its locks since the last call, which restarts the lock timeout.
+    pub fn is_renewed(&mut self, record: Option<&Record>) -> bool {
+        let renewals = record.map_or(0, Record::renewals);
+        core::mem::replace(&mut self.renewals, renewals) < renewals
     }
 
     /// Decides. `record` is what the home of the transaction says, in a read that covers all that was acknowledged there.
@@ -56,7 +63,11 @@ impl Encounter {
                 self.forgotten = Some(holder.attempt);
                 Verdict::LookAgain
             }
-            Some(Record::Undecided) => match reader {
+            // The reader had its timestamp before it read the record, so the commit timestamp will be higher.
+            Some(Record::Renewed { is_staging: true, .. }) if matches!(reader, Reader::Query { .. }) => {
+                Verdict::Ignore
+            }
+            Some(Record::Undecided | Record::Renewed { .. }) => match reader {
                 Reader::Query { .. } if mutant!(M187) => Verdict::Ignore,
                 Reader::Query { is_impatient: false } => Verdict::Wait,
                 Reader::Committing(own) if holder.attempt < own => Verdict::GiveUp,

@@ -8,7 +8,7 @@
 //! | item | role |
 //! |---|---|
 //! | [`Oracle`] | issues increasing timestamps |
-//! | [`Coordinator`] | runs one two-phase commit |
+//! | [`Coordinator`] | runs one two-phase commit, in chunks if it is large |
 //! | [`AtOnce`] | one-phase commit, where one node is the only voter |
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
 //! | [`Gate`] | tracks the highest read timestamp on a partition's leader |
@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     at_once::{AtOnce, Growth, Reach},
-    coordinator::{Coordinator, Output, Plan, Request},
+    coordinator::{Coordinator, Output, Plan, Request, Staging},
     encounter::{Encounter, Reader, Verdict},
     gate::Gate,
     oracle::{Calm, Oracle},
@@ -86,6 +86,28 @@ pub enum Record {
         /// Where rows may still be locked.
         others: Vec<GroupId>,
     },
+    /// It is undecided, and its coordinator has renewed its locks. From feature level 8.
+    Renewed {
+        /// How often. Waiters restart their lock timeout when this rises.
+        count: u64,
+        /// It has not asked for a commit timestamp yet.
+        is_staging: bool,
+    },
+}
+
+impl Record {
+    /// How often the locks of an undecided transaction were renewed.
+    #[must_use]
+    pub const fn renewals(&self) -> u64 {
+        match self {
+            Self::Renewed { count, .. } => *count,
+            Self::Undecided | Self::Committed { .. } => 0,
+        }
+    }
+
+    const fn is_undecided(&self) -> bool {
+        !matches!(self, Self::Committed { .. })
+    }
 }
 
 /// A transaction's commit timestamp, or `None` if it aborted.

@@ -37,8 +37,8 @@ pub trait Rows {
     /// Locks a row. What it is to become is kept beside it: an intent.
     fn lock(&mut self, write: Self::Write, holder: Holder) -> Result<(), Self::Error>;
 
-    /// Unlocks all rows of a transaction. Where it has committed, its intents are versions from now on.
-    fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<(), Self::Error>;
+    /// Resolves one page of a transaction's intents: they become versions if it has committed. Returns whether none is left.
+    fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<bool, Self::Error>;
 
     /// What is known of a transaction whose home is here.
     fn record(&mut self, attempt: Attempt) -> Result<Option<Record>, Self::Error>;
@@ -95,6 +95,20 @@ pub enum Entry<W, R> {
     },
     /// No rows of a committed transaction are locked any more: its home need not remember it.
     Forget(Attempt),
+    /// Locks a further chunk of a staged commit. Unlike `Lock`, it never creates the transaction record. From feature level 8.
+    Stage {
+        /// For whom.
+        holder: Holder,
+        /// What the rows are to become.
+        writes: Vec<W>,
+    },
+    /// Renews the locks of an undecided transaction at its primary. From feature level 8.
+    Renew {
+        /// The transaction.
+        attempt: Attempt,
+        /// It has not asked for a commit timestamp, and will not before a renewal without this has been applied.
+        is_staging: bool,
+    },
 }
 
 impl<W, R> Entry<W, R> {
@@ -122,6 +136,8 @@ pub enum Outcome {
     Refused,
     /// What the home has decided.
     Decided(Decision),
+    /// A page of intents was resolved, and the same request resolves the next. From feature level 8.
+    Unfinished,
 }
 
 impl Outcome {
@@ -129,7 +145,7 @@ impl Outcome {
     #[must_use]
     pub fn is_final(&self) -> bool {
         match self {
-            Self::Met(_) => false,
+            Self::Met(_) | Self::Unfinished => false,
             Self::Locked => !mutant!(M192),
             Self::Decided(_) => !mutant!(M193),
             Self::Refused => !mutant!(M194),
@@ -181,35 +197,44 @@ pub fn apply<R: Rows>(
             Outcome::Committed(at)
         }
         Entry::Lock { holder, writes } => {
-            for write in &writes {
-                let other = rows.holder(write)?.filter(|other| other.attempt != holder.attempt);
-                if let Some(other) = other.filter(|_| !mutant!(M185)) {
-                    return Ok(Outcome::Met(other));
-                }
-                if !rows.fits(write)? {
-                    return Ok(Outcome::Refused);
-                }
-            }
-            for write in writes {
-                rows.lock(write, holder)?;
-            }
-            if holder.home == here {
+            let outcome = lock(rows, holder, writes)?;
+            if outcome == Outcome::Locked && holder.home == here {
                 rows.set_record(holder.attempt, Some(Record::Undecided))?;
             }
-            Outcome::Locked
+            outcome
+        }
+        Entry::Stage { holder, writes } => {
+            // Atomicity: an abort between two chunks has removed the first, so the rest must not commit.
+            if holder.home == here && !is_undecided(rows, holder.attempt)? {
+                if !mutant!(M288) {
+                    return Ok(Outcome::Refused);
+                }
+                rows.set_record(holder.attempt, Some(Record::Undecided))?;
+            }
+            lock(rows, holder, writes)?
+        }
+        Entry::Renew { attempt, is_staging } => {
+            let (count, was_staging) = match rows.record(attempt)? {
+                Some(Record::Undecided) => (0, true),
+                Some(Record::Renewed { count, is_staging }) => (count, is_staging),
+                Some(Record::Committed { .. }) | None => return Ok(Outcome::Refused),
+            };
+            // A delayed renewal must not undo the end of staging.
+            let is_staging = is_staging && (was_staging || mutant!(M290));
+            rows.set_record(attempt, Some(Record::Renewed { count: count.saturating_add(1), is_staging }))?;
+            Outcome::Done
         }
         Entry::Commit { attempt, at, others } => {
-            if rows.record(attempt)? != Some(Record::Undecided) {
+            if !is_undecided(rows, attempt)? {
                 return Ok(Outcome::Decided(None));
             }
-            let record = (!others.is_empty()).then_some(Record::Committed { at, others });
-            rows.set_record(attempt, record)?;
-            unlock(rows, attempt, Some(at))?;
+            let is_resolved = (unlock(rows, attempt, Some(at))? || mutant!(M291)) && others.is_empty();
+            rows.set_record(attempt, (!is_resolved).then_some(Record::Committed { at, others }))?;
             Outcome::Decided(Some(at))
         }
         Entry::Abort(attempt) => match rows.record(attempt)? {
             Some(Record::Committed { at, .. }) => Outcome::Decided(Some(at)),
-            Some(Record::Undecided) => {
+            Some(Record::Undecided | Record::Renewed { .. }) => {
                 rows.set_record(attempt, None)?;
                 unlock(rows, attempt, None)?;
                 Outcome::Decided(None)
@@ -217,15 +242,43 @@ pub fn apply<R: Rows>(
             // Or it has committed and ended: then nothing of it is locked anywhere.
             None => Outcome::Decided(None),
         },
-        Entry::Finish { attempt, decision } => {
-            unlock(rows, attempt, decision)?;
-            Outcome::Done
-        }
+        Entry::Finish { attempt, decision } => match unlock(rows, attempt, decision)? {
+            true => Outcome::Done,
+            false => Outcome::Unfinished,
+        },
         Entry::Forget(attempt) => {
+            // Without the record, the primary's own intents would be taken for aborted.
+            if let Some(Record::Committed { at, .. }) = rows.record(attempt)?
+                && !mutant!(M292)
+                && !unlock(rows, attempt, Some(at))?
+            {
+                return Ok(Outcome::Unfinished);
+            }
             rows.set_record(attempt, None)?;
             Outcome::Done
         }
     })
+}
+
+fn is_undecided<R: Rows>(rows: &mut R, attempt: Attempt) -> Result<bool, R::Error> {
+    Ok(rows.record(attempt)?.is_some_and(|record| record.is_undecided()))
+}
+
+/// Locks all rows or none.
+fn lock<R: Rows>(rows: &mut R, holder: Holder, writes: Vec<R::Write>) -> Result<Outcome, R::Error> {
+    for write in &writes {
+        let other = rows.holder(write)?.filter(|other| other.attempt != holder.attempt);
+        if let Some(other) = other.filter(|_| !mutant!(M185)) {
+            return Ok(Outcome::Met(other));
+        }
+        if !rows.fits(write)? {
+            return Ok(Outcome::Refused);
+        }
+    }
+    for write in writes {
+        rows.lock(write, holder)?;
+    }
+    Ok(Outcome::Locked)
 }
 
 fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
@@ -237,12 +290,12 @@ fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
 }
 
 /// What is written from now on comes after the transaction, as far as it committed.
-fn unlock<R: Rows>(rows: &mut R, attempt: Attempt, decision: Decision) -> Result<(), R::Error> {
+fn unlock<R: Rows>(rows: &mut R, attempt: Attempt, decision: Decision) -> Result<bool, R::Error> {
     let Some(at) = decision else { return rows.unlock(attempt, None) };
     let number = if mutant!(M189) { rows.clock()? } else { at };
-    rows.unlock(attempt, Some(number))?;
+    let is_resolved = rows.unlock(attempt, Some(number))?;
     if !mutant!(M190) {
         raise(rows, at)?;
     }
-    Ok(())
+    Ok(is_resolved)
 }

@@ -39,9 +39,7 @@ impl Coordinator {
         concern: Concern<'_>,
     ) -> Result<Index, ClusterError> {
         let index = self.barriers.fresh(partition, mode).await?;
-        let mut holders = self.reads.holders(partition, concern)?;
-        // The entry that commits at the home unlocks there.
-        holders.retain(|holder| holder.home != partition.group());
+        let holders = self.reads.holders(partition, concern)?;
         if holders.is_empty() {
             return Ok(index);
         }

@@ -7,7 +7,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         guard::Terms,
-        transaction::{Seen, Write},
+        transaction::{Seen, Write, staging},
     },
     node::{
         handle::{Applied, AppliedOutcome, RequestError},
@@ -29,6 +29,12 @@ impl Transaction {
         let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && shell.is_alone();
         let Some(since) = self.since.filter(|_| is_fit) else { return Ok(None) };
         let writes = &plan.writes[&plan.home];
+        if shell.can_stage()
+            && writes.len() > 1
+            && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes
+        {
+            return Ok(None);
+        }
         let at_once =
             AtOnce { since, reads: self.asked.reach(), deletes_node: writes.iter().any(Write::deletes_node) };
         if !at_once.holds(*handle.shared.growth()) {

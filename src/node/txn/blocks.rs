@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{
     Transaction,
     changes::Base,
-    commit::{CommitError, write_bytes},
+    commit::CommitError,
     random_bytes,
     reads::NAMED_MAX,
     reservation::Reservation,
@@ -30,6 +30,8 @@ use crate::{
 
 /// Copies of a write that exist while it commits: in the coordinator, its log entry, the log and the messages to replicas.
 const COMMIT_COPIES: usize = 6;
+/// Of a staged commit, only so many bytes have all those copies at a time.
+const COPIED_BYTES_MAX: usize = 4 << 20;
 
 impl Transaction {
     pub(super) fn new_node(
@@ -108,12 +110,16 @@ impl Transaction {
         self.settle().await?;
         self.read_bases().await?;
         let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
+        let copied_max = if self.shell.can_stage() { COMMIT_COPIES * COPIED_BYTES_MAX } else { usize::MAX };
+        let mut charge = |write: &Write| {
+            memory.add(if memory.bytes() < copied_max { COMMIT_COPIES * write.size() } else { write.size() })
+        };
         for (identity, changed) in &self.changes.nodes {
             let cid = Cid::from_digest(*identity);
             let now = changed.now.as_ref().map(|node| (&node.properties, Some(&node.labels)));
             let write = self.write(cid, &Place::node(cid), changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
-                memory.add(COMMIT_COPIES * write_bytes(&write))?;
+                charge(&write)?;
                 writes.entry(self.shell.home_of(&cid)).or_default().push(write);
             }
         }
@@ -124,7 +130,7 @@ impl Transaction {
             let place = Place::edge(source, label, cid);
             let write = self.write(cid, &place, changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
-                memory.add(COMMIT_COPIES * write_bytes(&write))?;
+                charge(&write)?;
                 writes.entry(self.shell.home_of(&source)).or_default().push(write);
             }
         }

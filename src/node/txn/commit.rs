@@ -1,36 +1,21 @@
-//! Committing: does what the coordinator of a transaction wants, until nothing of it is left.
+//! Checks and encodes a transaction's write set, and chooses how to commit it.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use tokio::{sync::oneshot, time::Instant};
-
 use super::{
-    Transaction, Transactions, conflict,
-    drain::WorkGuard,
-    encounters::partition_of,
-    enter::in_session,
+    Transaction, Transactions,
     graph::failure,
-    reads::Asked,
-    reservation::{LARGE_ENCODED_BYTES, Purpose, Reservation},
+    reservation::{Purpose, Reservation},
+    two_phase::TwoPhaseCommit,
 };
 use crate::{
-    error::{ClusterError, Effect, ErrorCode, of_statement},
-    graph::{
-        Cid,
-        guard::Terms,
-        transaction::{Seen, Write},
-    },
+    error::{ClusterError, ErrorCode, of_statement},
+    graph::{Cid, guard::Terms, transaction::Write},
     limits::TRANSACTION_BYTES_MAX,
-    node::probe::{self, Event, Step},
     placement::PartitionId,
     query::{Error, Failure, Monitor as _},
-    raft::GroupId,
-    txn::{Coordinator, Decision, Entry, Output, Plan, Reach, Request},
+    txn::{Plan, Reach},
 };
-
-/// What the transaction has come to.
-type Answer = oneshot::Sender<Result<Decision, ClusterError>>;
 
 /// Why a transaction did not commit.
 #[derive(Debug)]
@@ -140,11 +125,13 @@ impl Transaction {
         if writes.is_empty() {
             return Ok(());
         }
-        for (partition, writes) in &writes {
-            let bytes: usize = writes.iter().map(write_bytes).sum();
+        let can_stage = self.shell.can_stage();
+        for (partition, writes) in writes.iter().filter(|_| !can_stage) {
+            let bytes: usize = writes.iter().map(Write::size).sum();
             if bytes > TRANSACTION_BYTES_MAX {
                 let what = format!(
-                    "the transaction writes {bytes} bytes in partition {}, {TRANSACTION_BYTES_MAX} are possible",
+                    "the transaction writes {bytes} bytes in partition {}, and {TRANSACTION_BYTES_MAX} are possible until all \
+                     members are upgraded: commit less at a time, as CALL {{ }} IN TRANSACTIONS does",
                     partition.0
                 );
                 return Err(ClusterError::new(ErrorCode::TooLarge, what));
@@ -168,126 +155,10 @@ impl Transaction {
             return Ok(());
         }
         self.settle_sought().await?;
-        let (to, answer) = oneshot::channel();
-        // It goes on when whoever waits for the answer is gone: locked rows are in everybody's way.
-        let work = self.shell.drain.guard();
-        tokio::spawn(carry_out(Arc::clone(&self.shell), plan, terms, changes, self.asked, to, work));
-        let unknown = || ClusterError::new(ErrorCode::Internal, "a commit ended without an answer");
-        match answer.await.map_err(|_| unknown())?? {
-            Some(number) => {
-                self.shell.coordinator.handle.shared.learn_number(number);
-                Ok(())
-            }
-            None => {
-                self.shell.coordinator.handle.shared.metrics.conflicts.inc();
-                Err(conflict())
-            }
-        }
-    }
-}
-
-/// The size of a write in a log entry, about.
-pub(super) fn write_bytes(write: &Write) -> usize {
-    write.block.len() + write.then.as_ref().map_or(0, Vec::len) + 128
-}
-
-async fn carry_out(
-    shell: Arc<Transactions>,
-    plan: Plan<Write, Seen>,
-    terms: Terms,
-    changes: Reach,
-    asked: Asked,
-    answer: Answer,
-    _work: WorkGuard,
-) {
-    let (attempt, primary, mut answer) = (plan.attempt, plan.home, Some(answer));
-    let until = Instant::now() + shell.coordinator.deadline;
-    let is_large = plan.writes.values().flatten().map(write_bytes).sum::<usize>() > LARGE_ENCODED_BYTES;
-    let mut commit = Coordinator::new(plan);
-    // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
-    let (mut met, mut under_way) = (BTreeMap::new(), FuturesUnordered::new());
-    // From the moment on at which the home may decide for it, nobody here knows that it has not.
-    let mut may_be_done = false;
-    let failed = loop {
-        while let Some(output) = commit.poll_output() {
-            match output {
-                Output::Propose(Request { number, to, entry }) => {
-                    may_be_done |= matches!(entry, Entry::Commit { .. })
-                        || matches!(entry, Entry::Transact { .. }) && !mutant!(M247);
-                    // A request that is made again is the same one.
-                    let (shell, terms, earlier) = (&shell, &terms, met.remove(&number));
-                    under_way.push(async move {
-                        let turn = match earlier {
-                            Some(turn) => turn,
-                            None => shell.turn(until).await?,
-                        };
-                        let changes = if entry.ends_another(attempt) { Reach::All } else { changes };
-                        let terms = match entry {
-                            Entry::Commit { .. } | Entry::Transact { .. } => terms.clone(),
-                            _ => Terms { version: terms.version, operations: Vec::new() },
-                        };
-                        let (session, step) = (turn.session(), Step::of(&entry));
-                        let bytes =
-                            shell.step(is_large, move || terms.before(in_session(&session, &entry))).await?;
-                        if matches!(step, Step::Commit | Step::OnePhaseCommit) {
-                            probe::trace(Event::Proposed { attempt, entry: &bytes });
-                        }
-                        Ok((
-                            number,
-                            step.run(to, shell.enter(partition_of(to)?, bytes, changes, until)).await?,
-                            turn,
-                        ))
-                    });
-                }
-                Output::Draw => match Step::CommitTimestamp.run(GroupId::META, shell.draw(until)).await {
-                    Ok(number) => commit.on_number(number),
-                    Err(error) => tell(&mut answer, Err(error)),
-                },
-                Output::Refresh(number) => {
-                    let unchanged = Step::Validation
-                        .run(primary, Transaction::is_unchanged(&shell, &asked, attempt, number))
-                        .await;
-                    match unchanged {
-                        Ok(is_same) => {
-                            tracing::debug!(?attempt, %number, is_same, "a transaction looked at its reads again");
-                            commit.on_refreshed(is_same);
-                        }
-                        Err(error) => {
-                            tell(&mut answer, Err(error));
-                            commit.on_refreshed(false);
-                        }
-                    }
-                }
-                Output::Answer(decision) => tell(&mut answer, Ok(decision)),
-            }
-        }
-        if commit.has_ended() {
-            return;
-        }
-        match under_way.next().await {
-            Some(Ok((number, outcome, turn))) => {
-                if !outcome.is_final() {
-                    met.insert(number, turn);
-                }
-                tracing::debug!(?attempt, number, ?outcome, "a step of a transaction");
-                commit.on_outcome(number, outcome);
-            }
-            Some(Err(error)) => break Some(error),
-            None => break None,
-        }
-    };
-    // What is locked is removed by those who find it.
-    let error: ClusterError =
-        failed.unwrap_or_else(|| ClusterError::new(ErrorCode::Unavailable, "the commit came to nothing"));
-    let is_known = !may_be_done || error.code().effect() == Effect::Nothing;
-    let code = if is_known { ErrorCode::Unavailable } else { ErrorCode::UnknownOutcome };
-    tell(&mut answer, Err(ClusterError::new(code, error.what())));
-}
-
-fn tell(answer: &mut Option<Answer>, what: Result<Decision, ClusterError>) {
-    if let Some(answer) = answer.take() {
-        // One who no longer waits does not want it.
-        let _ = answer.send(what);
+        let commit = TwoPhaseCommit { shell: Arc::clone(&self.shell), terms, changes, reads: self.asked };
+        let number = commit.run(plan, can_stage).await?;
+        self.shell.coordinator.handle.shared.learn_number(number);
+        Ok(())
     }
 }
 

@@ -23,6 +23,11 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_millis(250);
 /// The bits of a coordinator's id that name its node. Earlier versions fill them at random, which at worst aborts a slow commit.
 const PEER_MASK: u64 = 0xFFFF;
 
+/// How long the locks of a live coordinator are respected after their last renewal.
+pub(super) fn lock_timeout() -> Duration {
+    Duration::from_millis(bound!(LOCK_TIMEOUT_MS, 250))
+}
+
 pub(super) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
     random & !PEER_MASK | peer.0 & PEER_MASK
 }
@@ -31,7 +36,8 @@ pub(super) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
 #[derive(Clone, Debug)]
 pub(super) struct Encounters {
     begun: Instant,
-    of: BTreeMap<Attempt, Encounter>,
+    /// Each with the start of its lock timeout.
+    of: BTreeMap<Attempt, (Encounter, Instant)>,
     /// Their locks mean nothing to the reader.
     pub(super) ignored: Vec<Attempt>,
     /// The rows have to be read again behind everything that was acknowledged until now.
@@ -51,7 +57,7 @@ impl Transactions {
         let is_coordinator =
             |peer: &PeerId| coordinator_id(*peer, attempt.coordinator) == attempt.coordinator;
         let is_orphan = self.coordinator.handle.shared.health.borrow().silent.iter().any(is_coordinator);
-        if is_orphan { ORPHAN_TIMEOUT } else { Duration::from_millis(bound!(LOCK_TIMEOUT_MS, 250)) }
+        if is_orphan { ORPHAN_TIMEOUT } else { lock_timeout() }
     }
 
     /// Finds out what a lock means that was met in a partition. Then the question is to be asked again.
@@ -65,13 +71,15 @@ impl Transactions {
     ) -> Result<(), ClusterError> {
         let until = Instant::now() + self.coordinator.deadline;
         let record = self.record(holder, until).await?;
+        let (encounter, since) =
+            encounters.of.entry(holder.attempt).or_insert((Encounter::default(), encounters.begun));
+        if encounter.is_renewed(record.as_ref()) {
+            *since = Instant::now();
+        }
         let reader = match committing {
             Some(own) => Reader::Committing(own),
-            None => {
-                Reader::Query { is_impatient: encounters.begun.elapsed() > self.lock_timeout(holder.attempt) }
-            }
+            None => Reader::Query { is_impatient: since.elapsed() > self.lock_timeout(holder.attempt) },
         };
-        let encounter = encounters.of.entry(holder.attempt).or_default();
         let verdict = encounter.judge(holder, record.as_ref(), reader);
         tracing::debug!(%partition, ?holder, ?reader, ?verdict, "a locked row was met");
         match verdict {
@@ -98,14 +106,18 @@ impl Transactions {
                 Some(Record::Committed { at, .. }) => {
                     self.finish(partition, holder.attempt, Some(at), until).await
                 }
-                Some(Record::Undecided) | None => Ok(()),
+                Some(Record::Undecided | Record::Renewed { .. }) | None => Ok(()),
             }
         });
         try_join_all(finishing).await.map(drop)
     }
 
     /// What the home of a transaction knows of it.
-    async fn record(&self, holder: Holder, until: Instant) -> Result<Option<Record>, ClusterError> {
+    pub(super) async fn record(
+        &self,
+        holder: Holder,
+        until: Instant,
+    ) -> Result<Option<Record>, ClusterError> {
         let home = partition_of(holder.home)?;
         let looked = Step::LockResolution
             .run(holder.home, self.look_now(home, Question::Record(holder.attempt), until))
@@ -123,9 +135,8 @@ impl Transactions {
         let home = partition_of(holder.home)?;
         let outcome =
             self.enter_once(home, &Entry::Abort(holder.attempt), until).await.map_err(of_another)?;
-        if let Outcome::Decided(decision) = outcome
-            && home != partition
-        {
+        // At the primary too: the abort has resolved only one page.
+        if let Outcome::Decided(decision) = outcome {
             self.finish(partition, holder.attempt, decision.filter(|_| !mutant!(M253)), until).await?;
         }
         Ok(())
@@ -139,10 +150,34 @@ impl Transactions {
         decision: Option<Timestamp>,
         until: Instant,
     ) -> Result<(), ClusterError> {
-        self.enter_once(partition, &Entry::Finish { attempt, decision }, until)
-            .await
-            .map(drop)
-            .map_err(of_another)
+        self.resolve(partition, &Entry::Finish { attempt, decision }, until).await.map_err(of_another)
+    }
+
+    /// Repeats an entry that resolves intents, until its last page.
+    pub(super) async fn resolve(
+        &self,
+        partition: PartitionId,
+        entry: &Entry,
+        until: Instant,
+    ) -> Result<(), ClusterError> {
+        match self.enter_once(partition, entry, until).await? {
+            Outcome::Unfinished => self.resolve_many(partition, entry).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// The same for a transaction that is known to be large. Pages take turns, and each has a deadline of its own.
+    pub(super) async fn resolve_many(
+        &self,
+        partition: PartitionId,
+        entry: &Entry,
+    ) -> Result<(), ClusterError> {
+        loop {
+            let _permit = self.page_permits.acquire().await;
+            if self.enter_once(partition, entry, self.deadline()).await? != Outcome::Unfinished {
+                return Ok(());
+            }
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Transactions, backoff};
+use super::{Transactions, backoff, reservation::LARGE_ENCODED_BYTES};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
@@ -94,7 +94,13 @@ impl Transactions {
                 }
                 std::future::pending::<()>().await;
             };
-            let answer = timeout(left(until).min(ANSWER), async {
+            // A retry appends the entry again. A large one is probably slow, not lost, and here it cannot be lost unnoticed.
+            let patience = match route {
+                _ if bytes.len() <= LARGE_ENCODED_BYTES => ANSWER,
+                Route::Here => self.coordinator.deadline,
+                Route::Peer(_) | Route::Nobody => ANSWER.max(self.coordinator.deadline * 2 / 3),
+            };
+            let answer = timeout(left(until).min(patience), async {
                 tokio::select! {
                     biased;
                     answer = Step::Proposal.run(partition.group(), answer) => answer,
@@ -112,7 +118,11 @@ impl Transactions {
                 break;
             }
         }
-        let what = format!("what became of a transaction in partition {} is not known", partition.0);
+        let what = format!(
+            "partition {} did not answer a step of a commit within network.request_timeout: it has no leader that a majority \
+             answers, or its nodes are overloaded",
+            partition.0
+        );
         Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
     }
 

@@ -45,6 +45,7 @@ mod standing;
 pub(crate) mod statements;
 pub(crate) mod terms;
 mod tidy;
+mod two_phase;
 mod values;
 
 use std::{
@@ -55,7 +56,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::Instant,
+};
 
 use self::{
     activity::{Activity, Client},
@@ -87,6 +91,8 @@ use crate::{
 
 /// So long a transaction may keep rows locked before others remove it.
 const LOCK_TIMEOUT_MS: u64 = 3000;
+/// Pages of other transactions' intents that a node has resolved at a time. Other requests wait behind them in the applier.
+const PAGES_IN_FLIGHT: usize = 4;
 /// The pause before something is tried again.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -101,6 +107,7 @@ pub(crate) struct Transactions {
     /// Tells this node's attempts from those of others, and of its earlier lives.
     own: u64,
     next: AtomicU64,
+    page_permits: Semaphore,
     calm: calm::Latest,
     contended: Contended,
     planning: Planning,
@@ -139,6 +146,7 @@ impl Transactions {
             numbers,
             own,
             next: AtomicU64::new(0),
+            page_permits: Semaphore::new(PAGES_IN_FLIGHT),
             calm: calm::Latest::default(),
             contended: Contended::default(),
             planning: Planning::default(),
@@ -244,6 +252,10 @@ impl Transactions {
     /// Whether the cluster has no other node.
     pub(crate) fn is_alone(&self) -> bool {
         self.coordinator.handle.meta().active().count() == 1
+    }
+
+    fn can_stage(&self) -> bool {
+        self.coordinator.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
     }
 
     /// A cluster that has just begun, or was upgraded, gets there by itself.

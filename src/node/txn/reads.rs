@@ -31,6 +31,8 @@ const SEEN_MAX: usize = 1000;
 pub(super) const NAMED_MAX: usize = 512;
 /// Questions that are repeated at a time.
 const REPEATED_MAX: usize = 256;
+/// Entities that the questions of one round of validation have returned, about. The round has one deadline.
+const REPEATED_ENTITIES_MAX: usize = 32_768;
 /// What it takes to remember that a node or a value was asked for.
 const NOTE_BYTES: usize = 112;
 
@@ -61,13 +63,22 @@ pub(super) enum Owed {
     Pages(Vec<Ask>),
 }
 
+/// A read that validation repeats.
+#[derive(Clone, Debug)]
+struct Repeat {
+    ask: Ask,
+    /// The digest of its result. Nodes that were read by identity have their versions instead.
+    digest: Option<[u8; 16]>,
+    entities: usize,
+}
+
 /// What a transaction has read, to see before the commit whether it would still be answered the same.
 #[derive(Debug)]
 pub(super) struct Asked {
     /// The versions of nodes that were asked for by name. `None`: there was none.
     nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
     /// Other questions, with what their answers add up to.
-    others: Vec<(Ask, [u8; 16])>,
+    others: Vec<Repeat>,
     owed: Vec<Owed>,
     /// Owed as well, unless it commits at once.
     sought: Vec<Filter>,
@@ -99,7 +110,7 @@ impl Asked {
             return self.hold(added * NOTE_BYTES);
         }
         ask.until.get_or_insert_with(|| answer.resume.clone().map_or(Until::End, Until::Place));
-        let last = self.others.last().map(|(last, _)| last);
+        let last = self.others.last().map(|last| &last.ask);
         if last == Some(&ask) || mutant!(M245) && answer.found.is_empty() {
             return;
         }
@@ -110,7 +121,7 @@ impl Asked {
             Question::Edges(named) => size_of_val(&named[..]),
             _ => 0,
         };
-        self.others.push((ask, answer.digest()));
+        self.others.push(Repeat { ask, digest: Some(answer.digest()), entities: answer.found.len() });
         self.hold(NOTE_BYTES + question_bytes);
     }
 
@@ -174,24 +185,32 @@ impl Asked {
 
     /// What the answers depend on.
     pub(super) fn reach(&self) -> Reach {
-        let is_of_nodes = self.others.iter().all(|(ask, _)| matches!(*ask.question, Question::NodesLike(_)));
+        let is_of_nodes = self.others.iter().all(|read| matches!(*read.ask.question, Question::NodesLike(_)));
         if is_of_nodes && self.lost.is_none() && self.owed.is_empty() { Reach::Nodes } else { Reach::All }
     }
 
-    /// The same questions again, as few as they can be, each with what its answer added up to where that is kept.
-    fn again(&self) -> (Vec<Ask>, Vec<Option<[u8; 16]>>) {
-        let mut asks: Vec<_> = self.others.iter().map(|(ask, digest)| (ask.clone(), Some(*digest))).collect();
+    /// How many entities were read.
+    pub(super) fn entities(&self) -> usize {
+        self.others.iter().map(|read| read.entities).chain(self.nodes.values().map(BTreeMap::len)).sum()
+    }
+
+    /// The same questions again, as few as they can be.
+    fn again(&self) -> Vec<Repeat> {
+        let mut reads = self.others.clone();
         for (&partition, nodes) in &self.nodes {
             let nodes: Vec<Identity> = nodes.keys().copied().collect();
-            let named = |named: &[Identity]| (Ask::new(partition, Question::Nodes(named.to_vec())), None);
-            asks.extend(nodes.chunks(bound!(NAMED_MAX)).map(named));
+            reads.extend(nodes.chunks(bound!(NAMED_MAX)).map(|named| Repeat {
+                ask: Ask::new(partition, Question::Nodes(named.to_vec())),
+                digest: None,
+                entities: named.len(),
+            }));
         }
-        asks.into_iter().unzip()
+        reads
     }
 
     /// Whether the answer to one of them is that of before.
-    fn is_same(&self, ask: &Ask, digest: Option<[u8; 16]>, answer: &Looked) -> bool {
-        let Question::Nodes(named) = &*ask.question else { return digest == Some(answer.digest()) };
+    fn is_same(&self, Repeat { ask, digest, .. }: &Repeat, answer: &Looked) -> bool {
+        let Question::Nodes(named) = &*ask.question else { return *digest == Some(answer.digest()) };
         let now: BTreeMap<Identity, Identity> =
             answer.found.iter().map(|found| (found.identity, found.version)).collect();
         let before = self.nodes.get(&ask.partition);
@@ -276,14 +295,20 @@ impl Transaction {
             asked.owed.is_empty() && asked.sought.is_empty(),
             "a transaction that writes has asked for all that it has read"
         );
-        let ((asks, digests), mut admitted) = (asked.again(), GroupMap::default());
+        let (reads, mut admitted) = (asked.again(), GroupMap::default());
         let activity = shell.internal_activity();
-        let (mut done, mut count) = (0, bound!(REPEATED_MAX));
-        while done < asks.len() {
-            let (asks, digests) = (&asks[done..asks.len().min(done + count)], &digests[done..]);
+        let (mut rest, mut count) = (&reads[..], bound!(REPEATED_MAX));
+        while !rest.is_empty() {
+            let mut entities = 0;
+            let fits = |read: &&Repeat| {
+                entities += read.entities;
+                entities - read.entities < REPEATED_ENTITIES_MAX
+            };
+            let asks: Vec<Ask> =
+                rest.iter().take(count).take_while(fits).map(|read| read.ask.clone()).collect();
             let view =
                 View { activity: &activity, number, committing: Some(attempt), admitted: &mut admitted };
-            let answers = match shell.ask(asks, view).await {
+            let answers = match shell.ask(&asks, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 Err(error) if error.code() == ErrorCode::TooLarge && asks.len() > 1 => {
                     count = asks.len().div_ceil(4);
@@ -291,15 +316,10 @@ impl Transaction {
                 }
                 answers => answers?,
             };
-            done += asks.len();
-            if !asks
-                .iter()
-                .zip(digests)
-                .zip(&answers)
-                .all(|((ask, digest), answer)| asked.is_same(ask, *digest, answer))
-            {
+            if !rest.iter().zip(&answers).all(|(read, answer)| asked.is_same(read, answer)) {
                 return Ok(false);
             }
+            rest = &rest[asks.len()..];
         }
         Ok(true)
     }
@@ -315,7 +335,7 @@ impl Transactions {
     /// Asks partitions, all at once, until each has answered.
     pub(super) async fn ask(&self, asks: &[Ask], view: View<'_>) -> Result<Vec<Looked>, ClusterError> {
         let began = Instant::now();
-        let until = began + self.coordinator.deadline;
+        let mut until = began + self.coordinator.deadline;
         let mut answers: Vec<Option<Looked>> = asks.iter().map(|_| None).collect();
         let (encounters, mut reading) = (
             Encounters::new(view.committing),
@@ -359,6 +379,8 @@ impl Transactions {
                             Box::pin(self.encounter(partition, holder, committing, number, encounters))
                                 .await?;
                         }
+                        // Waiting for a long commit is no failure.
+                        until = self.deadline();
                         pending.push(one);
                     }
                     Err(error) if errors::is_passing(&error) && Instant::now() < until => {

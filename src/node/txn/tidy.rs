@@ -20,7 +20,7 @@ use crate::{
     level::FeatureLevel,
     placement::PartitionId,
     raft::GroupId,
-    txn::{Attempt, Holder, Record, Timestamp},
+    txn::{Attempt, Encounter, Holder, Record, Timestamp},
 };
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
@@ -92,9 +92,26 @@ impl Transactions {
         leftovers
     }
 
+    /// Waits while a transaction renews its locks, and then aborts it unless it has committed.
+    async fn clean_up_locks(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
+        let (mut encounter, mut is_large) = (Encounter::default(), false);
+        while self.can_stage() {
+            match self.record(holder, self.deadline()).await? {
+                Some(Record::Committed { at, .. }) if is_large => {
+                    let finish = Entry::Finish { attempt: holder.attempt, decision: Some(at) };
+                    return self.resolve_many(partition, &finish).await;
+                }
+                record if encounter.is_renewed(record.as_ref()) => is_large = true,
+                _ => break,
+            }
+            sleep(self.lock_timeout(holder.attempt)).await;
+        }
+        self.remove(partition, holder, self.deadline()).await
+    }
+
     async fn clean_up(&self, partition: PartitionId, leftover: &Leftover) -> Result<(), ClusterError> {
         match *leftover {
-            Leftover::Locks(holder) => self.remove(partition, holder, self.deadline()).await,
+            Leftover::Locks(holder) => self.clean_up_locks(partition, holder).await,
             Leftover::Record { attempt, commit_ts, ref secondaries } => {
                 for &secondary in secondaries {
                     let finished = self
@@ -104,7 +121,7 @@ impl Transactions {
                         finished?;
                     }
                 }
-                self.enter_once(partition, &Entry::Forget(attempt), self.deadline()).await.map(drop)
+                self.resolve(partition, &Entry::Forget(attempt), self.deadline()).await
             }
         }
     }

@@ -13,6 +13,7 @@ use kotoba_db_cluster::{
         watch::Watched,
     },
     raft::{GroupId, Index, Position, Term},
+    txn::Record,
 };
 
 use super::store::{Store, around_next_commit, intact};
@@ -101,9 +102,12 @@ impl Replica {
         around_next_commit(move || {
             let (page, left) = (intact(look(&store, group, &request)), intact(left_of(&store, group)));
             assert_eq!(serve(&store, group, &request, Quota::UNLIMITED), page, "a read during a commit");
-            assert_eq!(
-                intact(store.holders(group, Concern::Everything)),
-                left.1,
+            let is_committed = |attempt| {
+                left.0.iter().any(|(of, record)| *of == attempt && matches!(record, Record::Committed { .. }))
+            };
+            let holders = left.1.iter().filter(|holder| holder.home != group || is_committed(holder.attempt));
+            assert!(
+                intact(store.holders(group, Concern::Everything)).iter().eq(holders),
                 "the locks during a commit"
             );
             assert_eq!(intact(store.left(group)), left, "the records during a commit");

@@ -9,7 +9,7 @@ use std::{
 use kotoba_db_cluster::{
     graph::{
         guard::Terms,
-        transaction::{Entry, Seen, Write},
+        transaction::{Entry, Seen, Write, staging},
     },
     raft::GroupId,
     txn::{AtOnce, Attempt, Coordinator, Decision, Growth, Outcome, Output, Plan, Reach, Timestamp},
@@ -83,14 +83,24 @@ impl Commit {
             writes: self.writes.clone(),
             reads,
         };
-        let (mut coordinator, mut tickets, mut window) = (Coordinator::new(plan), BTreeMap::new(), None);
+        let (mut coordinator, mut tickets, mut window) =
+            (Coordinator::with_staging(plan, &staging()), BTreeMap::new(), None);
         let inbox = Rc::new(RefCell::new(VecDeque::new()));
+        let (mut renewed, renewal_interval) = (sim.now(), sim.with(|world| world.profile.lock_timeout / 3));
+        let is_large = self.writes.values().flatten().map(Write::size).sum::<usize>() > staging().chunk_bytes;
         while !coordinator.has_ended() {
             if sim.with(|world| world.fault(Topic::AimAtWrite, world.profile.coordinator_crashes)) {
                 return sim.with(|world| world.situations.count(Situation::CoordinatorDied));
             }
+            if is_large && sim.now() > renewed + renewal_interval {
+                renewed = sim.now();
+                coordinator.renew();
+            }
             match coordinator.poll_output() {
                 Some(Output::Propose(request)) => {
+                    if matches!(request.entry, Entry::Stage { .. }) {
+                        sim.with(|world| world.situations.count(Situation::ChunkStaged));
+                    }
                     let ticket = tickets.entry(request.number).or_insert_with(|| self.session.ticket());
                     let (proposal, inbox) =
                         (self.proposal(ticket, request.to, &request.entry), Rc::downgrade(&inbox));
@@ -168,7 +178,7 @@ impl Commit {
         let version = Terms { version: self.terms.version, operations: Vec::new() };
         let (terms, purpose) = match entry {
             Entry::Commit { .. } | Entry::Transact { .. } => (&self.terms, Purpose::Write(self.id)),
-            Entry::Lock { .. } => (&version, Purpose::Write(self.id)),
+            Entry::Lock { .. } | Entry::Stage { .. } => (&version, Purpose::Write(self.id)),
             _ => (&version, Purpose::Other),
         };
         let is_of_edges = self.writes.values().flatten().all(|write| write.place.is_of_edge());

@@ -35,9 +35,7 @@ pub(super) async fn abort(sim: &Sim, session: &Session, partition: usize, holder
     let primary = partition_of(holder.home);
     let outcome = propose::once(sim, session, primary, &Entry::Abort(holder.attempt)).await;
     sim.with(|world| world.situations.count(Situation::LocksRemoved));
-    if let Outcome::Decided(decision) = outcome
-        && primary != partition
-    {
+    if let Outcome::Decided(decision) = outcome {
         resolve(sim, session, partition, holder.attempt, decision).await;
     }
 }
@@ -49,7 +47,11 @@ pub(super) async fn resolve(
     attempt: Attempt,
     decision: Decision,
 ) {
-    propose::once(sim, session, partition, &Entry::Finish { attempt, decision }).await;
+    resolve_pages(sim, session, partition, &Entry::Finish { attempt, decision }).await;
+}
+
+async fn resolve_pages(sim: &Sim, session: &Session, partition: usize, entry: &Entry) {
+    while propose::once(sim, session, partition, entry).await == Outcome::Unfinished {}
 }
 
 /// The leader's periodic cleanup of expired locks and records.
@@ -72,7 +74,7 @@ pub(super) async fn clean_up(sim: Sim, partition: usize) {
             for other in others {
                 resolve(&sim, &session, partition_of(other), attempt, Some(at)).await;
             }
-            propose::once(&sim, &session, partition, &Entry::Forget(attempt)).await;
+            resolve_pages(&sim, &session, partition, &Entry::Forget(attempt)).await;
         }
         for holder in holders {
             abort(&sim, &session, partition, holder).await;

@@ -69,6 +69,8 @@ pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &Terms, entry: &E
         Entry::Write { .. } => "Write",
         Entry::Transact { .. } => "Transact",
         Entry::Lock { .. } => "Lock",
+        Entry::Stage { .. } => "Stage",
+        Entry::Renew { .. } => "Renew",
         Entry::Commit { .. } => "Commit",
         Entry::Abort(_) => "Abort",
         Entry::Finish { .. } => "Finish",

@@ -74,6 +74,9 @@ impl Snapshot {
                 let record = locks::record(sim, holder).await;
                 let (encounter, since) =
                     encounters.entry(holder.attempt).or_insert((Encounter::default(), sim.now()));
+                if encounter.is_renewed(record.as_ref()) {
+                    *since = sim.now();
+                }
                 let query = Reader::Query {
                     is_impatient: sim.with(|world| world.has_expired(holder.attempt, *since)),
                 };

@@ -13,7 +13,7 @@ use super::{admission::read_index, locks, replication::replica_at, session::Sess
 use crate::{
     situations::Situation,
     transactions::{
-        cluster::{Replica, group_of, intact},
+        cluster::{Replica, intact},
         executor::Sim,
         history::{Observation, SingleRead},
     },
@@ -58,7 +58,7 @@ async fn strong<T>(
         let replica = replica_at(world, partition, index);
         (replica.applied(), intact(replica.store.holders(replica.group, concern)))
     });
-    for holder in holders.into_iter().filter(|holder| holder.home != group_of(partition)) {
+    for holder in holders {
         if let Some(Record::Committed { at, .. }) = locks::record(sim, holder).await {
             locks::resolve(sim, session, partition, holder.attempt, Some(at)).await;
         }

@@ -1,0 +1,191 @@
+//! Drives the [`Coordinator`] of a commit. Each step has a deadline, and the commit as a whole has none.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    Transaction, Transactions, conflict,
+    encounters::{lock_timeout, partition_of},
+    enter::in_session,
+    reads::Asked,
+    reservation::LARGE_ENCODED_BYTES,
+};
+use crate::{
+    error::{ClusterError, Effect, ErrorCode},
+    graph::{
+        guard::Terms,
+        transaction::{Seen, Write, staging},
+    },
+    node::{
+        probe::{self, Event, Step},
+        writes::Turn,
+    },
+    raft::GroupId,
+    runtime::sleep_until,
+    txn::{Attempt, Coordinator, Entry, Outcome, Output, Plan, Reach, Request, Timestamp},
+};
+
+/// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is
+/// unavailable, and should then give way.
+const UNRENEWED_BYTES_MAX: usize = 128 << 10;
+const UNRENEWED_ENTITIES_MAX: usize = 4096;
+
+/// The commit timestamp, or why there is none.
+type Verdict = Result<Timestamp, ClusterError>;
+
+/// What a commit needs beside its plan.
+pub(super) struct TwoPhaseCommit {
+    pub(super) shell: Arc<Transactions>,
+    pub(super) terms: Terms,
+    pub(super) changes: Reach,
+    pub(super) reads: Asked,
+}
+
+/// The result of one of the coordinator's outputs.
+enum Completion<'a> {
+    Outcome { number: u64, outcome: Outcome, turn: Turn<'a> },
+    Timestamp(Timestamp),
+    Validation(Result<bool, ClusterError>),
+}
+
+impl TwoPhaseCommit {
+    /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would be in everybody's way.
+    pub(super) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> Verdict {
+        let ((client, verdict), work) = (oneshot::channel(), self.shell.drain.guard());
+        tokio::spawn(async move {
+            let mut client = Some(client);
+            self.drive(plan, can_stage, &mut |verdict| {
+                // A client that no longer waits does not want it.
+                let _ = client.take().map(|client| client.send(verdict));
+            })
+            .await;
+            drop(work);
+        });
+        verdict
+            .await
+            .map_err(|_| ClusterError::new(ErrorCode::Internal, "a commit ended without an answer"))?
+    }
+
+    async fn drive(
+        &self,
+        plan: Plan<Write, Seen>,
+        can_stage: bool,
+        answer: &mut (dyn FnMut(Verdict) + Send),
+    ) {
+        let (attempt, primary) = (plan.attempt, plan.home);
+        let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
+        let is_long =
+            bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.entities() > UNRENEWED_ENTITIES_MAX;
+        let next_renewal = || (can_stage && is_long).then(|| Instant::now() + lock_timeout() / 6);
+        let mut coordinator =
+            if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
+        // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
+        let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
+        // Once the primary may have committed it, a failure leaves the outcome unknown.
+        let (mut may_be_committed, mut renewal, mut is_answered) = (false, next_renewal(), false);
+        let error: ClusterError = loop {
+            while let Some(output) = coordinator.poll_output() {
+                match output {
+                    Output::Propose(request) => {
+                        may_be_committed |= matches!(request.entry, Entry::Commit { .. })
+                            || matches!(request.entry, Entry::Transact { .. }) && !mutant!(M247);
+                        let turn = turns.remove(&request.number);
+                        in_flight.push(self.propose(attempt, request, turn).boxed());
+                    }
+                    Output::Draw => {
+                        let drawing =
+                            Step::CommitTimestamp.run(GroupId::META, self.shell.draw(self.shell.deadline()));
+                        in_flight.push(async { drawing.await.map(Completion::Timestamp) }.boxed());
+                    }
+                    Output::Refresh(at) => {
+                        let validating = Transaction::is_unchanged(&self.shell, &self.reads, attempt, at);
+                        let validating = Step::Validation.run(primary, validating);
+                        in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
+                    }
+                    Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
+                        answer(decision.ok_or_else(|| self.aborted(&coordinator)));
+                    }
+                    Output::Answer(_) => {}
+                }
+            }
+            if coordinator.has_ended() {
+                return;
+            }
+            let completion = tokio::select! {
+                biased;
+                () = sleep_until(renewal) => {
+                    renewal = next_renewal();
+                    coordinator.renew();
+                    continue;
+                }
+                completion = in_flight.next() => completion,
+            };
+            match completion.expect("a coordinator that has not ended waits for something") {
+                Ok(Completion::Outcome { number, outcome, turn }) => {
+                    if !outcome.is_final() {
+                        turns.insert(number, turn);
+                    }
+                    tracing::debug!(?attempt, number, ?outcome, "a step of a commit");
+                    coordinator.on_outcome(number, outcome);
+                }
+                Ok(Completion::Timestamp(at)) => coordinator.on_number(at),
+                Ok(Completion::Validation(is_valid)) => {
+                    tracing::debug!(?attempt, ?is_valid, "a read set was validated");
+                    coordinator.on_refreshed(matches!(is_valid, Ok(true)));
+                    if let Err(error) = is_valid {
+                        is_answered = true;
+                        answer(Err(error));
+                    }
+                }
+                Err(error) => break error,
+            }
+        };
+        // Its locks are removed by those who find them.
+        let is_known = !may_be_committed || error.code().effect() == Effect::Nothing;
+        let code = if is_known { ErrorCode::Unavailable } else { ErrorCode::UnknownOutcome };
+        answer(Err(ClusterError::new(code, error.what())));
+    }
+
+    /// Proposes an entry until its outcome is known. A request that is made again keeps its `turn`.
+    async fn propose<'a>(
+        &'a self,
+        attempt: Attempt,
+        Request { number, to, entry }: Request<Write, Seen>,
+        turn: Option<Turn<'a>>,
+    ) -> Result<Completion<'a>, ClusterError> {
+        let (shell, until) = (&*self.shell, self.shell.deadline());
+        let turn = match turn {
+            Some(turn) => turn,
+            None => shell.turn(until).await?,
+        };
+        let changes = if entry.ends_another(attempt) { Reach::All } else { self.changes };
+        let terms = match entry {
+            Entry::Commit { .. } | Entry::Transact { .. } => self.terms.clone(),
+            _ => Terms { version: self.terms.version, operations: Vec::new() },
+        };
+        let is_large = match &entry {
+            Entry::Lock { writes, .. } | Entry::Stage { writes, .. } | Entry::Transact { writes, .. } => {
+                writes.iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES
+            }
+            _ => false,
+        };
+        let (session, step) = (turn.session(), Step::of(&entry));
+        let bytes = shell.step(is_large, move || terms.before(in_session(&session, &entry))).await?;
+        if matches!(step, Step::Commit | Step::OnePhaseCommit) {
+            probe::trace(Event::Proposed { attempt, entry: &bytes });
+        }
+        let outcome = step.run(to, shell.enter(partition_of(to)?, bytes, changes, until)).await?;
+        Ok(Completion::Outcome { number, outcome, turn })
+    }
+
+    fn aborted(&self, coordinator: &Coordinator<Write, Seen>) -> ClusterError {
+        self.shell.coordinator.handle.shared.metrics.conflicts.inc();
+        if !coordinator.is_preempted() {
+            return conflict();
+        }
+        let what = "the commit lost its locks: an older transaction needed them, or it made no progress for 3 seconds";
+        ClusterError::new(ErrorCode::Conflict, what)
+    }
+}
