@@ -24,6 +24,10 @@ struct Cluster {
 
 impl Cluster {
     async fn of(count: usize) -> Self {
+        Self::with_partitions(count, 8).await
+    }
+
+    async fn with_partitions(count: usize, partition_count: usize) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let listeners: Vec<TcpListener> =
             (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port")).collect();
@@ -34,7 +38,7 @@ impl Cluster {
         for (number, address) in addresses.iter().enumerate() {
             let others = addresses.iter().filter(|other| *other != address).map(ToString::to_string);
             let name = format!("node-{number}");
-            let config = ClusterConfig { partition_count: 8, ..ClusterConfig::default() };
+            let config = ClusterConfig { partition_count, ..ClusterConfig::default() };
             let builder = KotobaCluster::builder(NodeId(name.clone())).config(config).peers(others);
             let mut node =
                 builder.data_dir(directory.path().join(name)).build().await.expect("it can be built");
@@ -402,4 +406,86 @@ async fn a_node_of_another_label_with_the_same_value_is_not_read_by_a_look_up() 
         rows(&node, &format!("MATCH (b:B {{id: 1}}) {meanwhile}")).await;
         assert_eq!(transaction.commit().await.err().map(|error| error.code()), refusal, "{statement}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_may_write_more_in_a_partition_than_a_log_entry_holds() {
+    let cluster = Cluster::with_partitions(3, 1).await;
+    let text = Parameters::from([("text".into(), Value::String("x".repeat(100_000).into()))]);
+    let create = "UNWIND range(1, 100) AS i CREATE (:Page {i: i, text: $text})";
+    cluster.node(0).query(create, text).await.expect("it commits");
+    assert_eq!(number(&cluster.node(1), "MATCH (p:Page) RETURN sum(size(p.text))").await, 10_000_000);
+    rows(&cluster.node(2), "MATCH (p:Page) SET p.i = -p.i").await;
+    assert_eq!(number(&cluster.node(0), "MATCH (p:Page) RETURN sum(p.i)").await, -5050);
+}
+
+/// Eight clients run these statements 25 times each, without retries. Returns the results of the last statements that committed.
+async fn contend(statements: &'static [&'static str]) -> Vec<i64> {
+    let cluster = Cluster::of(3).await;
+    rows(&cluster.node(0), "CREATE (:Counter {k: 1, n: 0})").await;
+    let client = async |client| {
+        let (node, mut results) = (cluster.node(client), Vec::new());
+        for _ in 0..25 {
+            let (mut transaction, mut last) = (node.begin().await.expect("it begins"), Value::Null);
+            let attempt = async {
+                for statement in statements {
+                    let table = transaction.run(statement, [("last".into(), last.clone())].into()).await?;
+                    last = table.rows[0][0].clone();
+                }
+                transaction.commit().await
+            };
+            match (attempt.await, last) {
+                (Ok(()), Value::Integer(result)) => results.push(result),
+                (Err(error), _) if error.code() == ErrorCode::Conflict => {}
+                other => panic!("{other:?}"),
+            }
+        }
+        results
+    };
+    let mut results = futures_util::future::join_all((0..8).map(client)).await.concat();
+    results.sort_unstable();
+    let count = results.len() as i64;
+    assert_eq!(results, Vec::from_iter(1..=count), "each commit saw the one before");
+    assert_eq!(number(&cluster.node(0), "MATCH (c:Counter) RETURN c.n").await, count);
+    let orders = number(&cluster.node(0), "MATCH (o:Order) RETURN count(o)").await;
+    assert_eq!(orders, if statements[0].contains("Order") { count } else { 0 });
+    results
+}
+
+/// Optimistic clients would lose seven commits of eight. Only those abort that began before the key was hot.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_queue_for_a_hot_counter() {
+    const INCREMENT: &str = "MATCH (c:Counter {k: 1}) SET c.n = c.n + 1 RETURN c.n";
+    for statements in [
+        &[INCREMENT][..],
+        &["CREATE (:Order) RETURN 0", INCREMENT],
+        &["MATCH (c:Counter {k: 1}) RETURN c.n", "MATCH (c:Counter {k: 1}) SET c.n = $last + 1 RETURN c.n"],
+    ] {
+        let committed = contend(statements).await.len();
+        assert!(committed >= 150, "{committed} of 200 committed: {statements:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_writer_commits_beside_short_ones_that_never_pause() {
+    let cluster = Cluster::of(3).await;
+    rows(&cluster.node(0), "UNWIND range(0, 999) AS k CREATE (:Person {k: k, visits: 0})").await;
+    let (visits, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let short = (1..3).map(async |node| {
+        while !is_over.load(Relaxed) {
+            let k = visits.fetch_add(1, Relaxed) % 1000;
+            rows(&cluster.node(node), &format!("MATCH (p:Person {{k: {k}}}) SET p.visits = p.visits + 1"))
+                .await;
+        }
+    });
+    let long = async {
+        let committed =
+            cluster.node(0).query("MATCH (p:Person) SET p.checked = true", Parameters::new()).await;
+        is_over.store(true, Relaxed);
+        committed.expect("it is not starved");
+    };
+    tokio::join!(futures_util::future::join_all(short), long);
+    let totals =
+        rows(&cluster.node(1), "MATCH (p:Person {checked: true}) RETURN count(p), sum(p.visits)").await;
+    assert_eq!(totals, [[1000, visits.into_inner() as i64].map(Value::Integer)]);
 }

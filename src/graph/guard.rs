@@ -15,7 +15,7 @@ use crate::{
         rows::{self, GUARD, INTENT},
         session::{Admission, Request, Sessions},
         single::Report,
-        transaction::{Entry, Intent},
+        transaction::{Entry, HELD_AT_ONCE, Intent},
     },
     raft::GroupId,
     storage::graph_store::{KeyRange, ReadView, StoreError},
@@ -141,13 +141,17 @@ impl<S: ReadView> Applying<'_, S> {
             }
         }
         // Such a transaction was not checked, and may commit at a number that is drawn much later.
-        for (_, row) in
-            self.overlay.scan(&KeyRange::prefix(&rows::key(self.group, INTENT, &[])), usize::MAX)?
-        {
-            let intent = Intent::parse(&row)?;
-            if intent.since < self.defined.since {
-                return Ok(Outcome::Met(intent.holder));
+        let mut range = KeyRange::prefix(&rows::key(self.group, INTENT, &[]));
+        loop {
+            let page = self.overlay.scan(&range, bound!(HELD_AT_ONCE))?;
+            for (_, row) in &page {
+                let intent = Intent::parse(row)?;
+                if intent.since < self.defined.since {
+                    return Ok(Outcome::Met(intent.holder));
+                }
             }
+            let Some((last, _)) = page.last() else { break };
+            range = range.after(last);
         }
         Ok(Outcome::Done)
     }

@@ -29,8 +29,6 @@ use crate::{
 const EXAMINED_MAX: usize = 65_536;
 /// Rows that are read at once.
 const ROWS_AT_ONCE: usize = 512;
-/// Nodes whose intents are sought one by one. More are found faster by a scan.
-const SEEKS_MAX: usize = 64;
 
 /// Names an entity.
 pub type Identity = [u8; 32];
@@ -654,29 +652,20 @@ impl<V: ReadView> Looking<'_, V> {
         })
     }
 
-    /// The ranges of the intents that may concern the question.
-    fn intent_ranges(&self, asked: &Asked) -> Vec<KeyRange> {
-        let range = |parts: &[&[u8]]| KeyRange::prefix(&rows::key(self.group, INTENT, parts));
-        let of_named = |tables: &[u8]| {
-            tables
-                .iter()
-                .flat_map(|table| asked.0.iter().map(move |node| range(&[&[*table], node])))
-                .collect()
-        };
+    /// The keys of the intents that may concern the question, and the prefixes of further ones.
+    fn intent_places(&self, asked: &Asked) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+        let of_named =
+            |table| asked.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
+        let all = |table| (Vec::new(), vec![rows::key(self.group, INTENT, &[&[table]])]);
         match self.look.question {
-            Question::Nodes(_) if asked.0.len() <= bound!(SEEKS_MAX) => of_named(&[NODE]),
-            Question::Out(_) if asked.0.len() <= bound!(SEEKS_MAX) => of_named(&[NODE, OUT]),
-            Question::Out(_) => vec![range(&[])],
-            Question::Nodes(_) | Question::NodesLike(_) | Question::Names { of_edges: false } => {
-                vec![range(&[&[NODE]])]
-            }
+            Question::Nodes(_) => (of_named(NODE), Vec::new()),
+            Question::Out(_) => (of_named(NODE), of_named(OUT)),
+            Question::NodesLike(_) | Question::Names { of_edges: false } => all(NODE),
             Question::Edges(_)
             | Question::EdgesLike(_)
             | Question::In(_)
-            | Question::Names { of_edges: true } => {
-                vec![range(&[&[OUT]])]
-            }
-            Question::Record(_) => Vec::new(),
+            | Question::Names { of_edges: true } => all(OUT),
+            Question::Record(_) => (Vec::new(), Vec::new()),
         }
     }
 
@@ -699,15 +688,16 @@ impl<V: ReadView> Looking<'_, V> {
             }
             Ok::<(), StoreError>(())
         };
-        if let Some(keys) = &self.hints.locked {
-            for key in keys {
-                self.view.get(key)?.map_or(Ok(()), |row| examine(key, &row))?;
-            }
-            return Ok(met);
+        let (keys, prefixes) = match &self.hints.locked {
+            Some(keys) => (keys.iter().cloned().collect(), Vec::new()),
+            None => self.intent_places(&asked),
+        };
+        for key in &keys {
+            self.view.get(key)?.map_or(Ok(()), |row| examine(key, &row))?;
         }
         // A staged commit may have more intents than fit in memory.
-        for range in self.intent_ranges(&asked) {
-            let mut cursor = Cursor::new(self.view, range);
+        for prefix in prefixes {
+            let mut cursor = Cursor::new(self.view, KeyRange::prefix(&prefix));
             while let Some((key, row)) = cursor.next()? {
                 examine(&key, &row)?;
             }

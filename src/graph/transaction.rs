@@ -95,8 +95,8 @@ pub struct Write {
 
 /// Bytes of a staged commit that may be in flight. Other requests wait behind them in the applier.
 const WINDOW_BYTES: usize = 2 << 20;
-/// Rows of [`HELD`] that are read at once.
-const HELD_AT_ONCE: usize = 256;
+/// Locked rows that an entry reads at once.
+pub(super) const HELD_AT_ONCE: usize = 256;
 
 /// How coordinators split a write set, from feature level 8.
 #[must_use]
@@ -380,35 +380,46 @@ fn lock_holders(
     group: GroupId,
     concern: Concern<'_>,
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
-    let (entity, nodes): (_, BTreeSet<Cid>) = match concern {
-        Concern::Everything => {
-            return Ok(Some(all_holders(view, group)?).filter(|holders| !holders.is_empty()));
-        }
-        // An edge also ends with its source.
-        Concern::Entity(cid) => {
-            let place = view.get(&rows::edge_key(group, cid))?;
-            (
-                Some(cid),
-                place.and_then(|place| Some(Cid::from_digest(*place.first_chunk()?))).into_iter().collect(),
-            )
-        }
-        Concern::Lives(nodes) => (None, nodes.iter().copied().collect()),
+    let all = all_holders(view, group)?;
+    if all.is_empty() {
+        return Ok(None);
+    }
+    let intent_at = |place: &Place| {
+        view.get(&rows::key(group, INTENT, &[&place.0]))?.map(|row| Intent::parse(&row)).transpose()
     };
-    let (mut holders, mut failure) = (None::<BTreeSet<Holder>>, None);
-    view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |key, row| {
-        let (holders, identity) =
-            (holders.get_or_insert_default(), key.last_chunk().copied().map(Cid::from_digest));
-        let is_read = identity == entity;
-        if is_read || identity.is_some_and(|node| nodes.contains(&node)) {
-            match Intent::parse(row) {
-                Ok(intent) if is_read || intent.may_change_life() => drop(holders.insert(intent.holder)),
-                Ok(_) => {}
-                Err(error) => failure = Some(error),
+    let mut holders = BTreeSet::new();
+    let lives = match concern {
+        Concern::Everything => return Ok(Some(all)),
+        Concern::Lives(nodes) => nodes.to_vec(),
+        Concern::Entity(cid) => {
+            let edge = view.get(&rows::edge_key(group, cid))?;
+            let edge = edge.map(|row| rows::out_key_of(group, cid, &row)).transpose()?;
+            let intent =
+                intent_at(&edge.as_ref().map_or_else(|| Place::node(cid), |key| Place::of_row(key)))?;
+            if intent.is_none() && edge.is_none() && view.get(&rows::node_key(group, cid))?.is_none() {
+                holders.extend(creator_of_edge(view, group, cid)?);
             }
+            holders.extend(intent.map(|intent| intent.holder));
+            // An edge also ends with its source.
+            Vec::from_iter(edge.as_deref().map(rows::parse_edge_key).transpose()?.map(|(source, ..)| source))
         }
-        std::ops::ControlFlow::Continue(())
+    };
+    for node in lives {
+        holders.extend(
+            intent_at(&Place::node(node))?.filter(Intent::may_change_life).map(|intent| intent.holder),
+        );
+    }
+    Ok(Some(holders))
+}
+
+/// The transaction that is creating an edge. Nothing tells the edge's place yet, so all edge intents are searched.
+fn creator_of_edge(view: &impl ReadView, group: GroupId, edge: Cid) -> Result<Option<Holder>, StoreError> {
+    let mut found = None;
+    view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[&[OUT]])), Order::Ascending, &mut |key, row| {
+        found = key.ends_with(edge.digest()).then(|| Intent::parse(row).map(|intent| intent.holder));
+        if found.is_some() { std::ops::ControlFlow::Break(()) } else { std::ops::ControlFlow::Continue(()) }
     })?;
-    failure.map_or(Ok(holders), Err)
+    found.transpose()
 }
 
 /// The part of a [`HELD`] key up to the entity's row, the attempt in it, and the key of the intent.

@@ -637,6 +637,10 @@ mutants! {
         "a read between two pages of intents";
     M294 Transactions Safety "a page of intents resumes behind a chunk that was locked later",
         "chunks that arrive while an aborted transaction is cleaned up";
+    M295 Node Safety "a restarted statement keeps the writes of its first run",
+        "an explicit transaction that writes a hot key";
+    M296 Node Safety "a transaction moves to a fresh snapshot without validating its earlier reads",
+        "a restart of a later statement, after a write to what an earlier one read";
     M300 Raft Liveness "the repair timer is not restarted while a repaired entry is written",
         "a timeout during that write";
     M301 Log Durability "the flush mark is not flushed when a segment begins",

@@ -88,6 +88,8 @@ pub enum Event<'a> {
     Statement { attempt: Attempt, start_ts: Timestamp, parameters: &'a Map },
     /// A statement that commits in batches goes on in a new attempt.
     NextBatch { previous: Attempt, attempt: Attempt, start_ts: Timestamp },
+    /// An attempt has moved to a fresh snapshot, to restart a statement.
+    Refreshed { attempt: Attempt, start_ts: Timestamp },
     /// An attempt proposes the entry that would commit it.
     Proposed { attempt: Attempt, entry: &'a [u8] },
     /// A partition's new leader accepts the timestamp that it will write above.

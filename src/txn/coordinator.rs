@@ -223,6 +223,17 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.phase == Phase::Ended && self.outputs.is_empty() && self.in_flight.is_empty()
     }
 
+    /// Whether a request that met a lock may be proposed again under its number.
+    #[must_use]
+    pub fn may_repeat(&self, number: u64) -> bool {
+        self.in_flight.values().any(|purpose| match *purpose {
+            Purpose::Lock(chunk) | Purpose::AbortOther(chunk, _) | Purpose::ResolveOther(chunk) => {
+                self.parts[&chunk.partition].chunks[chunk.index].request == Some(number)
+            }
+            _ => false,
+        })
+    }
+
     /// Whether another transaction, or the cleanup of abandoned locks, has aborted it.
     #[must_use]
     pub fn is_preempted(&self) -> bool {
@@ -304,12 +315,7 @@ impl<W: Clone, R> Coordinator<W, R> {
                 let Phase::Ending(decision) = self.phase else {
                     unreachable!("intents are resolved at the end")
                 };
-                self.propose_as(
-                    number,
-                    partition,
-                    Entry::Finish { attempt: self.attempt, decision },
-                    purpose,
-                );
+                self.propose(partition, Entry::Finish { attempt: self.attempt, decision }, purpose);
             }
             (Purpose::Resolve(partition), _) => {
                 self.bytes_in_flight -= self.parts[&partition].chunks[0].bytes;

@@ -13,6 +13,7 @@
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
 //! | [`Gate`] | tracks the highest read timestamp on a partition's leader |
 //! | [`Encounter`] | resolves a lock that a reader finds |
+//! | [`LockTable`] | advisory locks, on which contending transactions queue |
 //!
 //! This module does no I/O. The caller fetches timestamps, proposes entries until their outcome is known, and reads rows.
 //! `docs/transactions.md` has the rules and their reasons.
@@ -20,7 +21,9 @@
 mod at_once;
 mod coordinator;
 mod encounter;
+mod footprint;
 mod gate;
+mod lock_table;
 mod oracle;
 mod participant;
 
@@ -33,7 +36,9 @@ pub use self::{
     at_once::{AtOnce, Growth, Reach},
     coordinator::{Coordinator, Output, Plan, Request, Staging},
     encounter::{Encounter, Reader, Verdict},
+    footprint::{ConflictKey, Footprint, Predicate},
     gate::Gate,
+    lock_table::{HotKeys, LockStatus, LockTable},
     oracle::{Calm, Oracle},
     participant::{Entry, Outcome, Rows, apply},
 };

@@ -136,7 +136,7 @@ pub enum Outcome {
     Refused,
     /// What the home has decided.
     Decided(Decision),
-    /// A page of intents was resolved, and the same request resolves the next. From feature level 8.
+    /// A page of intents was resolved, and others are left. From feature level 8.
     Unfinished,
 }
 

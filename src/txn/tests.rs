@@ -69,6 +69,7 @@ fn a_younger_transaction_is_removed_and_an_older_one_wins() {
     commit.on_outcome(lock, Outcome::Met(younger));
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (OTHER, Entry::Abort(attempt(7))));
+    assert!(commit.may_repeat(lock));
     commit.on_outcome(number, Outcome::Decided(None));
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (HOME, Entry::Finish { attempt: attempt(7), decision: None }));
@@ -76,6 +77,7 @@ fn a_younger_transaction_is_removed_and_an_older_one_wins() {
     assert_eq!(only(&mut commit), (lock, HOME, first), "the same request again");
     let older = Holder { attempt: attempt(3), home: OTHER };
     commit.on_outcome(lock, Outcome::Met(older));
+    assert!(!commit.may_repeat(lock));
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
     assert!(commit.has_ended());
 }
@@ -128,4 +130,67 @@ fn a_leader_writes_above_the_readers_it_let_in() {
     assert_eq!([gate.before_write(), gate.before_write()], [Some(Timestamp(12)); 2], "until it is logged");
     gate.on_logged(Timestamp(12), Index(7));
     assert_eq!(gate.before_write(), None);
+}
+
+/// Writes are their own sizes: two fit in a chunk, and two chunks in the window.
+fn staged(home: usize, other: usize) -> Commit {
+    let writes = [(HOME, vec![5; home]), (OTHER, vec![5; other])].into();
+    let plan = Plan { attempt: attempt(5), from: Timestamp(5), home: HOME, writes, reads: Some(Vec::new()) };
+    Coordinator::with_staging(
+        plan,
+        &Staging { chunk_bytes: 10, window_bytes: 20, size: |write| *write as usize },
+    )
+}
+
+#[test]
+fn a_large_write_set_is_locked_within_a_window_and_resolved_in_pages() {
+    let mut commit = staged(7, 0);
+    let (holder, at) = (Holder { attempt: attempt(5), home: HOME }, Timestamp(9));
+    let stage = |count| Entry::Stage { holder, writes: vec![5; count] };
+    let renew = |is_staging| Entry::Renew { attempt: attempt(5), is_staging };
+    let mut step = |answers: &[(u64, Outcome)], expected: &[Entry<u32, u32>]| {
+        answers.iter().for_each(|(number, outcome)| commit.on_outcome(*number, *outcome));
+        assert_eq!(Vec::from_iter(proposed(&mut commit).into_iter().map(|(_, _, entry)| entry)), expected);
+    };
+    step(&[], &[Entry::Lock { holder, writes: vec![5; 2] }]);
+    step(&[(0, Outcome::Locked)], &[stage(2), stage(2), renew(true)]);
+    step(&[(2, Outcome::Locked)], &[stage(1)]);
+    step(&[(1, Outcome::Locked), (4, Outcome::Locked)], &[renew(false)]);
+    commit.on_outcome(5, Outcome::Done);
+    assert!(matches!(commit.poll_output(), Some(Output::Draw)));
+    commit.on_number(at);
+    assert!(matches!(commit.poll_output(), Some(Output::Refresh(_))));
+    commit.on_refreshed(true);
+    assert!(commit.poll_output().is_none(), "a renewal is in flight");
+    commit.on_outcome(3, Outcome::Done);
+    let (number, _, entry) = only(&mut commit);
+    assert_eq!(entry, Entry::Commit { attempt: attempt(5), at, others: Vec::new() });
+    commit.on_outcome(number, Outcome::Decided(Some(at)));
+    assert!(matches!(commit.poll_output(), Some(Output::Answer(Some(Timestamp(9))))));
+    for outcome in [Outcome::Unfinished, Outcome::Unfinished, Outcome::Done] {
+        let (number, to, entry) = only(&mut commit);
+        assert_eq!((to, entry), (HOME, Entry::Finish { attempt: attempt(5), decision: Some(at) }));
+        commit.on_outcome(number, outcome);
+    }
+    assert_eq!(only(&mut commit).2, Entry::Forget(attempt(5)));
+}
+
+#[test]
+fn a_staged_commit_that_is_aborted_stops_locking_and_awaits_its_chunks() {
+    let mut commit = staged(2, 20);
+    let (first, ..) = only(&mut commit);
+    commit.on_outcome(first, Outcome::Locked);
+    let [one, two, renewal] = proposed(&mut commit).try_into().expect("a window and a renewal");
+    commit.on_outcome(renewal.0, Outcome::Refused);
+    commit.on_outcome(one.0, Outcome::Locked);
+    let (number, _, entry) = only(&mut commit);
+    assert_eq!(entry, Entry::Abort(attempt(5)));
+    commit.on_outcome(number, Outcome::Decided(None));
+    assert!(matches!(commit.poll_output(), Some(Output::Answer(None))) && commit.is_preempted());
+    assert!(commit.poll_output().is_none(), "the second chunk may still lock rows");
+    commit.on_outcome(two.0, Outcome::Locked);
+    let (number, to, entry) = only(&mut commit);
+    assert_eq!((to, entry), (OTHER, Entry::Finish { attempt: attempt(5), decision: None }));
+    commit.on_outcome(number, Outcome::Done);
+    assert!(commit.has_ended());
 }

@@ -38,12 +38,13 @@ class Nodes(contextlib.ExitStack):
         self.callback(process.kill)
         return process
 
-    def start(self):
+    def start(self, *flags):
         """Three nodes, n0 to n2, at the usual soft limit of open files."""
         processes = [
             self.spawn(["sh", "-c", 'ulimit -Sn 1024 && exec "$0" "$@"', self.program, f"--node-id=n{node}",
                         f"--address={address}", f"--bolt-address=127.0.0.1:{self.port + 5 + node}",
-                        f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.addresses)], f"n{node}")
+                        f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.addresses), *flags],
+                       f"n{node}")
             for node, address in enumerate(self.addresses)
         ]
         until("the cluster serves", lambda: self.status().get("serving"))

@@ -82,11 +82,13 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
         }
         3 => {
             let home = if choices.once_in(3) { GroupId(4) } else { GROUP };
-            Entry::Lock { holder: Holder { attempt, home }, writes: writes(choices) }
+            let (holder, writes) = (Holder { attempt, home }, writes(choices));
+            if at.0 % 3 == 2 { Entry::Stage { holder, writes } } else { Entry::Lock { holder, writes } }
         }
         4 => Entry::Commit { attempt, at, others: vec![GroupId(4); choices.place(2)] },
         5 => Entry::Abort(attempt),
         6 => Entry::Finish { attempt, decision: choices.once_in(2).then_some(at) },
+        _ if at.0 % 3 > 0 => Entry::Renew { attempt, is_staging: at.0 % 3 == 1 },
         _ => Entry::Forget(attempt),
     }
 }

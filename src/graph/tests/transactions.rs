@@ -1,6 +1,7 @@
 //! Transactions on real blocks.
 
 mod constraints;
+mod staging;
 
 use std::io::Cursor;
 

@@ -15,7 +15,7 @@ use std::{
 
 use tokio::{sync::Notify, time::Instant};
 
-use super::{Transactions, registry::Registration, reservation::fits};
+use super::{Transactions, contention::Contention, registry::Registration, reservation::fits};
 use crate::{
     error::{UNAVAILABLE, UNKNOWN_OUTCOME},
     limits::LISTED_BYTES_MAX,
@@ -117,6 +117,7 @@ pub(crate) struct Activity {
     pub(super) statement_bytes_max: usize,
     /// Conflicts since its last commit.
     pub(super) conflicts: AtomicU32,
+    pub(super) contention: Contention,
     deadline: Option<Instant>,
     pub(super) abort: OnceLock<Abort>,
     aborted: Notify,
@@ -180,6 +181,7 @@ impl Transactions {
             abort: OnceLock::new(),
             aborted: Notify::new(),
             conflicts: AtomicU32::new(0),
+            contention: Contention::default(),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),
             statement: Mutex::default(),
@@ -269,7 +271,7 @@ impl Activity {
         &self,
         mut work: Pin<&mut impl Future<Output = Result<T, E>>>,
     ) -> Result<T, E> {
-        let mut aborted = pin!(self.aborted());
+        let (mut aborted, _work) = (pin!(self.aborted()), self.contention.work());
         poll_fn(|context| {
             self.check()?;
             match (work.as_mut().poll(context), self.abort.get()) {

@@ -106,6 +106,10 @@ impl Changes {
         self.savepoint = Some(Savepoint::default());
     }
 
+    pub(super) fn has_savepoint(&self) -> bool {
+        self.savepoint.is_some()
+    }
+
     pub(super) fn release_savepoint(&mut self) {
         self.savepoint = None;
     }
@@ -114,16 +118,26 @@ impl Changes {
         let Savepoint { nodes, edges, pending_deletes } = self.savepoint.take().unwrap_or_default();
         for (id, old) in nodes.into_iter().rev() {
             self.put_node(id, old.as_ref().and_then(|old| old.now.clone()));
-            self.nodes.remove(&id.0);
+            let undone = self.nodes.remove(&id.0).filter(|_| old.is_none());
+            self.uncharge(undone);
             self.nodes.extend(old.map(|old| (id.0, old)));
         }
         for (id, old) in edges.into_iter().rev() {
             self.put_edge(id, old.as_ref().and_then(|old| old.now.clone()));
-            self.edges.remove(&id.0);
+            let undone = self.edges.remove(&id.0).filter(|_| old.is_none());
+            self.uncharge(undone);
             self.edges.extend(old.map(|old| (id.0, old)));
         }
         if let Some(old) = pending_deletes {
             self.pending_deletes = old;
+        }
+    }
+
+    /// Releases the memory of an entry that a rollback has emptied and removed.
+    fn uncharge<T>(&mut self, undone: Option<Changed<T>>) {
+        if let Some(Changed { first, .. }) = undone {
+            self.grown -= CHANGE_BYTES;
+            self.memory.release(first.map_or(0, |first| first.len()));
         }
     }
 
@@ -158,6 +172,11 @@ impl Changes {
     /// The read of a node no longer counts.
     pub(super) fn forget_base(&mut self, node: &Identity) {
         self.bases.remove(node);
+    }
+
+    /// The transaction has moved to another snapshot.
+    pub(super) fn forget_bases(&mut self) {
+        self.bases.clear();
     }
 
     /// Remembers a version that a change needs.
@@ -418,6 +437,19 @@ mod tests {
         changes.roll_back_to_savepoint();
         assert_eq!(found(&mut changes), before);
         assert_eq!((changes.nodes.len(), changes.edges.len(), changes.pending_deletes.len()), (1, 0, 0));
+    }
+
+    #[test]
+    fn a_rollback_returns_the_memory_of_what_it_undoes() {
+        let mut changes = Changes::new(Pool::new(usize::MAX), 1 << 20);
+        for _ in 0..20 {
+            changes.set_savepoint();
+            for number in 0..200 {
+                changes.create_node(&Arc::new(node(number, 1)), vec![0; 500].into());
+                assert_eq!(changes.check("CREATE"), Ok(()));
+            }
+            changes.roll_back_to_savepoint();
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc};
 use super::{
     Transaction, Transactions,
     graph::failure,
+    reads::Asked,
     reservation::{Purpose, Reservation},
     two_phase::TwoPhaseCommit,
 };
@@ -14,7 +15,7 @@ use crate::{
     limits::TRANSACTION_BYTES_MAX,
     placement::PartitionId,
     query::{Error, Failure, Monitor as _},
-    txn::{Plan, Reach},
+    txn::{Plan, Reach, Timestamp},
 };
 
 /// Why a transaction did not commit.
@@ -105,6 +106,7 @@ impl Transaction {
         if self.changes.is_empty() {
             return Ok(None);
         }
+        self.lock_for_commit().await?;
         let catalogue = self.shell.catalogue()?;
         self.check(&catalogue).await?;
         let mut memory = Reservation::new(&self.activity, Purpose::Commit);
@@ -151,14 +153,25 @@ impl Transaction {
             writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
         };
         if let Some(number) = self.commit_at_once(&plan, &terms, changes).await? {
-            self.shell.coordinator.handle.shared.learn_number(number);
+            self.on_committed(number);
             return Ok(());
         }
         self.settle_sought().await?;
-        let commit = TwoPhaseCommit { shell: Arc::clone(&self.shell), terms, changes, reads: self.asked };
-        let number = commit.run(plan, can_stage).await?;
-        self.shell.coordinator.handle.shared.learn_number(number);
+        let reads = Arc::new(std::mem::replace(&mut self.asked, Asked::new(self.activity.pool.clone(), 0)));
+        let commit =
+            TwoPhaseCommit { shell: Arc::clone(&self.shell), terms, changes, reads: Arc::clone(&reads) };
+        let number = commit.run(plan, can_stage).await.inspect_err(|error| {
+            if error.code() == ErrorCode::Conflict {
+                self.report_conflict(&reads);
+            }
+        })?;
+        self.on_committed(number);
         Ok(())
+    }
+
+    fn on_committed(&self, number: Timestamp) {
+        self.shell.coordinator.handle.shared.learn_number(number);
+        self.activity.contention.release();
     }
 }
 

@@ -150,6 +150,9 @@ impl Transaction {
         let activity = Arc::clone(&self.activity);
         let running = pin!(async {
             let (statement, _plan_memory) = self.shell.prepare(&activity, text)?;
+            if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
+                return Ok(buffer.into_table());
+            }
             let cursor = statement.run(&mut *self, parameters, context(&activity)?).await?;
             Ok(Buffer::fill(cursor, &activity).await?.0.into_table())
         });

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     Transaction, Transactions,
+    contention::LockRequest,
     looks::ADMISSION,
     planning::reserve_plan,
     reads::View,
@@ -39,6 +40,8 @@ pub(super) enum Errand {
     List,
     /// Answered with [`Terminations`](super::registry::Terminations).
     Terminate(Vec<u64>),
+    /// Answered with an optional [`LockStatus`](crate::txn::LockStatus). Earlier versions refuse it too.
+    Lock(LockRequest),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -249,6 +252,7 @@ impl Transactions {
             }
             Errand::List => Ok(encoded(&self.registry.list())),
             Errand::Terminate(ids) => Ok(encoded(&self.registry.terminate(&ids))),
+            Errand::Lock(request) => Ok(encoded(&self.serve_lock_request(request).await)),
         }
     }
 }

@@ -16,7 +16,7 @@ mod changes;
 mod clocks;
 mod commit;
 mod constraints;
-mod contended;
+mod contention;
 pub(crate) mod drain;
 mod embedded;
 mod encounters;
@@ -65,7 +65,7 @@ use self::{
     activity::{Activity, Client},
     budget::Budget,
     changes::Changes,
-    contended::Contended,
+    contention::LockService,
     embedded::LongStatements,
     numbers::Asker,
     planning::Planning,
@@ -109,7 +109,7 @@ pub(crate) struct Transactions {
     next: AtomicU64,
     page_permits: Semaphore,
     calm: calm::Latest,
-    contended: Contended,
+    locks: LockService,
     planning: Planning,
     remembered: Remembered,
     standing: Standing,
@@ -148,7 +148,7 @@ impl Transactions {
             next: AtomicU64::new(0),
             page_permits: Semaphore::new(PAGES_IN_FLIGHT),
             calm: calm::Latest::default(),
-            contended: Contended::default(),
+            locks: LockService::default(),
             planning: Planning::default(),
             remembered: Remembered::new(bound!(budget.cache_bytes, 8 << 10)),
             standing: Standing::default(),
@@ -178,7 +178,7 @@ impl Transactions {
         self.begin_again(&self.internal_activity(), None).await
     }
 
-    /// Begins a transaction. A retry after a conflict backs off first, and keeps its `age` so that it wins in the end.
+    /// Begins a transaction. A retry after a conflict queues for its advisory lock and backs off first, and keeps its `age` so that it wins in the end.
     ///
     /// # Errors
     /// Like [`Transactions::begin`].
@@ -187,6 +187,7 @@ impl Transactions {
         activity: &Arc<Activity>,
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
+        self.lock_for_retry(activity).await;
         if age.is_some() {
             let (conflicts, [random]) =
                 (activity.conflicts.fetch_add(1, Ordering::Relaxed) + 1, random_bytes()?);
@@ -216,6 +217,8 @@ impl Transactions {
             activity: Arc::clone(activity),
             page_shift: 0,
             attempt,
+            began: Instant::now(),
+            statements: 0,
             number,
             since: None,
             admitted: GroupMap::default(),
@@ -283,7 +286,10 @@ pub(crate) struct Transaction {
     /// How often the size of its pages was halved because one did not fit in memory.
     page_shift: u32,
     attempt: Attempt,
-    /// It sees what is below.
+    began: Instant,
+    /// Statements that its client has run in it, if it is explicit.
+    statements: u32,
+    /// The start timestamp: reads see the versions below it.
     number: Timestamp,
     /// What this node had appended before that was drawn.
     since: Option<Growth>,

@@ -159,6 +159,9 @@ impl Transactions {
         self.numbers.send(Asker { drawer, answer }).ok()?;
         let calm = answered.await.ok()?;
         self.calm.hear(calm);
+        if calm.is_some() {
+            self.locks.learn_own();
+        }
         calm
     }
 
@@ -174,6 +177,7 @@ impl Transactions {
         let mut response =
             Response::new(v1::DrawResponse { number: calm.through.0, registers: registers.into() });
         calm::write(calm, response.metadata_mut());
+        self.locks.write(response.metadata_mut());
         Ok(response)
     }
 
@@ -188,6 +192,7 @@ impl Transactions {
         let answer = net::within(self.coordinator.deadline, request, call).await;
         let answer = answer.map_err(|status| errors::of_status(&status))?;
         self.calm.hear(calm::read(answer.metadata()));
+        self.locks.read(answer.metadata());
         let answer = answer.into_inner();
         if !answer.registers.is_empty() {
             let registers = Registers::decode(&answer.registers);

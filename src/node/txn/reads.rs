@@ -8,6 +8,7 @@ use super::{
     Transaction, Transactions,
     activity::Activity,
     backoff,
+    contention::read_keys,
     encounters::Encounters,
     looks::{AnswerMemory, Reading, Visit},
 };
@@ -15,13 +16,13 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         Cid,
-        look::{Filter, Identity, Looked, Question, Until},
+        look::{Ends, Filter, Identity, Looked, Question, Until},
         transaction::{Place, Seen},
     },
     placement::PartitionId,
-    query::{Expansion, Pool, Share},
+    query::{Direction, Expansion, Pool, Share},
     raft::{GroupMap, Index},
-    txn::{Attempt, Reach, Timestamp},
+    txn::{Attempt, Predicate, Reach, Timestamp},
     wire::errors,
 };
 
@@ -33,6 +34,8 @@ pub(super) const NAMED_MAX: usize = 512;
 const REPEATED_MAX: usize = 256;
 /// Entities that the questions of one round of validation have returned, about. The round has one deadline.
 const REPEATED_ENTITIES_MAX: usize = 32_768;
+/// Nodes of a read set that a savepoint copies.
+const SAVED_NODES_MAX: usize = 4096;
 /// What it takes to remember that a node or a value was asked for.
 const NOTE_BYTES: usize = 112;
 
@@ -56,7 +59,7 @@ impl Ask {
 
 /// What a transaction has learnt without the partitions' answers: from memory, or through a fragment. Most such transactions
 /// never write. One that does asks for it after all, at its own number, and then has answers to compare.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Owed {
     Nodes(Vec<Identity>),
     Hops(Expansion),
@@ -85,6 +88,13 @@ pub(super) struct Asked {
     memory: Share,
     /// Why all of it was forgotten. The transaction can read on, and not write.
     lost: Option<String>,
+}
+
+/// The read set before a statement. A statement only appends to the lists.
+#[derive(Debug)]
+pub(super) struct ReadSavepoint {
+    nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
+    lengths: [usize; 3],
 }
 
 impl Asked {
@@ -144,10 +154,14 @@ impl Asked {
         }
     }
 
-    /// As many of them as make one question.
-    pub(super) fn take_sought(&mut self) -> Option<Vec<Filter>> {
+    /// As many of them as make one question. They stay until [`Asked::drop_sought`].
+    pub(super) fn next_sought(&self) -> Option<Vec<Filter>> {
         let rest = self.sought.len().saturating_sub(bound!(NAMED_MAX));
-        (!self.sought.is_empty()).then(|| self.sought.split_off(rest))
+        (!self.sought.is_empty()).then(|| self.sought[rest..].to_vec())
+    }
+
+    pub(super) fn drop_sought(&mut self, count: usize) {
+        self.sought.truncate(self.sought.len().saturating_sub(count));
     }
 
     fn hold(&mut self, bytes: usize) {
@@ -187,6 +201,54 @@ impl Asked {
     pub(super) fn reach(&self) -> Reach {
         let is_of_nodes = self.others.iter().all(|read| matches!(*read.ask.question, Question::NodesLike(_)));
         if is_of_nodes && self.lost.is_none() && self.owed.is_empty() { Reach::Nodes } else { Reach::All }
+    }
+
+    /// `None` if the read set is too large to copy.
+    pub(super) fn savepoint(&self) -> Option<ReadSavepoint> {
+        let lengths = [self.others.len(), self.owed.len(), self.sought.len()];
+        let is_small = self.nodes.values().map(BTreeMap::len).sum::<usize>() <= SAVED_NODES_MAX;
+        (is_small && self.lost.is_none()).then(|| ReadSavepoint { nodes: self.nodes.clone(), lengths })
+    }
+
+    pub(super) fn roll_back_to(
+        &mut self,
+        ReadSavepoint { nodes, lengths: [others, owed, sought] }: ReadSavepoint,
+    ) {
+        self.nodes = nodes;
+        self.others.truncate(others);
+        self.owed.truncate(owed);
+        self.sought.truncate(sought);
+    }
+
+    /// Reports the conflict keys of all reads.
+    pub(super) fn predicates(&self, add: &mut dyn FnMut(Predicate)) {
+        // All partitions get the same question.
+        let mut last: Option<&Arc<Question>> = None;
+        let pages =
+            self.owed.iter().flat_map(|owed| if let Owed::Pages(asks) = owed { &asks[..] } else { &[] });
+        for Ask { question, .. } in self.others.iter().map(|read| &read.ask).chain(pages) {
+            if !last.replace(question).is_some_and(|last| Arc::ptr_eq(last, question)) {
+                read_keys(question, add);
+            }
+        }
+        read_keys(&Question::NodesLike(self.sought.clone()), add);
+        read_keys(&Question::Nodes(self.nodes.values().flat_map(BTreeMap::keys).copied().collect()), add);
+        for owed in &self.owed {
+            match owed {
+                Owed::Nodes(nodes) => read_keys(&Question::Nodes(nodes.clone()), add),
+                Owed::Hops(Expansion { from, direction, kinds, .. }) => {
+                    let nodes = from.iter().map(|node| node.0).collect();
+                    let ends = Ends { nodes, labels: kinds.iter().map(ToString::to_string).collect() };
+                    if *direction != Direction::In {
+                        read_keys(&Question::Out(ends.clone()), add);
+                    }
+                    if *direction != Direction::Out {
+                        read_keys(&Question::In(ends), add);
+                    }
+                }
+                Owed::Pages(_) => {}
+            }
+        }
     }
 
     /// How many entities were read.
@@ -268,7 +330,8 @@ impl Transaction {
     /// Asks for all of that, before a commit.
     pub(super) async fn settle(&mut self) -> Result<(), ClusterError> {
         self.expects_changes = true;
-        while let Some(owed) = self.asked.owed.pop() {
+        // A read leaves the list only when it is answered: this future may be dropped while the transaction lives on.
+        while let Some(owed) = self.asked.owed.last().cloned() {
             match owed {
                 Owed::Nodes(nodes) => drop(self.living(nodes.into_iter().collect()).await?),
                 Owed::Pages(asks) => drop(self.ask(asks).await?),
@@ -279,15 +342,17 @@ impl Transaction {
                     }
                 }
             }
+            self.asked.owed.pop();
         }
         self.asked.check()
     }
 
-    /// Whether everything that was read would be answered the same at this number, and nobody older is about to change it.
+    /// Whether everything that was read would be answered the same at this number, and, if it is `committing`, nobody older is
+    /// about to change it.
     pub(super) async fn is_unchanged(
         shell: &Arc<Transactions>,
         asked: &Asked,
-        attempt: Attempt,
+        committing: Option<Attempt>,
         number: Timestamp,
     ) -> Result<bool, ClusterError> {
         asked.check()?;
@@ -306,8 +371,7 @@ impl Transaction {
             };
             let asks: Vec<Ask> =
                 rest.iter().take(count).take_while(fits).map(|read| read.ask.clone()).collect();
-            let view =
-                View { activity: &activity, number, committing: Some(attempt), admitted: &mut admitted };
+            let view = View { activity: &activity, number, committing, admitted: &mut admitted };
             let answers = match shell.ask(&asks, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 Err(error) if error.code() == ErrorCode::TooLarge && asks.len() > 1 => {

@@ -96,13 +96,25 @@ impl Rows {
 impl Buffer {
     /// Runs a statement to its end and keeps its rows.
     pub(super) async fn fill<G: Graph>(
-        mut cursor: Cursor<G>,
+        cursor: Cursor<G>,
         activity: &Arc<Activity>,
     ) -> Result<(Self, G), Error> {
+        Ok(Self::fill_up_to(cursor, activity, usize::MAX).await?.expect("no result has more rows"))
+    }
+
+    /// The same, but abandons a statement that has more than `rows_max` rows.
+    pub(super) async fn fill_up_to<G: Graph>(
+        mut cursor: Cursor<G>,
+        activity: &Arc<Activity>,
+        rows_max: usize,
+    ) -> Result<Option<(Self, G)>, Error> {
         let cost = encoding_cost(activity.client.protocol)
             .map_or(Cost::VALUES, |cost| Cost { per_value: cost.per_value + Cost::VALUES.per_value, ..cost });
         let (mut rows, mut memory) = (VecDeque::new(), Reservation::new(activity, Purpose::Result));
         while !cursor.is_complete() {
+            if rows.len() > rows_max {
+                return Ok(None);
+            }
             for row in cursor.next_batch(bound!(ROWS)).await? {
                 let before = memory.bytes();
                 memory.add(
@@ -114,10 +126,8 @@ impl Buffer {
         }
         let columns = cursor.fields().to_vec();
         let (summary, graph) = cursor.finish().await?;
-        Ok((
-            Self { rows, columns, summary, bytes: memory.bytes(), memory: memory.into_share().map(Arc::new) },
-            graph,
-        ))
+        let (bytes, memory) = (memory.bytes(), memory.into_share().map(Arc::new));
+        Ok(Some((Self { rows, columns, summary, bytes, memory }, graph)))
     }
 
     pub(super) fn into_table(self) -> Table {

@@ -108,12 +108,18 @@ impl Session {
     ) -> Result<Vec<Arc<str>>, Error> {
         let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
         let memory = reserve_parameters(&activity, &parameters)?;
-        let transaction = activity.within(pin!(self.take_transaction())).await?;
+        let mut transaction = activity.within(pin!(self.take_transaction())).await?;
         let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
         self.open.terms.allow(&statement)?;
         let may_repeat = !self.open.has_statements && !statement.is_read_only();
         self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
         self.open.has_statements = true;
+        let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
+        self.number = Some(transaction.number);
+        if let Some(buffer) = buffer {
+            self.end_statement(&buffer.summary, transaction);
+            return Ok(self.keep(result, Rows::Buffered(buffer)));
+        }
         transaction.trace_statement(&parameters);
         let cursor =
             activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
@@ -147,11 +153,7 @@ impl Session {
         }
         let (summary, transaction) = stream.activity.within(pin!(stream.cursor.finish())).await?;
         if self.is_in_transaction {
-            stream.activity.end_statement();
-            // Of this kind there are no rows.
-            self.open.terms.told =
-                (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
-            self.open.idle = Some(transaction);
+            self.end_statement(&summary, transaction);
         } else {
             self.open.activity = None;
         }
@@ -177,14 +179,9 @@ impl Session {
         let Some((text, parameters, memory)) = sole.filter(|_| can_repeat) else {
             return Ok(transaction.commit().await?);
         };
-        let queue = self.transactions.contended.queue(&text);
-        if queue.is_crowded(&text, &parameters) {
-            drop(transaction);
-        } else {
-            match transaction.commit().await.map_err(Error::from) {
-                Err(error) if error.code == CONFLICT => queue.note(&text, &parameters),
-                done => return done,
-            }
+        match transaction.commit().await.map_err(Error::from) {
+            Err(error) if error.code == CONFLICT => {}
+            done => return done,
         }
         drop(memory);
         self.number = Some(self.transactions.run_on(&activity, terms, &text, parameters).await?.1);
@@ -215,6 +212,15 @@ impl Session {
         {
             self.transactions.scheduler.discard(open);
         }
+    }
+
+    /// A statement of the explicit transaction has run to its end.
+    fn end_statement(&mut self, summary: &Summary, transaction: Transaction) {
+        transaction.activity.end_statement();
+        // Of this kind there are no rows.
+        self.open.terms.told =
+            (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
+        self.open.idle = Some(transaction);
     }
 
     fn keep(&mut self, result: u64, rows: Rows) -> Vec<Arc<str>> {

@@ -74,11 +74,12 @@ impl Transaction {
 
     /// Asks all partitions for what was sought.
     pub(super) async fn settle_sought(&mut self) -> Result<(), ClusterError> {
-        while let Some(filters) = self.asked.take_sought() {
-            let question = Arc::new(Question::NodesLike(filters));
+        while let Some(filters) = self.asked.next_sought() {
+            let (count, question) = (filters.len(), Arc::new(Question::NodesLike(filters)));
             let ask =
                 |partition| Ask { until: Some(Until::End), ..Ask::new(partition, Arc::clone(&question)) };
             self.ask(self.shell.partitions().map(ask).collect()).await?;
+            self.asked.drop_sought(count);
         }
         self.settle().await
     }

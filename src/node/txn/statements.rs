@@ -22,7 +22,7 @@ use crate::{
     txn::Timestamp,
 };
 
-/// How long a statement is repeated once it has its turn: as long as drivers repeat a transaction.
+/// How long a statement is repeated after its first conflict: as long as drivers repeat a transaction.
 const REPEATING: Duration = Duration::from_secs(30);
 
 impl Transactions {
@@ -38,7 +38,7 @@ impl Transactions {
         let (statement, plan_memory) = self.prepare(activity, text)?;
         terms.allow(&statement)?;
         if !statement.is_read_only() {
-            return Box::pin(self.run_writing(activity, terms, &statement, text, parameters, waiting)).await;
+            return Box::pin(self.run_writing(activity, terms, &statement, parameters, waiting)).await;
         }
         let transaction = if statement.only_calls("dbms.transactions.") {
             // It reads no data, so it needs neither a new timestamp nor a quorum.
@@ -60,7 +60,6 @@ impl Transactions {
         activity: &Arc<Activity>,
         terms: Terms,
         statement: &Statement,
-        text: &str,
         parameters: Map,
         _parameter_memory: Option<Share>,
     ) -> Result<(Rows, Timestamp), Error> {
@@ -69,14 +68,12 @@ impl Transactions {
             activity.checkpoint(Step::Irreversible)?;
         }
         let explain = |error| if has_batches { activity.after_batches(error) } else { error };
-        let queue = self.contended.queue(text);
-        let (mut age, mut turn) = (None, None);
+        let (mut age, mut first_retry) = (None, None);
         loop {
-            if turn.is_none() && (age.is_some() || queue.is_crowded(text, &parameters)) {
-                let waiting = pin!(async { Ok::<_, Error>(queue.turn().await) });
-                turn = Some((activity.within(waiting).await?, Instant::now()));
-            }
             let mut transaction = self.begin_on(activity, terms, age).await?;
+            if age.is_some() {
+                first_retry.get_or_insert_with(Instant::now);
+            }
             transaction.is_of_one_statement = true;
             transaction.trace_statement(&parameters);
             let number = transaction.number;
@@ -100,9 +97,9 @@ impl Transactions {
                     .map_err(|error| explain(error.into())),
                 Err(error) => Err(explain(error)),
             };
-            let has_time = turn.as_ref().is_none_or(|(_, since)| since.elapsed() < REPEATING);
+            let has_time = first_retry.is_none_or(|since| since.elapsed() < REPEATING);
             match done {
-                Err(error) if error.code == CONFLICT && has_time => queue.note(text, &parameters),
+                Err(error) if error.code == CONFLICT && has_time => {}
                 Err(error) if mutant!(M255) && error.code == UNKNOWN_OUTCOME && has_time => activity.reopen(),
                 done => return Ok((Rows::Buffered(done?), number)),
             }

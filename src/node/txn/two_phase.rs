@@ -40,12 +40,12 @@ pub(super) struct TwoPhaseCommit {
     pub(super) shell: Arc<Transactions>,
     pub(super) terms: Terms,
     pub(super) changes: Reach,
-    pub(super) reads: Asked,
+    pub(super) reads: Arc<Asked>,
 }
 
 /// The result of one of the coordinator's outputs.
 enum Completion<'a> {
-    Outcome { number: u64, outcome: Outcome, turn: Turn<'a> },
+    Outcome { number: u64, outcome: Outcome, turn: Turn<'a>, is_renewal: bool },
     Timestamp(Timestamp),
     Validation(Result<bool, ClusterError>),
 }
@@ -85,6 +85,8 @@ impl TwoPhaseCommit {
         let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
         // Once the primary may have committed it, a failure leaves the outcome unknown.
         let (mut may_be_committed, mut renewal, mut is_answered) = (false, next_renewal(), false);
+        // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
+        let mut stalled_at = Some(self.shell.deadline());
         let error: ClusterError = loop {
             while let Some(output) = coordinator.poll_output() {
                 match output {
@@ -100,7 +102,9 @@ impl TwoPhaseCommit {
                         in_flight.push(async { drawing.await.map(Completion::Timestamp) }.boxed());
                     }
                     Output::Refresh(at) => {
-                        let validating = Transaction::is_unchanged(&self.shell, &self.reads, attempt, at);
+                        stalled_at = None;
+                        let validating =
+                            Transaction::is_unchanged(&self.shell, &self.reads, Some(attempt), at);
                         let validating = Step::Validation.run(primary, validating);
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
@@ -117,18 +121,22 @@ impl TwoPhaseCommit {
                 biased;
                 () = sleep_until(renewal) => {
                     renewal = next_renewal();
-                    coordinator.renew();
+                    if stalled_at.is_none_or(|stalled_at| Instant::now() < stalled_at) {
+                        coordinator.renew();
+                    }
                     continue;
                 }
                 completion = in_flight.next() => completion,
             };
             match completion.expect("a coordinator that has not ended waits for something") {
-                Ok(Completion::Outcome { number, outcome, turn }) => {
-                    if !outcome.is_final() {
-                        turns.insert(number, turn);
+                Ok(Completion::Outcome { number, outcome, turn, is_renewal }) => {
+                    if !is_renewal {
+                        stalled_at = Some(self.shell.deadline());
                     }
                     tracing::debug!(?attempt, number, ?outcome, "a step of a commit");
                     coordinator.on_outcome(number, outcome);
+                    turns.insert(number, turn);
+                    turns.retain(|number, _| coordinator.may_repeat(*number));
                 }
                 Ok(Completion::Timestamp(at)) => coordinator.on_number(at),
                 Ok(Completion::Validation(is_valid)) => {
@@ -172,12 +180,13 @@ impl TwoPhaseCommit {
             _ => false,
         };
         let (session, step) = (turn.session(), Step::of(&entry));
+        let is_renewal = matches!(entry, Entry::Renew { .. });
         let bytes = shell.step(is_large, move || terms.before(in_session(&session, &entry))).await?;
         if matches!(step, Step::Commit | Step::OnePhaseCommit) {
             probe::trace(Event::Proposed { attempt, entry: &bytes });
         }
         let outcome = step.run(to, shell.enter(partition_of(to)?, bytes, changes, until)).await?;
-        Ok(Completion::Outcome { number, outcome, turn })
+        Ok(Completion::Outcome { number, outcome, turn, is_renewal })
     }
 
     fn aborted(&self, coordinator: &Coordinator<Write, Seen>) -> ClusterError {

@@ -238,7 +238,7 @@ pub(super) fn filter(filter: &NodeFilter) -> Filter {
     }
 }
 
-fn brief_of(name: &str, value: &Value) -> Option<Brief> {
+pub(super) fn brief_of(name: &str, value: &Value) -> Option<Brief> {
     // Equal times have one text: the same moment in two zones is two values.
     let (value, kind) = to_value(name, value).ok()?;
     brief(&value, kind)

@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     rc::Rc,
 };
 
@@ -85,7 +85,7 @@ impl Commit {
         };
         let (mut coordinator, mut tickets, mut window) =
             (Coordinator::with_staging(plan, &staging()), BTreeMap::new(), None);
-        let inbox = Rc::new(RefCell::new(VecDeque::new()));
+        let (inbox, mut awaited) = (Rc::new(RefCell::new(VecDeque::new())), BTreeSet::new());
         let (mut renewed, renewal_interval) = (sim.now(), sim.with(|world| world.profile.lock_timeout / 3));
         let is_large = self.writes.values().flatten().map(Write::size).sum::<usize>() > staging().chunk_bytes;
         while !coordinator.has_ended() {
@@ -101,6 +101,7 @@ impl Commit {
                     if matches!(request.entry, Entry::Stage { .. }) {
                         sim.with(|world| world.situations.count(Situation::ChunkStaged));
                     }
+                    awaited.insert(request.number);
                     let ticket = tickets.entry(request.number).or_insert_with(|| self.session.ticket());
                     let (proposal, inbox) =
                         (self.proposal(ticket, request.to, &request.entry), Rc::downgrade(&inbox));
@@ -133,10 +134,9 @@ impl Commit {
                 }
                 None => {
                     let (number, outcome) = sim.until(|_| inbox.borrow_mut().pop_front()).await;
-                    if outcome.is_final() {
-                        tickets.remove(&number);
-                    }
                     coordinator.on_outcome(number, outcome);
+                    awaited.remove(&number);
+                    tickets.retain(|number, _| awaited.contains(number) || coordinator.may_repeat(*number));
                 }
             }
         }

@@ -54,6 +54,13 @@ impl Timestamps {
             Event::NextBatch { previous, attempt, start_ts } => {
                 self.begin(self.attempts[&previous].0, attempt, start_ts.0)
             }
+            // The results of its earlier statements must hold at the new snapshot too.
+            Event::Refreshed { attempt, start_ts } => {
+                self.highest = self.highest.max(start_ts.0);
+                if let Some(&(operation, at)) = self.attempts.get(&attempt) {
+                    self.executions.entry(operation).or_default()[at].start_ts = start_ts.0;
+                }
+            }
             Event::Proposed { attempt, entry } => _ = self.proposed.insert(xxh3_128(entry), attempt),
             // Earlier leaders may have admitted any reader up to then, so this need not wait for a write below one.
             Event::LeaderTimestamp { group, timestamp } => {

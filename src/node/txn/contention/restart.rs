@@ -1,0 +1,91 @@
+//! Restarts a statement of an explicit transaction that has touched a hot key, before its client sees any row.
+//!
+//! The statement is undone and the transaction takes its lock. It then moves to a fresh snapshot, at which the reads of its
+//! earlier statements must still hold, and the statement runs again.
+
+use std::sync::Arc;
+
+use super::super::{
+    Transaction, conflict, graph::failure, reads::ReadSavepoint, results::Buffer, statements::context,
+};
+use crate::{
+    error::ClusterError,
+    node::probe::{self, Event},
+    query::{Error, Map, Statement},
+    raft::GroupMap,
+};
+
+/// Rows of a read-only statement beyond which it is streamed, and cannot be restarted.
+const READ_ROWS_MAX: usize = 1024;
+
+impl Transaction {
+    /// Runs a statement to its end if it may have to queue for a hot key. `None`: it has had no effect, and is still to be run.
+    pub(in crate::node::txn) async fn run_contended(
+        &mut self,
+        statement: &Statement,
+        parameters: &Map,
+    ) -> Result<Option<Buffer>, Error> {
+        self.statements += 1;
+        let Some(hot) = self.shell.locks.hot_keys() else { return Ok(None) };
+        let may_queue =
+            !statement.is_read_only() || hot.0.values().any(|is_read_for_update| *is_read_for_update);
+        if !may_queue || self.is_read_only || statement.terminates() || self.activity.contention.has_lock() {
+            return Ok(None);
+        }
+        let Some(reads) = self.asked.savepoint() else { return Ok(None) };
+        // An inline attempt of an embedded statement has the same savepoint, and still needs it afterwards.
+        let is_nested = self.changes.has_savepoint();
+        self.changes.set_savepoint();
+        let result = Box::pin(self.run_or_queue(statement, parameters, reads)).await;
+        if !is_nested {
+            self.changes.release_savepoint();
+        }
+        result
+    }
+
+    async fn run_or_queue(
+        &mut self,
+        statement: &Statement,
+        parameters: &Map,
+        reads: ReadSavepoint,
+    ) -> Result<Option<Buffer>, Error> {
+        let activity = Arc::clone(&self.activity);
+        let rows_max = if statement.is_read_only() { bound!(READ_ROWS_MAX) } else { usize::MAX };
+        self.trace_statement(parameters);
+        let cursor = statement.run(&mut *self, parameters.clone(), context(&activity)?).await?;
+        let Some((buffer, _)) = Buffer::fill_up_to(cursor, &activity, rows_max).await? else {
+            return Ok(None);
+        };
+        let Some(footprint) = self.hot_footprint() else { return Ok(Some(buffer)) };
+        drop(buffer);
+        if !mutant!(M295) {
+            self.changes.roll_back_to_savepoint();
+        }
+        self.changes.set_savepoint();
+        self.asked.roll_back_to(reads);
+        self.shell.lock(&activity, self.attempt, footprint, false).await;
+        self.refresh_snapshot().await.map_err(failure)?;
+        Ok(None)
+    }
+
+    /// Moves the transaction to a fresh start timestamp.
+    ///
+    /// # Errors
+    /// A conflict, if what it has read has changed since its old one.
+    async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
+        self.settle_sought().await?;
+        let shell = Arc::clone(&self.shell);
+        let since = Some(*shell.coordinator.handle.shared.growth());
+        let number = shell.draw(shell.deadline()).await?;
+        if !mutant!(M296) && !Self::is_unchanged(&shell, &self.asked, None, number).await? {
+            shell.coordinator.handle.shared.metrics.conflicts.inc();
+            self.report_conflict(&self.asked);
+            return Err(conflict());
+        }
+        probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: number });
+        (self.number, self.since, self.admitted) = (number, since, GroupMap::default());
+        (self.is_informed, self.is_in_all) = (None, false);
+        self.changes.forget_bases();
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! A summary of a transaction's read set and write set, for advisory locks. It may err either way: validation alone gives safety.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use serde::{Deserialize, Serialize};
+
+/// Predicates, and written entities, beyond which a footprint keeps only its broad keys.
+const EXACT_MAX: usize = 64;
+/// Broad predicates that are kept. Further ones are left to validation.
+const PREDICATES_MAX: usize = 2 * EXACT_MAX;
+/// Keys that are kept of one predicate or entity.
+const KEYS_MAX: usize = 256;
+
+/// The hash of one fact about an entity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ConflictKey(u64);
+
+impl ConflictKey {
+    const NARROW: u64 = 1 << 63;
+
+    /// A fact that holds for many entities, such as a label.
+    #[must_use]
+    pub const fn broad(hash: u64) -> Self {
+        Self(hash & !Self::NARROW)
+    }
+
+    /// A fact that holds for few, such as an identity or a property value.
+    #[must_use]
+    pub const fn narrow(hash: u64) -> Self {
+        Self(hash | Self::NARROW)
+    }
+
+    const fn is_narrow(self) -> bool {
+        self.0 & Self::NARROW != 0
+    }
+}
+
+/// A read depends on the entities that have all of these keys. The last is the most selective.
+pub type Predicate = Vec<ConflictKey>;
+
+/// What a transaction reads and writes, in bounded space.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Footprint {
+    reads: BTreeSet<Predicate>,
+    writes: BTreeSet<BTreeSet<ConflictKey>>,
+    has_coarse_reads: bool,
+    /// The written entities are taken to have every narrow key.
+    has_coarse_writes: bool,
+}
+
+impl Footprint {
+    /// Adds a read.
+    pub fn read(&mut self, mut predicate: Predicate) {
+        if self.reads.len() >= bound!(EXACT_MAX, 4) && !core::mem::replace(&mut self.has_coarse_reads, true) {
+            core::mem::take(&mut self.reads).into_iter().for_each(|predicate| self.read(predicate));
+        }
+        predicate.retain(|key| !self.has_coarse_reads || !key.is_narrow());
+        predicate.truncate(KEYS_MAX);
+        if self.reads.len() < PREDICATES_MAX {
+            self.reads.insert(predicate);
+        }
+    }
+
+    /// Adds a written entity.
+    pub fn write(&mut self, keys: &[ConflictKey]) {
+        if self.writes.len() >= bound!(EXACT_MAX, 4) && !core::mem::replace(&mut self.has_coarse_writes, true)
+        {
+            core::mem::take(&mut self.writes).into_iter().for_each(|keys| self.write(&Vec::from_iter(keys)));
+        }
+        if self.writes.len() < PREDICATES_MAX {
+            let kept = keys.iter().copied().filter(|key| !self.has_coarse_writes || !key.is_narrow());
+            self.writes.insert(kept.take(KEYS_MAX).collect());
+        }
+    }
+
+    /// Takes the reads with these anchors for writes too, like `SELECT FOR UPDATE`. Returns whether there are any.
+    pub fn read_for_update(&mut self, is_wanted: impl Fn(ConflictKey) -> bool) -> bool {
+        let wanted = self.reads.iter().filter(|predicate| predicate.last().copied().is_some_and(&is_wanted));
+        let wanted: Vec<Predicate> = wanted.cloned().collect();
+        wanted.iter().for_each(|predicate| self.write(predicate));
+        !wanted.is_empty()
+    }
+
+    /// Whether its writes change what `reader` reads.
+    #[must_use]
+    pub fn invalidates(&self, reader: &Self) -> bool {
+        reader.reads.iter().any(|predicate| self.matches(predicate))
+    }
+
+    /// Whether no key was dropped.
+    pub(super) const fn is_exact(&self) -> bool {
+        !self.has_coarse_reads && !self.has_coarse_writes
+    }
+
+    /// The most selective key of each read, and whether the transaction writes the few entities that it finds by it.
+    pub(super) fn anchors(&self) -> impl Iterator<Item = (ConflictKey, bool)> {
+        self.reads.iter().filter_map(|predicate| {
+            let anchor = *predicate.last()?;
+            Some((anchor, anchor.is_narrow() && self.is_exact() && self.matches(predicate)))
+        })
+    }
+
+    fn matches(&self, predicate: &Predicate) -> bool {
+        let has = |keys: &BTreeSet<_>, key: &ConflictKey| {
+            keys.contains(key) || self.has_coarse_writes && key.is_narrow()
+        };
+        self.writes.iter().any(|keys| predicate.iter().all(|key| has(keys, key)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+
+    const PERSON: ConflictKey = ConflictKey::broad(1);
+    const ORDER: ConflictKey = ConflictKey::broad(2);
+
+    fn of(
+        reads: impl IntoIterator<Item = Predicate>,
+        writes: impl IntoIterator<Item = Predicate>,
+    ) -> Footprint {
+        let mut footprint = Footprint::default();
+        reads.into_iter().for_each(|predicate| footprint.read(predicate));
+        writes.into_iter().for_each(|keys| footprint.write(&keys));
+        footprint
+    }
+
+    #[test]
+    fn one_written_entity_must_have_all_keys_of_a_read() {
+        let [tenant, one, two] = [7, 8, 9].map(ConflictKey::narrow);
+        let reader = of([vec![PERSON, one, tenant]], []);
+        assert!(of([], [vec![PERSON, tenant, one, two]]).invalidates(&reader));
+        assert!(!of([], [vec![PERSON, tenant, two], vec![ORDER, tenant, one]]).invalidates(&reader));
+    }
+
+    #[test]
+    fn coarsening_keeps_every_conflict_and_still_tells_labels_apart() {
+        let person = |id| vec![PERSON, ConflictKey::narrow(id)];
+        let large = of((0..1000).map(person), (0..1000).map(person));
+        assert_eq!((large.reads.len(), large.writes.len()), (1, 1));
+        for small in [0, 63, 64, 999].map(|id| of([person(id)], [person(id)])) {
+            assert!(large.invalidates(&small) && small.invalidates(&large));
+        }
+        let order = vec![ORDER, ConflictKey::narrow(5)];
+        let other = of([order.clone()], [order]);
+        assert!(!large.invalidates(&other) && !other.invalidates(&large));
+    }
+}

@@ -1,0 +1,115 @@
+"""Large and contended transactions on three nodes, through Neo4j's driver. Prints what they cost."""
+
+import threading
+import time
+from pathlib import Path
+
+from neo4j import GraphDatabase
+from neo4j.exceptions import DriverError, Neo4jError
+from nodes import Nodes, arguments
+
+CREATE = "UNWIND range(1, $entities / 4) AS i CREATE (a:Item {i: i})-[:NEAR]->(b:Item), (b)-[:NEAR]->(a)"
+COUNT = "MATCH (n:Item) OPTIONAL MATCH (n)-[r]->() RETURN count(n) + count(r)"
+INCREMENT = "MATCH (c:Counter {k: 1}) SET c.n = c.n + 1 RETURN c.n"
+
+
+def connect(nodes, node=0):
+    return GraphDatabase.driver(f"bolt://127.0.0.1:{nodes.port + 5 + node}", telemetry_disabled=True)
+
+
+def run(nodes, statement, node=0, **parameters):
+    with connect(nodes, node) as driver, driver.session(disable_auto_commit_retries=True) as session:
+        return session.run(statement, parameters).value()
+
+
+def cpu_seconds(processes):
+    return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)  # Linux's clock of a process
+
+
+def log_bytes(nodes):
+    return sum(file.stat().st_blocks * 512 for file in Path(nodes.directory, "n0", "wal").iterdir())
+
+
+def create_and_delete(options, partitions, entities):
+    with Nodes(options) as nodes:
+        processes = nodes.start(f"--partitions={partitions}")
+        run(nodes, "RETURN 1")
+        began, before = time.monotonic(), cpu_seconds(processes)
+        run(nodes, CREATE, entities=entities)
+        assert run(nodes, COUNT, 1) == [entities]
+        run(nodes, "MATCH (n) DETACH DELETE n", 2)
+        assert run(nodes, COUNT) == [0]
+        cost = cpu_seconds(processes) - before
+        print(f"{partitions} partitions, {entities} entities: {time.monotonic() - began:.1f} s, {cost:.1f} CPU s", flush=True)
+        return cost
+
+
+def killed_midway(options, partitions, victim):
+    """Kills a node, which leads partitions or coordinates, once the commit has reached the log."""
+    with Nodes(options) as nodes:
+        processes = nodes.start(f"--partitions={partitions}")
+        run(nodes, "RETURN 1")
+        before, outcome = log_bytes(nodes), []
+
+        def create():
+            try:
+                run(nodes, CREATE, entities=options.entities)
+                outcome.append("committed")
+            except (DriverError, Neo4jError) as error:
+                outcome.append(type(error).__name__)
+
+        writer = threading.Thread(target=create)
+        writer.start()
+        while writer.is_alive() and log_bytes(nodes) < before + 40 * options.entities:
+            time.sleep(0.01)
+        assert writer.is_alive(), "the commit ended before the kill"
+        processes[victim].kill()
+        writer.join()
+        [found] = run(nodes, COUNT, 2)
+        print(f"{partitions} partitions, n{victim} killed: {outcome[0]}, {found} entities", flush=True)
+        assert found in ([options.entities] if outcome == ["committed"] else [0, options.entities])
+
+
+def hot_counter(options):
+    with Nodes(options) as nodes:
+        nodes.start()
+        run(nodes, "CREATE (:Counter {k: 1, n: 0})")
+        rates, results = {}, []
+        for clients in (1, 16):
+            began, done, waits = time.monotonic(), len(results), []
+
+            def count(node, end=began + 15, waits=waits):
+                with connect(nodes, node) as driver:
+                    while (asked := time.monotonic()) < end:
+                        results.append(driver.execute_query(INCREMENT).records[0][0])
+                        waits.append(time.monotonic() - asked)
+
+            threads = [threading.Thread(target=count, args=[client % 3]) for client in range(clients)]
+            for thread in threads:
+                thread.start()
+            for thread in threads:
+                thread.join()
+            rates[clients] = (len(results) - done) / (time.monotonic() - began)
+            print(f"{clients} clients: {rates[clients]:.0f} commits a second, longest call {max(waits):.2f} s", flush=True)
+        assert sorted(results) == list(range(1, len(results) + 1))
+        print(f"16 clients against one: {rates[16] / rates[1]:.2f}")
+
+
+def main():
+    parser = arguments(__doc__)
+    parser.add_argument("--entities", type=int, default=500_000)
+    parser.add_argument("--only", choices=["counter", "size", "kill"])
+    options = parser.parse_args()
+    if options.only in (None, "counter"):
+        hot_counter(options)
+    for partitions in (1, 64):
+        if options.only in (None, "size"):
+            small, large = (create_and_delete(options, partitions, size) for size in (options.entities // 10, options.entities))
+            print(f"ten times the size costs {large / small:.1f} times the CPU", flush=True)
+        if options.only in (None, "kill"):
+            for victim in (0, 1):
+                killed_midway(options, partitions, victim)
+
+
+if __name__ == "__main__":
+    main()
