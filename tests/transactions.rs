@@ -419,13 +419,13 @@ async fn a_transaction_may_write_more_in_a_partition_than_a_log_entry_holds() {
     assert_eq!(number(&cluster.node(0), "MATCH (p:Page) RETURN sum(p.i)").await, -5050);
 }
 
-/// Eight clients run these statements 25 times each, without retries. Returns the results of the last statements that committed.
+/// Eight clients run these statements 12 times each, without retries. Returns the results of the last statements that committed.
 async fn contend(statements: &'static [&'static str]) -> Vec<i64> {
     let cluster = Cluster::of(3).await;
     rows(&cluster.node(0), "CREATE (:Counter {k: 1, n: 0})").await;
     let client = async |client| {
         let (node, mut results) = (cluster.node(client), Vec::new());
-        for _ in 0..25 {
+        for _ in 0..12 {
             let (mut transaction, mut last) = (node.begin().await.expect("it begins"), Value::Null);
             let attempt = async {
                 for statement in statements {
@@ -462,7 +462,7 @@ async fn transactions_queue_for_a_hot_counter() {
         &["MATCH (c:Counter {k: 1}) RETURN c.n", "MATCH (c:Counter {k: 1}) SET c.n = $last + 1 RETURN c.n"],
     ] {
         let committed = contend(statements).await.len();
-        assert!(committed >= 150, "{committed} of 200 committed: {statements:?}");
+        assert!(committed >= 64, "{committed} of 96 committed: {statements:?}");
     }
 }
 

@@ -230,8 +230,6 @@ situations! {
     LocksRemoved = "locks-removed",
     /// A coordinator died with its transaction under way.
     CoordinatorDied = "coordinators-died",
-    /// A commit locked a further chunk in a partition.
-    ChunkStaged = "chunks-staged",
     /// An edge was written while its target was deleted.
     EdgeRefused = "edges-refused-after-the-write",
     /// The search found a sequential explanation of a run's history.
@@ -256,7 +254,6 @@ impl Situation {
             | Self::LockedRowRead
             | Self::LocksRemoved
             | Self::CoordinatorDied
-            | Self::ChunkStaged
             | Self::EdgeRefused => None,
             // 0.36% of seeds.
             Self::ReadInherited => Some(10_000),

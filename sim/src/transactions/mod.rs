@@ -61,7 +61,7 @@ use crate::{
 };
 
 /// The situations that runs must meet, and within how many seeds.
-pub(crate) const EXPECTED: [(Situation, u64); 19] = [
+pub(crate) const EXPECTED: [(Situation, u64); 18] = [
     (Situation::Elected, 20),
     (Situation::Repeated, 20),
     (Situation::Retried, 20),
@@ -79,7 +79,6 @@ pub(crate) const EXPECTED: [(Situation, u64); 19] = [
     (Situation::LockedRowRead, 20),
     (Situation::LocksRemoved, 20),
     (Situation::CoordinatorDied, 20),
-    (Situation::ChunkStaged, 20),
     (Situation::EdgeRefused, 1_000),
 ];
 

@@ -174,7 +174,7 @@ impl Transactions {
     ) -> Result<(), ClusterError> {
         loop {
             let _permit = self.page_permits.acquire().await;
-            if self.enter_once(partition, entry, self.deadline()).await? != Outcome::Unfinished {
+            if self.enter_once(partition, entry, self.large_step_deadline()).await? != Outcome::Unfinished {
                 return Ok(());
             }
         }

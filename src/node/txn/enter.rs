@@ -30,7 +30,16 @@ use crate::{
 /// How long one answer is waited for.
 pub(super) const ANSWER: Duration = Duration::from_secs(2);
 
+/// A step of a large commit may take this many times `request_timeout`: giving up costs much, and after a change of leader the
+/// successor may have many chunks to apply.
+const LARGE_STEP_FACTOR: u32 = 6;
+
 impl Transactions {
+    /// The deadline of a large commit's step that begins now.
+    pub(super) fn large_step_deadline(&self) -> Instant {
+        Instant::now() + self.coordinator.deadline * LARGE_STEP_FACTOR
+    }
+
     /// The place of an entry in the session.
     pub(super) async fn turn(&self, until: Instant) -> Result<Turn<'_>, ClusterError> {
         let what = "too many steps of transactions are under way behind one that has no answer";
@@ -97,8 +106,8 @@ impl Transactions {
             // A retry appends the entry again. A large one is probably slow, not lost, and here it cannot be lost unnoticed.
             let patience = match route {
                 _ if bytes.len() <= LARGE_ENCODED_BYTES => ANSWER,
-                Route::Here => self.coordinator.deadline,
-                Route::Peer(_) | Route::Nobody => ANSWER.max(self.coordinator.deadline * 2 / 3),
+                Route::Here => left(until),
+                Route::Peer(_) | Route::Nobody => ANSWER.max(left(until) / 3),
             };
             let answer = timeout(left(until).min(patience), async {
                 tokio::select! {
@@ -119,7 +128,7 @@ impl Transactions {
             }
         }
         let what = format!(
-            "partition {} did not answer a step of a commit within network.request_timeout: it has no leader that a majority \
+            "partition {} did not answer a step of a commit in time: it has no leader that a majority \
              answers, or its nodes are overloaded",
             partition.0
         );

@@ -78,6 +78,7 @@ impl TwoPhaseCommit {
         let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
         let is_long =
             bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.entities() > UNRENEWED_ENTITIES_MAX;
+        let is_large = can_stage && bytes > staging().window_bytes;
         let next_renewal = || (can_stage && is_long).then(|| Instant::now() + lock_timeout() / 6);
         let mut coordinator =
             if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
@@ -94,7 +95,9 @@ impl TwoPhaseCommit {
                         may_be_committed |= matches!(request.entry, Entry::Commit { .. })
                             || matches!(request.entry, Entry::Transact { .. }) && !mutant!(M247);
                         let turn = turns.remove(&request.number);
-                        in_flight.push(self.propose(attempt, request, turn).boxed());
+                        let until =
+                            if is_large { self.shell.large_step_deadline() } else { self.shell.deadline() };
+                        in_flight.push(self.propose(attempt, request, turn, until).boxed());
                     }
                     Output::Draw => {
                         let drawing =
@@ -162,8 +165,9 @@ impl TwoPhaseCommit {
         attempt: Attempt,
         Request { number, to, entry }: Request<Write, Seen>,
         turn: Option<Turn<'a>>,
+        until: Instant,
     ) -> Result<Completion<'a>, ClusterError> {
-        let (shell, until) = (&*self.shell, self.shell.deadline());
+        let shell = &*self.shell;
         let turn = match turn {
             Some(turn) => turn,
             None => shell.turn(until).await?,

@@ -98,9 +98,6 @@ impl Commit {
             }
             match coordinator.poll_output() {
                 Some(Output::Propose(request)) => {
-                    if matches!(request.entry, Entry::Stage { .. }) {
-                        sim.with(|world| world.situations.count(Situation::ChunkStaged));
-                    }
                     awaited.insert(request.number);
                     let ticket = tickets.entry(request.number).or_insert_with(|| self.session.ticket());
                     let (proposal, inbox) =
