@@ -109,10 +109,13 @@ pub fn staging() -> Staging<Write> {
 }
 
 impl Write {
+    /// What [`Write::size`] counts beside the blocks.
+    pub(crate) const OVERHEAD_BYTES: usize = 128;
+
     /// Its approximate size in a log entry. Pages of intents are measured by it, so it is part of the log format.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.block.len() + self.then.as_ref().map_or(0, Vec::len) + 128
+        self.block.len() + self.then.as_ref().map_or(0, Vec::len) + Self::OVERHEAD_BYTES
     }
 
     /// Whether a node is deleted by it.

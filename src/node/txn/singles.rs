@@ -15,9 +15,8 @@ use crate::{
     graph::{
         Cid,
         guard::{Deferred, Terms},
-        transaction::{Place, Write},
+        transaction::{Place, Write, staging},
     },
-    limits::ENTITY_BYTES_MAX,
     node::routing::errands::{Errand, Reply},
     placement::PartitionId,
     wire::errors,
@@ -59,13 +58,15 @@ pub(super) async fn run(
                     continue;
                 }
             };
-            let Ok(deferred) = postcard::from_bytes(&bytes) else {
+            let Ok(deferred) = postcard::from_bytes::<Deferred>(&bytes) else {
                 tell([reply], &Err(errors::malformed("what a partition handed back cannot be read")));
                 continue;
             };
             let has_room = |batch: &[(Deferred, Reply)]| {
-                let size: usize = batch.iter().map(|(deferred, _)| deferred.block.len()).sum();
-                batch.len() < bound!(OPERATIONS_MAX, 2) && size + bytes.len() < ENTITY_BYTES_MAX
+                batch.len() < bound!(OPERATIONS_MAX, 2)
+                    && is_one_chunk(
+                        batch.iter().map(|(deferred, _)| &deferred.block[..]).chain([&deferred.block[..]]),
+                    )
             };
             match waiting.iter_mut().find(|(of, batch)| *of == partition && has_room(batch)) {
                 Some((_, batch)) => batch.push((deferred, reply)),
@@ -88,6 +89,11 @@ pub(super) async fn run(
             });
         }
     }
+}
+
+/// A batch must not be staged: its receipts name the entry that commits it, and session reads expect the versions there.
+fn is_one_chunk<'a>(blocks: impl Iterator<Item = &'a [u8]>) -> bool {
+    blocks.map(|block| block.len() + Write::OVERHEAD_BYTES).sum::<usize>() <= staging().chunk_bytes
 }
 
 fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError>) {
@@ -162,5 +168,24 @@ impl Transactions {
         transaction.settle().await?;
         let terms = Terms { version: catalogue.version, operations };
         transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_measured_as_the_coordinator_measures_its_chunks() {
+        let write = |bytes| Write {
+            place: Place::node(Cid::from_digest([0; 32])),
+            block: vec![0; bytes],
+            then: None,
+        };
+        let fitting = staging().chunk_bytes - write(7).size() - write(0).size();
+        for (bytes, expected) in [(fitting, true), (fitting + 1, false)] {
+            let writes = [write(7), write(bytes)];
+            assert_eq!(is_one_chunk(writes.iter().map(|write| &write.block[..])), expected);
+        }
     }
 }
