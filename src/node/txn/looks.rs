@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, OnceCell},
     collections::BTreeMap,
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -329,7 +330,18 @@ impl Transactions {
                     .collect()
             })
         });
-        for (share, looked) in shares.zip(join_all(working).await) {
+        let mut working = pin!(join_all(working));
+        let results = loop {
+            if let Ok(results) = timeout(ADMISSION, &mut working).await {
+                break results;
+            }
+            // A read from a hung disk never returns, and by now the partition may have a leader that can answer.
+            let routing = &self.coordinator.routing;
+            if open.iter().any(|(_, visit)| !routing.leads(visit.ask.partition.group())) {
+                return answers;
+            }
+        };
+        for (share, looked) in shares.zip(results) {
             let looked: Vec<Answer> = looked.unwrap_or_else(|panicked| {
                 vec![Err(ClusterError::new(ErrorCode::Internal, panicked)); share.len()]
             });
