@@ -2,7 +2,6 @@
 
 import threading
 import time
-from pathlib import Path
 
 from neo4j import GraphDatabase
 from neo4j.exceptions import DriverError, Neo4jError
@@ -26,10 +25,6 @@ def cpu_seconds(processes):
     return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)  # Linux's clock of a process
 
 
-def log_bytes(nodes):
-    return sum(file.stat().st_blocks * 512 for file in Path(nodes.directory, "n0", "wal").iterdir())
-
-
 def create_and_delete(options, partitions, entities):
     with Nodes(options) as nodes:
         processes = nodes.start(f"--partitions={partitions}")
@@ -45,11 +40,11 @@ def create_and_delete(options, partitions, entities):
 
 
 def killed_midway(options, partitions, victim):
-    """Kills a node, which leads partitions or coordinates, once the commit has reached the log."""
+    """Kills a node, which leads partitions or coordinates, while the commit stages its chunks."""
     with Nodes(options) as nodes:
         processes = nodes.start(f"--partitions={partitions}")
         run(nodes, "RETURN 1")
-        before, outcome = log_bytes(nodes), []
+        outcome = []
 
         def create():
             try:
@@ -60,8 +55,9 @@ def killed_midway(options, partitions, victim):
 
         writer = threading.Thread(target=create)
         writer.start()
-        while writer.is_alive() and log_bytes(nodes) < before + 40 * options.entities:
+        while writer.is_alive() and "Closing" not in run(nodes, "SHOW TRANSACTIONS YIELD status"):
             time.sleep(0.01)
+        time.sleep(options.entities / 250_000)
         assert writer.is_alive(), "the commit ended before the kill"
         processes[victim].kill()
         writer.join()
