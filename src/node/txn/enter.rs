@@ -103,7 +103,7 @@ impl Transactions {
                 }
                 std::future::pending::<()>().await;
             };
-            // A retry appends the entry again. A large one is probably slow, not lost, and here it cannot be lost unnoticed.
+            // A retry appends the entry again. A large one is probably slow, not lost, and a local leader reports a loss itself.
             let patience = match route {
                 _ if bytes.len() <= LARGE_ENCODED_BYTES => ANSWER,
                 Route::Here => left(until),

@@ -89,9 +89,9 @@ use crate::{
     txn::{Attempt, Growth, Timestamp},
 };
 
-/// So long a transaction may keep rows locked before others remove it.
+/// The lock timeout: others abort a transaction whose row locks were not renewed for this long.
 const LOCK_TIMEOUT_MS: u64 = 3000;
-/// Pages of other transactions' intents that a node has resolved at a time. Other requests wait behind them in the applier.
+/// Concurrent proposals that resolve a page of another transaction's intents. Other requests wait behind them in the applier.
 const PAGES_IN_FLIGHT: usize = 4;
 /// The pause before something is tried again.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -178,7 +178,8 @@ impl Transactions {
         self.begin_again(&self.internal_activity(), None).await
     }
 
-    /// Begins a transaction. A retry after a conflict queues for its advisory lock and backs off first, and keeps its `age` so that it wins in the end.
+    /// Begins a transaction. A retry after a conflict first takes its advisory lock and backs off. It keeps its `age`, so that it
+    /// wins in the end.
     ///
     /// # Errors
     /// Like [`Transactions::begin`].
