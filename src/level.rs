@@ -20,7 +20,7 @@ impl FeatureLevel {
     /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
     pub const FIRST: Self = Self(1);
     /// The highest one that this program can do.
-    pub const CURRENT: Self = Self::STAGED_COMMITS;
+    pub const CURRENT: Self = Self::CHANGE_ROWS;
     /// Snapshots and digests describe contents, not rows.
     #[cfg(any(feature = "node", all(test, feature = "graph")))]
     pub(crate) const CONTENTS: Self = Self(2);
@@ -37,11 +37,14 @@ impl FeatureLevel {
     pub(crate) const AVAILABILITY: Self = Self(7);
     /// Large transactions lock in chunks, renew their locks, and resolve their intents in pages.
     pub(crate) const STAGED_COMMITS: Self = Self(8);
+    /// Change rows, validation by conflict keys, and timestamps that follow the time.
+    pub(crate) const CHANGE_ROWS: Self = Self(9);
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[cfg(feature = "node")]
     pub(crate) const RELEASE_0_2: Self = Self::NEW_NODES;
 
-    /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading them.
+    /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading
+    /// them, and change rows begin anew.
     #[cfg(feature = "node")]
     pub(crate) fn partition_format(self) -> Self {
         self.min(Self::NEW_NODES)

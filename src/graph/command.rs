@@ -31,6 +31,8 @@ pub(super) const KIND_EXTRAS: u8 = 4;
 pub(super) const KIND_TERMS: u8 = 5;
 /// Tells a partition of constraints.
 pub(super) const KIND_DEFINE: u8 = 6;
+/// A timestamp that the clock advances to, before any other entry. From feature level 9.
+pub(super) const KIND_ADVANCE: u8 = 7;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;

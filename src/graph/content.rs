@@ -154,7 +154,10 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
         }
         items += 1;
         digest = digest.wrapping_add(sum(key, value));
-        let Some((entity, index)) = split_key(key) else { return ControlFlow::Continue(()) };
+        let Some((entity, index)) = split_key(key) else {
+            builder.note(key, value);
+            return ControlFlow::Continue(());
+        };
         if builder.last().is_none_or(|last| last.key != entity) {
             expected.close();
         }
@@ -172,7 +175,7 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
     }
     expected.close();
     let mut found = 0_u128;
-    for tables in [NODE..=rows::ENDED, OUT..=rows::KEYED] {
+    for tables in [NODE..=rows::ENDED, OUT..=rows::CHANGE] {
         _ = plain(view, group, tables, None, &mut |key, row| {
             found = found.wrapping_add(row_sum(key, row));
             ControlFlow::Continue(())

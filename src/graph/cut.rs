@@ -15,12 +15,13 @@ use crate::{
     graph::{
         command::Fingerprint,
         content,
+        cursor::Cursor,
         guard::Defined,
         rows::{self, CLOCK, GUARD, HELD, INTENT, KEY_PREFIX, OUTCOME, RECORD, SESSION},
         session,
         single::Report,
         snapshot::{self, ImportError},
-        transaction::{Intent, clock_of, parse_clock},
+        transaction::{Intent, clock_of, parse_clock, split_held_key},
     },
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
@@ -132,22 +133,41 @@ impl Cut {
 /// Where the store fails or a row is damaged.
 pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
     let table = |table| KeyRange::prefix(&rows::key(group, table, &[]));
-    let mut locks = Vec::new();
-    view.scan(&table(INTENT), Order::Ascending, &mut |_, row| {
-        locks.push(Intent::parse(row).map(|intent| (intent.since, intent.holder.attempt.age)));
-        ControlFlow::Continue(())
-    })?;
+    let mut locks = BTreeSet::new();
+    let mut held = Cursor::new(view, table(HELD));
+    while let Some((key, row)) = held.next()? {
+        let damaged = || StoreError::Damaged("a lock");
+        let (_, attempt, intent) = split_held_key(group, &key).ok_or_else(damaged)?;
+        let locked_at = match row.is_empty() {
+            true => LockedAt::Index(Intent::parse(&view.get(&intent)?.ok_or_else(damaged)?)?.since),
+            false => LockedAt::Clock(parse_clock(&row)?),
+        };
+        locks.insert((locked_at, attempt.age));
+    }
     let mut complete = clock_of(view, group)?;
-    for (since, age) in locks.into_iter().collect::<Result<BTreeSet<_>, _>>()? {
-        let (locked, mut clock) = (rows::key(group, CLOCK, &[&since.to_be_bytes()]), Ok(Timestamp::ZERO));
-        view.scan(&table(CLOCK), Order::Descending, &mut |key, row| {
-            if key[..] >= locked[..] {
-                return ControlFlow::Continue(());
-            }
-            clock = parse_clock(row);
-            ControlFlow::Break(())
-        })?;
-        complete = complete.min(clock?.max(age));
+    for (locked_at, age) in locks {
+        let clock = match locked_at {
+            LockedAt::Clock(clock) => clock,
+            LockedAt::Index(index) => clock_before(view, group, index)?,
+        };
+        complete = complete.min(clock.max(age));
     }
     Ok(Timestamp(complete.0 + 1))
+}
+
+/// When a row was locked. From feature level 9 the lock records the clock, whose table has stopped growing.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum LockedAt {
+    Index(u64),
+    Clock(Timestamp),
+}
+
+fn clock_before(view: &impl ReadView, group: GroupId, index: u64) -> Result<Timestamp, StoreError> {
+    let (start, end) = (rows::key(group, CLOCK, &[]), rows::key(group, CLOCK, &[&index.to_be_bytes()]));
+    let mut clock = Ok(Timestamp::ZERO);
+    view.scan(&KeyRange { start, end: Some(end) }, Order::Descending, &mut |_, row| {
+        clock = parse_clock(row);
+        ControlFlow::Break(())
+    })?;
+    clock
 }

@@ -164,7 +164,7 @@ impl<S: ReadView> Applying<'_, S> {
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
         let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
-            || matches!(entry, Entry::Transact { .. }) && !mutant!(M270);
+            || matches!(entry, Entry::Transact { .. } | Entry::OnePhase { .. }) && !mutant!(M270);
         if writes && terms.version < self.defined.guard.version {
             return Ok(Outcome::Refused);
         }

@@ -7,13 +7,15 @@
 use bytes::Bytes;
 
 use super::{
+    changes::Activation,
     command::{KIND_LEVEL, VERSION},
     rows,
 };
 use crate::{
     level::FeatureLevel,
-    raft::GroupId,
+    raft::{GroupId, Index},
     storage::graph_store::{ReadView, StoreError},
+    txn::Timestamp,
 };
 
 /// The log entry that raises a partition to a level.
@@ -25,7 +27,7 @@ pub fn level_entry(level: FeatureLevel) -> Bytes {
 /// The level that an entry raises its partition to, where it does.
 pub(crate) fn of_entry(entry: &[u8]) -> Option<FeatureLevel> {
     match entry {
-        [VERSION, KIND_LEVEL, number @ ..] => parse(number),
+        [VERSION, KIND_LEVEL, number @ ..] => parse_number(number),
         _ => None,
     }
 }
@@ -35,9 +37,24 @@ pub(crate) fn of_entry(entry: &[u8]) -> Option<FeatureLevel> {
 /// # Errors
 /// Where the store fails, or the level is one that this program cannot do.
 pub fn level_of(view: &impl ReadView, partition: GroupId) -> Result<FeatureLevel, StoreError> {
+    Ok(stored(view, partition)?.0)
+}
+
+/// From which entry on a partition has change rows.
+pub(super) fn activation_of(
+    view: &impl ReadView,
+    partition: GroupId,
+) -> Result<Option<Activation>, StoreError> {
+    Ok(stored(view, partition)?.1)
+}
+
+fn stored(
+    view: &impl ReadView,
+    partition: GroupId,
+) -> Result<(FeatureLevel, Option<Activation>), StoreError> {
     match view.get(&key(partition))? {
-        Some(row) => parse(&row).ok_or(StoreError::Damaged("a partition's feature level")),
-        None => Ok(FeatureLevel::FIRST),
+        Some(row) => parse_row(&row).ok_or(StoreError::Damaged("a partition's feature level")),
+        None => Ok((FeatureLevel::FIRST, None)),
     }
 }
 
@@ -45,10 +62,37 @@ pub(super) fn key(partition: GroupId) -> Vec<u8> {
     rows::key(partition, rows::LEVEL, &[])
 }
 
+/// The row of a level without change rows.
+#[cfg(any(feature = "node", test))]
 pub(super) fn row(level: FeatureLevel) -> Bytes {
-    Bytes::copy_from_slice(&level.number().to_le_bytes())
+    row_with(level, None)
 }
 
-pub(super) fn parse(number: &[u8]) -> Option<FeatureLevel> {
+pub(super) fn row_with(level: FeatureLevel, activation: Option<Activation>) -> Bytes {
+    let mut row = level.number().to_le_bytes().to_vec();
+    if let Some(Activation { index, floor }) = activation {
+        row.extend([index.0, floor.0].into_iter().flat_map(u64::to_le_bytes));
+    }
+    row.into()
+}
+
+pub(super) fn parse(row: &[u8]) -> Option<FeatureLevel> {
+    parse_row(row).map(|(level, _)| level)
+}
+
+pub(super) fn parse_row(row: &[u8]) -> Option<(FeatureLevel, Option<Activation>)> {
+    let (number, rest) = row.split_at_checked(4)?;
+    let level = parse_number(number)?;
+    match (rest.as_chunks(), level >= FeatureLevel::CHANGE_ROWS) {
+        (([], []), false) => Some((level, None)),
+        ((&[index, floor], []), true) => {
+            let (index, floor) = (Index(u64::from_le_bytes(index)), Timestamp(u64::from_le_bytes(floor)));
+            Some((level, Some(Activation { index, floor })))
+        }
+        _ => None,
+    }
+}
+
+fn parse_number(number: &[u8]) -> Option<FeatureLevel> {
     u32::from_le_bytes(number.try_into().ok()?).try_into().ok()
 }

@@ -18,6 +18,7 @@ use crate::{
         rows::{self, INTENT, KEY_PREFIX, LABELLED, NODE, OUT, VALUED, label_part},
         stored::Stored,
         transaction::{self, Intent},
+        validation::{self, ConflictQuery},
     },
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
     raft::{GroupId, Index},
@@ -55,6 +56,8 @@ pub enum Question {
         /// Edges, not nodes.
         of_edges: bool,
     },
+    /// Whether a write below the reader's timestamp conflicts with earlier reads. From feature level 9.
+    Conflicts(ConflictQuery),
 }
 
 /// Which nodes.
@@ -249,6 +252,9 @@ pub(super) fn look_with(
     hints: &Hints,
     quota: Quota<'_>,
 ) -> Result<Looked, StoreError> {
+    if let Question::Conflicts(query) = look.question {
+        return validation::validate(view, group, look, query, hints.locked.as_ref());
+    }
     let moment = match hints.sees_all {
         true => Moment::latest(view, group, look.number),
         false => Moment::new(view, group, look.number)?,
@@ -363,6 +369,7 @@ impl<V: ReadView> Looking<'_, V> {
             Question::Record(attempt) => {
                 self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
             }
+            Question::Conflicts(_) => unreachable!("validation reads no snapshot"),
         }
         Ok(())
     }
@@ -665,7 +672,7 @@ impl<V: ReadView> Looking<'_, V> {
             | Question::EdgesLike(_)
             | Question::In(_)
             | Question::Names { of_edges: true } => all(OUT),
-            Question::Record(_) => (Vec::new(), Vec::new()),
+            Question::Record(_) | Question::Conflicts(_) => (Vec::new(), Vec::new()),
         }
     }
 
@@ -732,7 +739,7 @@ impl<V: ReadView> Looking<'_, V> {
                 let (source, ..) = rows::parse_edge_key(&row)?;
                 asked.0.contains(source.digest())
             }
-            Question::Record(_) => false,
+            Question::Record(_) | Question::Conflicts(_) => false,
             Question::Names { of_edges } => is_node != *of_edges,
             Question::In(_) if is_node => false,
             Question::In(_) => {
@@ -766,6 +773,7 @@ impl Asked {
             Question::NodesLike(_)
             | Question::EdgesLike(_)
             | Question::Record(_)
+            | Question::Conflicts(_)
             | Question::Names { .. } => BTreeSet::new(),
         })
     }

@@ -11,7 +11,9 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     graph::{
-        command::{Decoded, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
+        Cid, Kind,
+        changes::{Activation, ChangeRow},
+        command::{Decoded, KIND_ADVANCE, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
         digest::{counts, row_sum},
         guard::{Defined, Terms},
         keys,
@@ -21,7 +23,7 @@ use crate::{
         outcome::{GraphError, Outcome},
         overlay::Overlay,
         released,
-        rows::{self, Applied},
+        rows::{self, Applied, When},
         session::{Admission, Request, Sessions},
         single::{Extras, Report},
         stored::Sums,
@@ -30,7 +32,7 @@ use crate::{
     level::FeatureLevel,
     raft::{GroupId, Index, Position, Term},
     storage::graph_store::{Batch, GraphStore, ReadView, StoreError, clear_prefix},
-    txn::{self, Attempt, Timestamp},
+    txn::{self, Attempt, Rows as _, Timestamp},
 };
 
 pub use crate::limits::ENTITY_BYTES_MAX;
@@ -47,7 +49,7 @@ pub enum Effect {
 }
 
 /// Rows that most entries touch: those of an edge, its outcome, and an earlier outcome that goes.
-const ROWS_PER_ENTRY: usize = 5;
+const ROWS_PER_ENTRY: usize = 6;
 /// Entries for whose rows a batch makes room at its beginning.
 const ENTRIES_EXPECTED_MAX: usize = 256;
 
@@ -67,6 +69,7 @@ pub struct GraphMachine {
     /// The digest of the contents: at the first level it is kept up beside the one that counts there.
     content: u128,
     level: FeatureLevel,
+    activation: Option<Activation>,
     /// See [`txn`](crate::txn).
     clock: Timestamp,
     /// How many rows are locked. Mostly none, and then no write has to look for a lock.
@@ -101,7 +104,9 @@ impl GraphMachine {
     ) -> Result<Self, StoreError> {
         let (mut batch, mut sums) = (Batch::new(), Sums::new(true));
         if level > FeatureLevel::FIRST {
-            let (key, row) = (level::key(group), level::row(level));
+            let activation = Activation { index: position.index, floor: Timestamp::ZERO };
+            let activation = (level >= FeatureLevel::CHANGE_ROWS).then_some(activation);
+            let (key, row) = (level::key(group), level::row_with(level, activation));
             sums.add(row_sum(&key, &row));
             batch.put(key, row);
         }
@@ -139,6 +144,7 @@ impl GraphMachine {
             applied,
             content,
             level,
+            activation: level::activation_of(store, group)?,
             clock,
             locked,
             resolved: BTreeMap::new(),
@@ -253,6 +259,7 @@ impl GraphMachine {
             defined: &mut self.defined,
             group: self.group,
             level: self.level,
+            activation: self.activation,
             clock: self.clock,
             locked: &mut self.locked,
             resolved: &mut self.resolved,
@@ -274,6 +281,7 @@ impl GraphMachine {
         }
         self.sessions.save(&mut applying.overlay);
         let (level, clock, mut sums) = (applying.level, applying.clock, applying.sums);
+        let activation = applying.activation;
         let (mut batch, plain) = applying.overlay.finish();
         sums.add(plain);
         let sums = Sums {
@@ -292,6 +300,7 @@ impl GraphMachine {
         stored.write(self.group, &mut batch);
         store.commit(batch)?;
         (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);
+        self.activation = activation;
         self.sessions.trim();
         Ok(())
     }
@@ -301,7 +310,7 @@ impl GraphMachine {
 fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     let Some(Applied { position, .. }) = rows::applied(store, group)? else { return Ok(()) };
     // What a crash left of an earlier attempt.
-    for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::KEYED) {
+    for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::CHANGE) {
         clear_prefix(store, &rows::key(group, table, &[]))?;
     }
     let sums = released::convert(store, group, group, |batch| store.commit(batch))?;
@@ -316,6 +325,7 @@ fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
 pub(super) struct Applying<'s, S> {
     pub(super) group: GroupId,
     pub(super) level: FeatureLevel,
+    pub(super) activation: Option<Activation>,
     pub(super) defined: &'s mut Defined,
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
@@ -334,6 +344,11 @@ impl<S: ReadView> Applying<'_, S> {
             return Ok(Told::Nothing);
         }
         self.index = index;
+        let advance = split_prefix(KIND_ADVANCE, payload).filter(|_| self.activation.is_some());
+        let (floor, payload) = advance.unwrap_or((Timestamp::ZERO, payload));
+        if floor > self.clock {
+            self.set_clock(floor)?;
+        }
         let told = self.command(sessions, payload)?;
         sessions.sweep(&mut self.overlay, index)?;
         Ok(told)
@@ -372,9 +387,23 @@ impl<S: ReadView> Applying<'_, S> {
     fn raise(&mut self, level: FeatureLevel) -> Result<Told, StoreError> {
         if level > self.level {
             self.level = level;
-            self.overlay.replace(&level::key(self.group), &level::row(level))?;
+            if level >= FeatureLevel::CHANGE_ROWS {
+                self.activation.get_or_insert(Activation { index: self.index, floor: self.clock });
+            }
+            self.overlay.replace(&level::key(self.group), &level::row_with(level, self.activation))?;
         }
         Ok(Told::Nothing)
+    }
+
+    /// The place in history of a version that this entry writes at a timestamp. Before the activation, one at the clock has
+    /// its timestamp from the clock table.
+    pub(super) fn when(&self, at: Timestamp) -> When {
+        When { index: self.index, number: (self.activation.is_some() || at < self.clock).then_some(at) }
+    }
+
+    /// Adds the change row of a new version.
+    pub(super) fn log_change(&mut self, identity: Cid, kind: Kind, when: When, predecessor: Option<Index>) {
+        ChangeRow { identity, kind, when, predecessor }.write(self.group, self.activation, &mut self.overlay);
     }
 
     pub(super) fn has_transactions(&self) -> bool {

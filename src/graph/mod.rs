@@ -6,8 +6,11 @@
 //! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
 
 mod block;
+mod changes;
 mod cid;
 mod command;
+#[doc(hidden)]
+pub mod conflict;
 mod content;
 mod cursor;
 #[doc(hidden)]
@@ -33,6 +36,8 @@ mod operation;
 mod outcome;
 mod overlay;
 pub mod read;
+#[doc(hidden)]
+pub mod read_set;
 mod released;
 mod rows;
 #[cfg(feature = "node")]
@@ -44,6 +49,8 @@ pub mod snapshot;
 mod stored;
 #[doc(hidden)]
 pub mod transaction;
+#[doc(hidden)]
+pub mod validation;
 mod value;
 #[doc(hidden)]
 #[cfg_attr(not(feature = "node"), allow(dead_code, reason = "only nodes have a read cache"))]

@@ -15,7 +15,7 @@ use crate::{
         machine::Applying,
         operation::{Changes, GraphOperation},
         outcome::{GraphError, Outcome, Receipt, encode_outcome},
-        rows::{self, When},
+        rows,
         session::{Admission, Sessions},
         single::{Extras, Report},
         stored::{Next, Stored},
@@ -182,14 +182,9 @@ impl<S: ReadView> Applying<'_, S> {
                 Ok(Ok(Done { guarded: Some(Bytes::copy_from_slice(block)), ..created }))
             }
             None => {
-                Stored::write_node(
-                    self.group,
-                    cid,
-                    block,
-                    When::at(self.index),
-                    &mut self.overlay,
-                    &mut self.sums,
-                );
+                let when = self.when(self.clock);
+                Stored::write_node(self.group, cid, block, when, &mut self.overlay, &mut self.sums);
+                self.log_change(cid, Kind::Node, when, None);
                 self.living.add(cid);
                 Ok(Ok(created))
             }
@@ -204,14 +199,23 @@ impl<S: ReadView> Applying<'_, S> {
         if edge.target_generation == Generation::NONE {
             return Ok(Err(GraphError::EndpointMissing { cid: edge.target }));
         }
+        // A one-phase commit may have deleted the target at a timestamp that the client already knew when it checked.
+        if self.activation.is_some()
+            && !mutant!(M334)
+            && let Some(row) = self.overlay.peek(&rows::cid_key(self.group, rows::ENDED, edge.target))?
+            && rows::parse_ended_row(&row)? != edge.target_generation
+        {
+            return Ok(Err(GraphError::EndpointDeleted { cid: edge.target }));
+        }
         let block = edge.encode_with(marks).map_err(|_| StoreError::Damaged("an operation"))?;
         let cid = Cid::of(&block);
         let key = rows::out_key(self.group, edge.source, &edge.label, cid);
         permit!(self.is_free(&key, cid));
         match Stored::edge_at(cid, key, |key| self.overlay.peek(key))? {
             None => {
-                let when = When::at(self.index);
+                let when = self.when(self.clock);
                 Stored::begin_edge(self.group, cid, &edge, block, when, &mut self.overlay, &mut self.sums);
+                self.log_change(cid, Kind::Edge, when, None);
                 Ok(Ok(Done::new(cid, cid, Change::Created)))
             }
             Some(stored) if !stored.head.deleted => Done::found(&stored, &block),
@@ -322,7 +326,8 @@ impl<S: ReadView> Applying<'_, S> {
         if !marks.labels.is_empty() && self.defined.guard.stops(Some(&entity.block), &block)? {
             return Ok(Ok(Done { guarded: Some(block), ..done }));
         }
-        let next = Next { version, generation, deleted, when: When::at(self.index) };
+        let next = Next { version, generation, deleted, when: self.when(self.clock) };
+        self.log_change(identity, entity.head.kind(), next.when, Some(entity.head.index));
         if deleted && !mutant!(M179) {
             self.living.remove(identity);
         }

@@ -43,6 +43,8 @@ pub(crate) const LABELLED: u8 = 0x2a;
 pub(crate) const VALUED: u8 = 0x2b;
 /// Nodes by their keys.
 pub(crate) const KEYED: u8 = 0x2c;
+/// Versions by timestamp: see `changes`.
+pub(crate) const CHANGE: u8 = 0x2d;
 /// Sessions by client.
 pub(crate) const SESSION: u8 = 0x30;
 /// Outcomes by client and request.
@@ -97,7 +99,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
 
 /// Whether a row is one of an entity's.
 pub(crate) fn is_of_graph(key: &[u8]) -> bool {
-    matches!(table_of(key), Some(NODE..=ENDED | OUT..=KEYED))
+    matches!(table_of(key), Some(NODE..=ENDED | OUT..=CHANGE))
 }
 
 /// The prefix of all rows of a group.

@@ -112,10 +112,11 @@ pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreEr
 #[cfg(feature = "node")]
 pub(crate) fn export_compatible<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreError> {
     let stored = level::level_of(&view, group)?;
+    let stored_row = level::row_with(stored, level::activation_of(&view, group)?);
     let (key, row) = (level::key(group), level::row(stored.partition_format()));
     let mut export = export(view, group)?;
     if let Stage::Header(header) = &mut export.stage {
-        let without = header.digest.wrapping_sub(row_sum(&key, &level::row(stored)));
+        let without = header.digest.wrapping_sub(row_sum(&key, &stored_row));
         header.digest = without.wrapping_add(row_sum(&key, &row));
     }
     Ok(Export { substitute: Some((key, row)), ..export })
@@ -274,6 +275,13 @@ fn inspect_all(
                 let unknown = ImportError::Damaged("its feature level is not known to this program");
                 level = level::parse(&value).ok_or(unknown)?;
             }
+            if item == key
+                && level::parse_row(&value)
+                    .and_then(|(_, activation)| activation)
+                    .is_some_and(|activation| activation.index > header.position.index)
+            {
+                return Err(ImportError::Damaged("its change rows begin after the snapshot's position"));
+            }
             check_item(&header, version, &item, &value)?;
             if version == OF_CONTENT {
                 take(&mut builder, &item, &value, &mut Unwritten)?;
@@ -413,6 +421,7 @@ fn finish<S: GraphStore>(store: &S, header: &SnapshotHeader, mut batch: Batch) -
 fn take(builder: &mut Builder, key: &[u8], value: &Bytes, rows: &mut impl Rows) -> Result<(), ImportError> {
     let Some((entity, index)) = content::split_key(key) else {
         builder.sums.add(row_sum(key, value));
+        builder.note(key, value);
         rows.add(key, &[value]);
         return Ok(());
     };

@@ -10,8 +10,9 @@ use crate::{
     graph::{
         Block, Cid, Generation, Kind,
         block::{EdgeBlock, NodeBlock, VersionBlock},
+        changes::{Activation, ChangeRow},
         digest::version_sum,
-        index, keys, released,
+        index, keys, level, released,
         rows::{self, FarEnd, Head, When},
     },
     limits::LABEL_BYTES_MAX,
@@ -307,12 +308,20 @@ impl Stored {
 pub(crate) struct Builder {
     group: GroupId,
     last: Option<Stored>,
+    activation: Option<Activation>,
     pub(crate) sums: Sums,
 }
 
 impl Builder {
     pub(crate) fn new(group: GroupId, with_released: bool) -> Self {
-        Self { group, last: None, sums: Sums::new(with_released) }
+        Self { group, last: None, activation: None, sums: Sums::new(with_released) }
+    }
+
+    /// Notes an item that is no version. The feature level comes before all versions, and says which have change rows.
+    pub(crate) fn note(&mut self, key: &[u8], value: &[u8]) {
+        if rows::table_of(key) == Some(rows::LEVEL) && key.len() == rows::KEY_PREFIX {
+            self.activation = level::parse_row(value).and_then(|(_, activation)| activation);
+        }
     }
 
     /// The entity whose version came last.
@@ -340,6 +349,21 @@ impl Builder {
     /// # Errors
     /// Where it cannot be the next one there.
     pub(crate) fn take(
+        &mut self,
+        key: &[u8],
+        when: When,
+        block: Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let predecessor = self.last.as_ref().filter(|last| last.key == key).map(|last| last.head.index);
+        self.write(key, when, block, rows)?;
+        let entity = self.last.as_ref().expect("a version was just written");
+        let change = ChangeRow { identity: entity.identity, kind: entity.head.kind(), when, predecessor };
+        change.write(self.group, self.activation, rows);
+        Ok(())
+    }
+
+    fn write(
         &mut self,
         key: &[u8],
         when: When,

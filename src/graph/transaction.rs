@@ -5,9 +5,9 @@
 //!
 //! | table | key behind it | value |
 //! |---|---|---|
-//! | `32` clock | log index | the clock from that entry on |
+//! | `32` clock | log index | the clock from that entry on. From feature level 9 the last row is overwritten |
 //! | `33` intent | the entity's row | who has locked it, since which entry, and what it is to become |
-//! | `34` held | attempt, the entity's row | – |
+//! | `34` held | attempt, the entity's row | from feature level 9, the clock when it was locked |
 //! | `35` record | attempt | what is decided |
 
 use std::collections::BTreeSet;
@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     graph::{
-        Block, Cid, Generation, VersionBlock,
-        command::{self, Fingerprint, KIND_TRANSACTION, RequestId},
+        Block, Cid, Generation, Kind, VersionBlock,
+        command::{self, Fingerprint, KIND_ADVANCE, KIND_TRANSACTION, RequestId},
         machine::{Applying, ENTITY_BYTES_MAX},
         outcome::GraphError,
         overlay::Before,
@@ -30,7 +30,7 @@ use crate::{
     limits::{LABEL_BYTES_MAX, TRANSACTION_CHUNK_BYTES},
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
-    txn::{self, Attempt, Decision, Holder, Outcome, Record, Staging, Timestamp},
+    txn::{self, Attempt, Decision, Holder, Outcome, ReadKeys, Record, Staging, Timestamp, Validity},
 };
 
 /// Where an entity lies in its partition.
@@ -187,6 +187,18 @@ pub fn advance_bytes(to: Timestamp) -> Bytes {
     entry_bytes("", RequestId(0), RequestId(0), &Entry::Advance(to))
 }
 
+/// An entry that first raises the clock, from feature level 9.
+#[must_use]
+pub fn with_advance(to: Timestamp, entry: &[u8]) -> Bytes {
+    command::prefixed(KIND_ADVANCE, &to, entry)
+}
+
+/// An entry as it was proposed.
+#[must_use]
+pub fn without_advance(entry: &[u8]) -> &[u8] {
+    command::split_prefix::<Timestamp>(KIND_ADVANCE, entry).map_or(entry, |(_, entry)| entry)
+}
+
 /// The bytes of an entry under its session.
 ///
 /// # Panics
@@ -213,7 +225,10 @@ pub(super) fn decode(
         Entry::Write { write, .. } => (std::slice::from_ref(write), &[]),
         Entry::Transact { reads, writes, .. } => (writes, reads),
         Entry::Stage { .. } | Entry::Renew { .. } if level < FeatureLevel::STAGED_COMMITS => return None,
-        Entry::Lock { writes, .. } | Entry::Stage { writes, .. } => (writes, &[]),
+        Entry::OnePhase { .. } if level < FeatureLevel::CHANGE_ROWS => return None,
+        Entry::Lock { writes, .. } | Entry::Stage { writes, .. } | Entry::OnePhase { writes, .. } => {
+            (writes, &[])
+        }
         Entry::Advance(_)
         | Entry::Renew { .. }
         | Entry::Commit { .. }
@@ -334,7 +349,7 @@ pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError>
 }
 
 /// The transactions that have intents in a partition. Costs one seek for each, however many rows it has locked.
-fn all_holders(view: &impl ReadView, group: GroupId) -> Result<BTreeSet<Holder>, StoreError> {
+pub(super) fn all_holders(view: &impl ReadView, group: GroupId) -> Result<BTreeSet<Holder>, StoreError> {
     let (mut holders, mut range) = (BTreeSet::new(), KeyRange::prefix(&rows::key(group, HELD, &[])));
     while !range.is_empty() {
         let mut first = None;
@@ -463,7 +478,7 @@ pub(super) fn first_unseen(
 }
 
 /// Attempts sort as they are.
-fn attempt_part(attempt: Attempt) -> [u8; 24] {
+pub(super) fn attempt_part(attempt: Attempt) -> [u8; 24] {
     let mut part = [0; 24];
     for (at, number) in [attempt.age.0, attempt.coordinator, attempt.number].into_iter().enumerate() {
         part[at * 8..][..8].copy_from_slice(&number.to_be_bytes());
@@ -496,6 +511,7 @@ impl<S: ReadView> Applying<'_, S> {
         let Some(then) = then else { return Ok(()) };
         let (block, generation) = (Bytes::from(then), Generation::FIRST);
         let next = Next { version: Cid::of(&block), generation, deleted: false, when };
+        self.log_change(entity.identity, entity.head.kind(), when, Some(entity.head.index));
         entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
     }
 
@@ -520,7 +536,9 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
 
     fn set_clock(&mut self, to: Timestamp) -> Result<(), StoreError> {
         self.clock = to;
-        let key = rows::key(self.group, CLOCK, &[&self.index.0.to_be_bytes()]);
+        // Later versions have their own timestamps, so one row is enough.
+        let index = self.activation.map_or(self.index, |activation| activation.index);
+        let key = rows::key(self.group, CLOCK, &[&index.0.to_be_bytes()]);
         self.overlay.replace(&key, &to.0.to_le_bytes())
     }
 
@@ -550,31 +568,45 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
             && (mutant!(M259) || self.holder_of(&read.place.row(self.group))?.is_none()))
     }
 
+    fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, StoreError> {
+        self.validate_one_phase(since, reads)
+    }
+
     fn write(&mut self, write: Write, at: Timestamp) -> Result<(), StoreError> {
-        // What is written at the clock, or raises it to there, needs no number of its own.
-        let when = When { index: self.index, number: (at < self.clock).then_some(at) };
-        // An entity has one version an entry. Its first one may stand before this one: there it has none yet.
-        let before = When { index: Index(self.index.0 - 1), number: Some(at) };
+        let when = self.when(at);
+        // An entity has one version per log index, so a first version that is followed at once takes the index before.
+        let first = match write.then {
+            Some(_) => When { index: Index(self.index.0 - 1), number: Some(at) },
+            None => when,
+        };
         let (group, block) = (self.group, Bytes::from(write.block));
         let version = Cid::of(&block);
-        let current = self.current(&write.place)?;
-        let (overlay, sums) = (&mut self.overlay, &mut self.sums);
-        match (Block::decode(&block), current) {
+        match (Block::decode(&block), self.current(&write.place)?) {
             (Ok(Block::Version(next)), Some(mut current)) => {
                 if next.deleted {
                     self.living.remove(next.identity);
                 }
+                self.log_change(current.identity, current.head.kind(), when, Some(current.head.index));
                 let next = Next { version, generation: next.generation, deleted: next.deleted, when };
-                current.append(group, next, block, overlay, sums)
+                current.append(group, next, block, &mut self.overlay, &mut self.sums)
             }
             (Ok(Block::Node(_)), None) => {
-                let first = if write.then.is_some() { before } else { when };
-                let node = Stored::begin_node(group, version, block, first, overlay, sums);
+                self.log_change(version, Kind::Node, first, None);
+                let node =
+                    Stored::begin_node(group, version, block, first, &mut self.overlay, &mut self.sums);
                 self.follow(node, write.then, when)
             }
             (Ok(Block::Edge(edge)), None) => {
-                let first = if write.then.is_some() { before } else { when };
-                let edge = Stored::begin_edge(group, version, &edge, block, first, overlay, sums);
+                self.log_change(version, Kind::Edge, first, None);
+                let edge = Stored::begin_edge(
+                    group,
+                    version,
+                    &edge,
+                    block,
+                    first,
+                    &mut self.overlay,
+                    &mut self.sums,
+                );
                 self.follow(edge, write.then, when)
             }
             _ => Err(StoreError::Damaged("a row that changed while it was locked")),
@@ -584,7 +616,8 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
     fn lock(&mut self, write: Write, holder: Holder) -> Result<(), StoreError> {
         let Write { place, block, then } = write;
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
-        self.overlay.replace(&held, &[])?;
+        let clock = self.clock.0.to_le_bytes();
+        self.overlay.replace(&held, if self.activation.is_some() { &clock } else { &[] })?;
         if !mutant!(M294) {
             self.resolved.remove(&holder.attempt);
         }

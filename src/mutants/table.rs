@@ -657,4 +657,38 @@ mutants! {
         "damage to the last applied entry of a quiet group";
     M307 Node Liveness "after a restart, a log is not purged until its group applies an entry",
         "a quiet group with entries that are not rewritten";
+    M321 Transactions Safety "validation ignores that change rows begin at the activation of their feature level",
+        "a write between a transaction's read and the activation";
+    M322 Transactions Safety "a snapshot's import derives change rows for versions from before the activation",
+        "an older version that has its own timestamp";
+    M323 Transactions Safety "a one-phase commit does not check the predecessors of its writes",
+        "two updates of different properties of one entity";
+    M324 Transactions Safety "a write lacks the conflict keys of its old version",
+        "an update or deletion that takes an entity out of a result";
+    M325 Transactions Safety "coarsening drops narrow predicates instead of widening them",
+        "a large read set";
+    M326 Transactions Safety "nodes without labels have no conflict keys for their values",
+        "a search by value without a label";
+    M327 Transactions Safety "a float has another conflict key than the equal integer",
+        "a search for 1 beside a write of 1.0";
+    M328 Transactions Safety "a read of an edge does not depend on its source",
+        "a single write that deletes the source";
+    M329 Transactions Safety "validation skips the changes at the start timestamp",
+        "a write at the clock that the reader itself has raised";
+    M330 Transactions Safety "a one-phase commit validates its keys against versions only",
+        "a two-phase commit with an intent on the read set";
+    M331 Transactions Safety "an inconclusive one-phase commit is not remembered",
+        "a delayed duplicate, after the two-phase commit has aborted";
+    M332 Transactions Safety "the properties of a search do not count as read",
+        "an update that changes whether a node is found";
+    M333 Transactions Safety "a later chunk of a staged commit checks neither locks nor predecessors",
+        "a write between two chunks";
+    M334 Transactions Safety "a single write links to a node that a one-phase commit has deleted",
+        "one partition, and a target check just before the deletion";
+    M335 Node Safety "a restart keeps earlier writes although other properties of their entities have changed",
+        "a restart of a later statement, after an update of an unread property";
+    M336 Node Safety "returning a whole entity does not count as reading its properties",
+        "an update of a property that the transaction does not name";
+    M337 Transactions Safety "validation scans change rows and intents in two views of the store",
+        "an intent that is resolved between the two scans";
 }

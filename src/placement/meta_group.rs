@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaRefusal, MetaState, NodeId, RegisterChange,
-    Registers, codec, tie_breaker::Kind,
+    Registers, TimeAnchor, TimeAnchors, codec, tie_breaker::Kind,
 };
 use crate::{level::FeatureLevel, raft::PeerId};
 
@@ -24,6 +24,8 @@ const STATE_VERSION_WITH_NUMBERS: u8 = 5;
 const STATE_VERSION_WITH_REGISTERS: u8 = 6;
 /// The same with the absent members behind the registers. Written only where there are any.
 const STATE_VERSION_WITH_ABSENT: u8 = 7;
+/// Behind it stand the time anchors and a state of another version. Written only where there are any.
+const STATE_VERSION_WITH_ANCHORS: u8 = 8;
 const COMMAND_VERSION: u8 = 2;
 
 /// The state of the meta group.
@@ -34,6 +36,7 @@ pub struct MetaGroup {
     numbers: u64,
     registers: Registers,
     absent: BTreeSet<PeerId>,
+    anchors: TimeAnchors,
 }
 
 /// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
@@ -80,6 +83,8 @@ pub enum LevelCommand {
         /// Whether it is absent from now on.
         absent: bool,
     },
+    /// Records the wall-clock time of a timestamp.
+    Anchor(TimeAnchor),
 }
 
 /// Why the level did not allow a command. The state is unchanged.
@@ -112,7 +117,14 @@ impl MetaGroup {
     /// The state of a cluster at a level.
     #[must_use]
     pub const fn new(state: MetaState, level: FeatureLevel) -> Self {
-        Self { state, level, numbers: 0, registers: Registers::EMPTY, absent: BTreeSet::new() }
+        Self {
+            state,
+            level,
+            numbers: 0,
+            registers: Registers::EMPTY,
+            absent: BTreeSet::new(),
+            anchors: TimeAnchors::EMPTY,
+        }
     }
 
     /// The same with numbers reserved up to there, and these registers.
@@ -131,6 +143,12 @@ impl MetaGroup {
     #[must_use]
     pub const fn absent(&self) -> &BTreeSet<PeerId> {
         &self.absent
+    }
+
+    /// What converts between timestamps and wall-clock time.
+    #[must_use]
+    pub const fn anchors(&self) -> &TimeAnchors {
+        &self.anchors
     }
 
     /// What it keeps for others.
@@ -192,6 +210,11 @@ impl MetaGroup {
                 self.state.map.epoch += u64::from(changed);
                 Some(Ok(MetaOutcome::Done))
             }
+            LevelCommand::Anchor(_) if self.level < FeatureLevel::CHANGE_ROWS => None,
+            LevelCommand::Anchor(anchor) => {
+                self.anchors.push(anchor);
+                Some(Ok(MetaOutcome::Done))
+            }
             LevelCommand::Set(change) => {
                 self.registers.apply(change);
                 Some(Ok(MetaOutcome::Done))
@@ -243,7 +266,10 @@ impl MetaGroup {
             numbers => codec::encode(STATE_VERSION_WITH_NUMBERS, &(self.level, numbers)),
         };
         bytes.extend(state);
-        bytes
+        if self.anchors.is_empty() {
+            return bytes;
+        }
+        [codec::encode(STATE_VERSION_WITH_ANCHORS, &self.anchors), bytes].concat()
     }
 
     /// The state that `bytes` stand for.
@@ -251,6 +277,19 @@ impl MetaGroup {
     /// # Errors
     /// Where they stand for none.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let Some(body) = bytes.strip_prefix(&[STATE_VERSION_WITH_ANCHORS]) else {
+            return Self::decode_without_anchors(bytes);
+        };
+        let (anchors, rest): (TimeAnchors, _) =
+            postcard::take_from_bytes(body).map_err(|_| DecodeError::Malformed)?;
+        let group = Self::decode_without_anchors(rest)?;
+        if anchors.is_empty() || !anchors.is_valid() || group.level < FeatureLevel::CHANGE_ROWS {
+            return Err(DecodeError::Contradiction("the list of time anchors is empty or invalid"));
+        }
+        Ok(Self { anchors, ..group })
+    }
+
+    fn decode_without_anchors(bytes: &[u8]) -> Result<Self, DecodeError> {
         let malformed = |_| DecodeError::Malformed;
         let ((level, numbers), state): ((FeatureLevel, u64), _) = match bytes.split_first() {
             Some((&STATE_VERSION, body)) => {
@@ -315,6 +354,7 @@ impl LevelCommand {
             | Self::Reserve { .. }
             | Self::Set(_)
             | Self::SetAbsent { .. }
+            | Self::Anchor(_)
             | Self::AdmitTieBreaker { .. } => Ok(command),
         }
     }

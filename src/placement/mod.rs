@@ -14,6 +14,7 @@
 
 #[cfg(feature = "node")]
 pub(crate) mod absence;
+mod anchors;
 mod codec;
 mod command;
 mod genesis;
@@ -35,6 +36,7 @@ mod tie_breaker;
 #[cfg(feature = "std")]
 pub mod manager;
 
+pub use anchors::{TimeAnchor, TimeAnchors};
 pub use codec::DecodeError;
 pub use command::{MetaCommand, MetaOutcome, MetaRefusal};
 pub use genesis::{GenesisError, GenesisMember};

@@ -86,6 +86,15 @@ pub trait Graph: Send {
         async { Err(Failure::no_batches()) }
     }
 
+    /// Whether the first [`Graph::commit_batch`] sets the statement's snapshot aside, so that its input can be read on between
+    /// batches. Otherwise all input is read before the first one.
+    fn keeps_input_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Switches from the next batch's transaction to that snapshot, or back.
+    fn swap_input_snapshot(&mut self) {}
+
     /// For each filter, the nodes that pass it. They are few, since an index finds them.
     fn find_nodes(
         &mut self,
@@ -228,6 +237,14 @@ impl<G: Graph> Graph for &mut G {
 
     async fn commit_batch(&mut self) -> Result<bool, Failure> {
         (**self).commit_batch().await
+    }
+
+    fn keeps_input_snapshot(&self) -> bool {
+        (**self).keeps_input_snapshot()
+    }
+
+    fn swap_input_snapshot(&mut self) {
+        (**self).swap_input_snapshot();
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {

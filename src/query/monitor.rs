@@ -1,6 +1,6 @@
 //! How an embedder interrupts a statement that computes.
 
-use std::fmt::Debug;
+use std::{fmt::Debug, sync::Arc};
 
 use super::graph::Failure;
 
@@ -24,4 +24,10 @@ pub trait Monitor: Debug + Send + Sync {
     fn check_before_long_step(&self) -> Result<(), Failure> {
         self.check()
     }
+
+    /// A statement begins that may look at these properties of the entities that it reads.
+    fn reads_properties(&self, _names: &[Arc<str>]) {}
+
+    /// The statement has returned a whole entity, or looked at properties that it does not name.
+    fn reads_all_properties(&self) {}
 }

@@ -113,6 +113,7 @@ impl Statement {
         let schema = graph.schema().await?;
         let Lowered { plan, levels, width, .. } = &*self.lowered;
         let meter = Meter::new(graph.pool(), context.memory_bytes_max, graph.monitor());
+        meter.monitor().inspect(|monitor| monitor.reads_properties(&self.lowered.properties));
         meter.hold(stack::bytes(*levels), "A deeply nested statement")?;
         meter.tick(self.lowered.planning_work)?;
         // A fragment would count the nodes whose deletion is pending.
@@ -255,7 +256,7 @@ impl<G: Graph> Cursor<G> {
             self.ready.clear();
             self.pipeline.close(&self.session.run.meter);
         }
-        outcome
+        outcome.map_err(|error| self.session.run.after_batches(error))
     }
 
     fn enqueue(&mut self, mut rows: Vec<Row>) -> Result<(), Error> {

@@ -11,9 +11,8 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
-use core::mem::take;
 
-use super::{Attempt, Decision, Entry, Holder, Outcome, Timestamp};
+use super::{Attempt, Decision, Entry, Holder, Outcome, ReadKeys, Timestamp};
 use crate::raft::GroupId;
 
 /// A transaction that is ready to commit.
@@ -28,7 +27,16 @@ pub struct Plan<W, R> {
     /// The write set, which is not empty.
     pub writes: BTreeMap<GroupId, Vec<W>>,
     /// The read set, if it lies in the primary partition. With all writes there, one entry is enough.
-    pub reads: Option<Vec<R>>,
+    pub reads: Option<LocalReads<R>>,
+}
+
+/// The read set of a one-phase commit.
+#[derive(Clone, Debug)]
+pub enum LocalReads<R> {
+    /// The versions that were read, below feature level 9.
+    Versions(Vec<R>),
+    /// Conflict keys.
+    Keys(ReadKeys),
 }
 
 /// How a write set is split into log entries.
@@ -202,9 +210,13 @@ impl<W: Clone, R> Coordinator<W, R> {
         };
         match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
             Some(reads) => {
-                let writes = take(&mut coordinator.part(home).chunks[0].writes);
+                let writes = coordinator.part(home).chunks[0].writes.clone();
+                let entry = match reads {
+                    LocalReads::Versions(reads) => Entry::Transact { from, reads, writes },
+                    LocalReads::Keys(reads) => Entry::OnePhase { from, reads, writes },
+                };
                 coordinator.phase = Phase::Committing;
-                coordinator.propose(home, Entry::Transact { from, reads, writes }, Purpose::OnePhase);
+                coordinator.propose(home, entry, Purpose::OnePhase);
             }
             None if mutant!(M183) => coordinator.draw(),
             None => coordinator.lock_next(),
@@ -232,6 +244,13 @@ impl<W: Clone, R> Coordinator<W, R> {
             }
             _ => false,
         })
+    }
+
+    /// Whether the deciding entry is proposed or has committed. If not, a failure leaves the transaction aborted.
+    #[must_use]
+    pub fn may_be_committed(&self) -> bool {
+        let is_one_phase = || self.in_flight.values().any(|purpose| matches!(purpose, Purpose::OnePhase));
+        matches!(self.phase, Phase::Committing | Phase::Ending(Some(_))) && !(mutant!(M247) && is_one_phase())
     }
 
     /// Whether another transaction, or the cleanup of abandoned locks, has aborted it.
@@ -276,6 +295,10 @@ impl<W: Clone, R> Coordinator<W, R> {
     pub fn on_outcome(&mut self, number: u64, outcome: Outcome) {
         let Some(purpose) = self.in_flight.remove(&number) else { return };
         match (purpose, outcome) {
+            (Purpose::OnePhase, Outcome::Inconclusive) => {
+                self.phase = Phase::Locking;
+                self.lock_next();
+            }
             (Purpose::OnePhase, outcome) => {
                 let decision = if let Outcome::Committed(at) = outcome { Some(at) } else { None };
                 self.outputs.push_back(Output::Answer(decision));

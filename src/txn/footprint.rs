@@ -4,39 +4,14 @@ use alloc::{collections::BTreeSet, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
+use super::{ConflictKey, Predicate};
+
 /// Predicates, and written entities, beyond which a footprint keeps only its broad keys.
 const EXACT_MAX: usize = 64;
 /// Broad predicates that are kept. Further ones are left to validation.
 const PREDICATES_MAX: usize = 2 * EXACT_MAX;
 /// Keys that are kept of one predicate or entity.
 const KEYS_MAX: usize = 256;
-
-/// The hash of one fact about an entity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ConflictKey(u64);
-
-impl ConflictKey {
-    const NARROW: u64 = 1 << 63;
-
-    /// A fact that holds for many entities, such as a label.
-    #[must_use]
-    pub const fn broad(hash: u64) -> Self {
-        Self(hash & !Self::NARROW)
-    }
-
-    /// A fact that holds for few, such as an identity or a property value.
-    #[must_use]
-    pub const fn narrow(hash: u64) -> Self {
-        Self(hash | Self::NARROW)
-    }
-
-    const fn is_narrow(self) -> bool {
-        self.0 & Self::NARROW != 0
-    }
-}
-
-/// A read depends on the entities that have all of these keys. The last is the most selective.
-pub type Predicate = Vec<ConflictKey>;
 
 /// What a transaction reads and writes, in bounded space.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

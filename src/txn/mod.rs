@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`Oracle`] | issues increasing timestamps |
 //! | [`Coordinator`] | runs one two-phase commit, in chunks if it is large |
+//! | [`ReadKeys`] | decides whether a write conflicts with a read set |
 //! | [`AtOnce`] | one-phase commit, where one node is the only voter |
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
 //! | [`Gate`] | tracks the highest read timestamp on a partition's leader |
@@ -19,6 +20,7 @@
 //! `docs/transactions.md` has the rules and their reasons.
 
 mod at_once;
+mod conflict;
 mod coordinator;
 mod encounter;
 mod footprint;
@@ -34,13 +36,14 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     at_once::{AtOnce, Growth, Reach},
-    coordinator::{Coordinator, Output, Plan, Request, Staging},
+    conflict::{ConflictKey, Predicate, Predicates, PropertySet, ReadKeys, WriteKeys},
+    coordinator::{Coordinator, LocalReads, Output, Plan, Request, Staging},
     encounter::{Encounter, Reader, Verdict},
-    footprint::{ConflictKey, Footprint, Predicate},
+    footprint::Footprint,
     gate::Gate,
     lock_table::{HotKeys, LockStatus, LockTable},
-    oracle::{Calm, Oracle},
-    participant::{Entry, Outcome, Rows, apply},
+    oracle::{Calm, ClockReading, Oracle},
+    participant::{Entry, Outcome, Rows, Validity, apply},
 };
 use crate::raft::GroupId;
 

@@ -15,6 +15,18 @@ pub struct Calm {
     pub through: Timestamp,
 }
 
+/// How far the wall clock may drift from the last anchor before a new one is logged.
+const DRIFT_MICROS_MAX: u64 = 100_000;
+
+/// Two readings of one moment, in microseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    /// Since any fixed point. It never falls.
+    pub monotonic_micros: u64,
+    /// Since 1970. It may jump.
+    pub unix_micros: u64,
+}
+
 /// Gives out rising numbers. The group's state holds up to which they are *reserved*; a leader takes from what it has reserved
 /// itself, so no number is given out twice, and none costs an entry. `T` names whoever wants one.
 #[derive(Clone, Debug)]
@@ -26,6 +38,10 @@ pub struct Oracle<T> {
     /// The last number that was given out, or may have been. Nothing: earlier leaders' reservations are not all known.
     last: Option<Timestamp>,
     reserved: Timestamp,
+    /// The next timestamp is at least this one, which follows the monotonic clock.
+    due: Timestamp,
+    /// The last anchor: a timestamp, and the clocks when it was due.
+    anchor: Option<(Timestamp, ClockReading)>,
     /// The last number that a new leader of a partition got, or may have.
     succession: Timestamp,
     /// The reservation that is on its way.
@@ -46,6 +62,8 @@ impl<T> Oracle<T> {
             share,
             last: None,
             reserved: Timestamp::ZERO,
+            due: Timestamp::ZERO,
+            anchor: None,
             succession: Timestamp::ZERO,
             asked_for: Timestamp::ZERO,
             waiting: Vec::new(),
@@ -69,6 +87,18 @@ impl<T> Oracle<T> {
         self.reserved = reserved;
     }
 
+    /// Advances the timestamps by one per microsecond. Returns a timestamp that must be logged as an anchor for this wall-clock
+    /// time before the next one is issued.
+    #[must_use]
+    pub fn on_time(&mut self, now: ClockReading) -> Option<Timestamp> {
+        let next = Timestamp(self.last?.0 + 1);
+        let (anchor, then) = self.anchor.unwrap_or((next, now));
+        let elapsed = now.monotonic_micros.saturating_sub(then.monotonic_micros);
+        self.due = Timestamp(anchor.0 + elapsed).max(next);
+        let drift = now.unix_micros.abs_diff(then.unix_micros.saturating_add(self.due.0 - anchor.0));
+        (self.anchor.is_none() || drift > DRIFT_MICROS_MAX).then(|| self.anchor.insert((self.due, now)).0)
+    }
+
     /// Somebody wants a number.
     pub fn ask(&mut self, who: T) {
         self.waiting.push(who);
@@ -77,11 +107,11 @@ impl<T> Oracle<T> {
     /// Up to where numbers are to be reserved by an entry, if they are: before the last one is gone.
     #[must_use]
     pub fn reservation(&mut self) -> Option<Timestamp> {
-        let last = self.last?;
+        let last = self.last?.max(self.due);
         if last.0 + self.share / 2 < self.asked_for.0 {
             return None;
         }
-        self.asked_for.0 += self.share;
+        self.asked_for.0 = self.asked_for.max(self.due).0 + self.share;
         Some(self.asked_for)
     }
 
@@ -112,7 +142,7 @@ impl<T> Oracle<T> {
         if mutant!(M197) {
             self.confirmed.append(&mut self.waiting);
         }
-        let next = Timestamp(self.last?.0 + 1);
+        let next = Timestamp(self.last?.0 + 1).max(self.due);
         if self.confirmed.is_empty() || next > self.reserved {
             return None;
         }

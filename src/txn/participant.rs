@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Attempt, Decision, Holder, Record, Timestamp};
+use super::{Attempt, Decision, Holder, ReadKeys, Record, Timestamp};
 use crate::raft::GroupId;
 
 /// The rows of a partition, as an entry finds them. Equal on every replica that has applied the same entries.
@@ -31,6 +31,9 @@ pub trait Rows {
     /// Whether a read would have the same answer now, and meets no locked row.
     fn is_as_read(&mut self, read: &Self::Read) -> Result<bool, Self::Error>;
 
+    /// Checks reads at `since` against all later versions and against all intents.
+    fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, Self::Error>;
+
     /// Adds a version to a row.
     fn write(&mut self, write: Self::Write, at: Timestamp) -> Result<(), Self::Error>;
 
@@ -45,6 +48,17 @@ pub trait Rows {
 
     /// Replaces that.
     fn set_record(&mut self, attempt: Attempt, record: Option<Record>) -> Result<(), Self::Error>;
+}
+
+/// The result of validating a one-phase commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Validity {
+    /// Nothing that the transaction has read has changed.
+    Valid,
+    /// Something has.
+    Conflict,
+    /// An intent may change it, or there are too many versions to check in one entry.
+    Unknown,
 }
 
 /// An entry of a partition's log.
@@ -109,6 +123,15 @@ pub enum Entry<W, R> {
         /// It has not asked for a commit timestamp, and will not before a renewal without this has been applied.
         is_staging: bool,
     },
+    /// Validates and commits a transaction that has read and written only this partition. From feature level 9.
+    OnePhase {
+        /// The start timestamp.
+        from: Timestamp,
+        /// The read set.
+        reads: ReadKeys,
+        /// The write set.
+        writes: Vec<W>,
+    },
 }
 
 impl<W, R> Entry<W, R> {
@@ -138,6 +161,8 @@ pub enum Outcome {
     Decided(Decision),
     /// A page of intents was resolved, and others are left. From feature level 8.
     Unfinished,
+    /// A one-phase commit has had no effect, and a two-phase commit may still succeed. From feature level 9.
+    Inconclusive,
 }
 
 impl Outcome {
@@ -149,6 +174,7 @@ impl Outcome {
             Self::Locked => !mutant!(M192),
             Self::Decided(_) => !mutant!(M193),
             Self::Refused => !mutant!(M194),
+            Self::Inconclusive => !mutant!(M331),
             Self::Done | Self::Written(_) | Self::Committed(_) => true,
         }
     }
@@ -185,17 +211,13 @@ pub fn apply<R: Rows>(
                     return Ok(Outcome::Refused);
                 }
             }
-            for write in &writes {
-                if rows.holder(write)?.is_some() || !rows.fits(write)? {
-                    return Ok(Outcome::Refused);
-                }
-            }
-            let at = raise(rows, from)?;
-            for write in writes {
-                rows.write(write, at)?;
-            }
-            Outcome::Committed(at)
+            commit_one_phase(rows, from, writes, Outcome::Refused)?
         }
+        Entry::OnePhase { from, reads, writes } => match rows.validate(from, &reads)? {
+            Validity::Valid => commit_one_phase(rows, from, writes, Outcome::Inconclusive)?,
+            Validity::Conflict => Outcome::Refused,
+            Validity::Unknown => Outcome::Inconclusive,
+        },
         Entry::Lock { holder, writes } => {
             let outcome = lock(rows, holder, writes)?;
             if outcome == Outcome::Locked && holder.home == here {
@@ -210,6 +232,12 @@ pub fn apply<R: Rows>(
                     return Ok(Outcome::Refused);
                 }
                 rows.set_record(holder.attempt, Some(Record::Undecided))?;
+            }
+            if mutant!(M333) {
+                return writes
+                    .into_iter()
+                    .try_for_each(|write| rows.lock(write, holder))
+                    .map(|()| Outcome::Locked);
             }
             lock(rows, holder, writes)?
         }
@@ -258,6 +286,29 @@ pub fn apply<R: Rows>(
             Outcome::Done
         }
     })
+}
+
+/// Writes all versions at the partition's clock, or none.
+fn commit_one_phase<R: Rows>(
+    rows: &mut R,
+    from: Timestamp,
+    writes: Vec<R::Write>,
+    if_locked: Outcome,
+) -> Result<Outcome, R::Error> {
+    for write in &writes {
+        if rows.holder(write)?.is_some() {
+            return Ok(if_locked);
+        }
+        // No lost update: a version replaces all properties, also those that the transaction has not read.
+        if !rows.fits(write)? && !mutant!(M323) {
+            return Ok(Outcome::Refused);
+        }
+    }
+    let at = raise(rows, from)?;
+    for write in writes {
+        rows.write(write, at)?;
+    }
+    Ok(Outcome::Committed(at))
 }
 
 fn is_undecided<R: Rows>(rows: &mut R, attempt: Attempt) -> Result<bool, R::Error> {

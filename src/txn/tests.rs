@@ -15,6 +15,7 @@ type Commit = Coordinator<u32, u32>;
 
 fn commit(places: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
     let writes = places.iter().map(|place| (*place, vec![place.0])).collect::<BTreeMap<_, _>>();
+    let reads = reads.map(LocalReads::Versions);
     Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), home: HOME, writes, reads })
 }
 
@@ -135,7 +136,13 @@ fn a_leader_writes_above_the_readers_it_let_in() {
 /// Writes are their own sizes: two fit in a chunk, and two chunks in the window.
 fn staged(home: usize, other: usize) -> Commit {
     let writes = [(HOME, vec![5; home]), (OTHER, vec![5; other])].into();
-    let plan = Plan { attempt: attempt(5), from: Timestamp(5), home: HOME, writes, reads: Some(Vec::new()) };
+    let plan = Plan {
+        attempt: attempt(5),
+        from: Timestamp(5),
+        home: HOME,
+        writes,
+        reads: Some(LocalReads::Versions(Vec::new())),
+    };
     Coordinator::with_staging(
         plan,
         &Staging { chunk_bytes: 10, window_bytes: 20, size: |write| *write as usize },

@@ -21,7 +21,7 @@ use crate::{
 };
 
 const PARTITIONS: u32 = 8;
-const HIGHEST_LEVEL: u32 = 8;
+const HIGHEST_LEVEL: u32 = 9;
 /// Writes that show that the load goes on.
 const SOME: u64 = 20;
 

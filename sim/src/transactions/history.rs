@@ -49,6 +49,8 @@ pub(crate) struct Operation {
     pub(crate) reply: Option<Reply>,
     pub(crate) snapshot: Option<Timestamp>,
     pub(crate) reads: Vec<Read>,
+    /// The only properties that it has looked at in what it read. `None`: all.
+    pub(crate) properties: Option<Vec<Name>>,
     pub(crate) mutations: Vec<Mutation>,
     pub(crate) single: Option<Single>,
     /// The single writes that this transaction commits.
@@ -184,6 +186,7 @@ impl History {
             reply: None,
             snapshot: None,
             reads: Vec::new(),
+            properties: None,
             mutations: Vec::new(),
             single: None,
             carries: Vec::new(),
@@ -218,7 +221,12 @@ impl History {
             (
                 _,
                 Response::Single(
-                    Err(GraphError::Locked { .. } | GraphError::Guarded { .. } | GraphError::SessionExpired),
+                    Err(
+                        GraphError::Locked { .. }
+                        | GraphError::Guarded { .. }
+                        | GraphError::SessionExpired
+                        | GraphError::Malformed,
+                    ),
                     _,
                 ),
             )

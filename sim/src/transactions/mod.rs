@@ -1,4 +1,4 @@
-//! Randomized transactions on two or three graph partitions.
+//! Randomized transactions on one to three graph partitions.
 //!
 //! Production code runs wherever it does no I/O: the protocol ([`kotoba_db_cluster::txn`]), the graph state machine, its
 //! snapshots and its MVCC reads. Raft and the node's asynchronous drivers are modelled.

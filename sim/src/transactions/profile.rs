@@ -27,6 +27,8 @@ pub(crate) struct Profile {
     pub(crate) topology: Topology,
     pub(crate) mix: Mix,
     pub(crate) partitions: usize,
+    /// The step after the start of the clients at which the feature level rises to have change rows. `None`: it has them already.
+    pub(crate) upgrade: Option<u64>,
     pub(crate) clients: u32,
     /// Graph nodes that may exist. Few give conflicts, and many fill pages.
     pub(crate) nodes: usize,
@@ -76,7 +78,8 @@ impl Profile {
             topology,
             mix: choices.one_of(topic, 20, mixes),
             stalls: choices.one_of(topic, 21, &stalls),
-            partitions: choices.one_of(topic, 1, &[2, 3, 3]),
+            partitions: choices.one_of(topic, 1, &[2, 3, 3, 1]),
+            upgrade: choices.one_of(topic, 22, &[None, None, None, Some(0), Some(1_500), Some(6_000)]),
             clients: choices.one_of(topic, 2, &[3, 4, 6]),
             nodes: choices.one_of(topic, 3, &[3, 4, 6, 6, 10, 24]),
             values: choices.one_of(topic, 4, &[2, 2, 4]),

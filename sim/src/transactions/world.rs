@@ -44,6 +44,8 @@ pub(crate) struct World {
     pub(crate) growth: Growth,
     /// The partition that another node leads, whose appends are not counted.
     pub(crate) remote: Option<usize>,
+    /// Whether the cluster has the feature level of change rows. Its partitions get there later.
+    pub(crate) has_change_rows: bool,
     /// Proposals to all partitions so far.
     proposals: u64,
 }
@@ -68,6 +70,7 @@ impl World {
             wants_rival: false,
             growth: Growth::default(),
             remote: None,
+            has_change_rows: profile.upgrade.is_none(),
             proposals: 0,
         }
     }

@@ -89,9 +89,20 @@ impl<S: GraphStore> Watched<S> {
 
     /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
     pub fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
-        let lacks =
-            |watch: &Watch| (watch.locked.is_empty() || mutant!(M265)) && watch.sieves.lack_all(question);
+        let lacks = |watch: &Watch| {
+            (watch.locked.is_empty() || mutant!(M265))
+                && match question {
+                    Question::Conflicts(query) => watch.clock < query.since,
+                    _ => watch.sieves.lack_all(question),
+                }
+        };
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
+    }
+
+    /// Whether a read would have to scan for intents.
+    pub(crate) fn has_many_intents(&self, group: GroupId) -> bool {
+        let has_many = |watch: &Watch| watch.locked.len() > LOCKED_MAX;
+        self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(has_many))
     }
 
     /// Nodes among which a reader who was let in finds all that pass a filter, where that is known without the store and it

@@ -7,7 +7,8 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{Driver, groups::GroupState, payloads::Payload};
 use crate::{
-    graph::transaction::advance_bytes,
+    graph::transaction::{advance_bytes, with_advance},
+    level::FeatureLevel,
     limits::{APPEND_BYTES_MAX, APPEND_ENTRIES_MAX, BACKLOG_MAX},
     multiraft::NodeInput,
     node::handle::{ReadUntil, RequestError, Responder, status::GroupFault},
@@ -48,6 +49,22 @@ pub(super) struct Gathered {
     responders: Vec<Responder>,
     bytes: u64,
     changes: Reach,
+}
+
+impl Gathered {
+    /// A batch up to this size carries its `Advance` as a prefix, for which its first entry is copied.
+    const PREFIXED_BYTES_MAX: u64 = 64 << 10;
+
+    /// Makes the first entry raise the clock. Returns false if that takes an entry of its own.
+    fn advance_first(&mut self, to: Timestamp) -> bool {
+        let Some(first) = self.entries.first_mut().filter(|_| self.bytes <= Self::PREFIXED_BYTES_MAX) else {
+            return false;
+        };
+        let prefixed = with_advance(to, first);
+        self.bytes += (prefixed.len() - first.len()) as u64;
+        *first = prefixed;
+        true
+    }
 }
 
 /// A read that the core has not answered.
@@ -114,8 +131,12 @@ impl<V: Send + 'static> Driver<V> {
         if self.gate(group).is_some_and(|gate| !gate.takes_writes()) {
             return;
         }
-        let Some(gathered) = self.proposals.gathered.remove(&group) else { return };
-        if let Some(number) = self.gate(group).and_then(Gate::before_write) {
+        let Some(mut gathered) = self.proposals.gathered.remove(&group) else { return };
+        let has_prefix =
+            self.groups.get(&group).is_some_and(|state| state.level >= FeatureLevel::CHANGE_ROWS);
+        let advance = self.gate(group).and_then(Gate::before_write);
+        let prefixed = advance.filter(|number| has_prefix && gathered.advance_first(*number));
+        if let Some(number) = advance.filter(|_| prefixed.is_none()) {
             assert!(
                 self.groups.get(&group).is_some_and(GroupState::has_clock),
                 "{group} would pass over its gate's number"
@@ -135,7 +156,7 @@ impl<V: Send + 'static> Driver<V> {
             if group != GroupId::META {
                 self.shared.growth().on_appended(gathered.changes);
             }
-            self.propose(group, gathered, None);
+            self.propose(group, gathered, prefixed);
         }
     }
 
@@ -143,7 +164,7 @@ impl<V: Send + 'static> Driver<V> {
         Some(&self.groups.get(&group)?.led.as_ref()?.gate)
     }
 
-    /// `number` is what the only entry writes down.
+    /// `number` is what the first entry raises the clock to.
     fn propose(&mut self, group: GroupId, gathered: Gathered, number: Option<Timestamp>) {
         let count = u32::try_from(gathered.entries.len()).expect("bounded by one message");
         let bytes = gathered.bytes;

@@ -80,6 +80,10 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn finds_nothing(&self, _partition: PartitionId, _question: &Question) -> bool {
         false
     }
+    /// Whether a large commit has locked rows, as far as that is known from memory.
+    fn has_many_intents(&self, _partition: PartitionId) -> bool {
+        false
+    }
     /// Nodes among which a look would find all that pass a filter, where that is known from memory and it would meet nobody.
     fn candidates(
         &self,

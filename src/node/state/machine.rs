@@ -209,7 +209,12 @@ fn apply_graph<S: GraphStore>(
     let (mut done, mut verify) = (skipped, None);
     machine.apply_each(store, commands, |index, told| {
         if let (Some(commit_ts), Some(entry)) = (commit_timestamp(&told), entries.get(done)) {
-            probe::trace(Event::Applied { group, index, entry: &entry.payload, commit_ts });
+            probe::trace(Event::Applied {
+                group,
+                index,
+                entry: graph::transaction::without_advance(&entry.payload),
+                commit_ts,
+            });
         }
         done += 1;
         match told {

@@ -177,6 +177,10 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.0.finds_nothing(partition.group(), question)
     }
 
+    fn has_many_intents(&self, partition: PartitionId) -> bool {
+        self.0.has_many_intents(partition.group())
+    }
+
     fn candidates(
         &self,
         partitions: &mut dyn Iterator<Item = PartitionId>,

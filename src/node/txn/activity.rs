@@ -18,9 +18,11 @@ use tokio::{sync::Notify, time::Instant};
 use super::{Transactions, contention::Contention, registry::Registration, reservation::fits};
 use crate::{
     error::{UNAVAILABLE, UNKNOWN_OUTCOME},
+    graph::conflict,
     limits::LISTED_BYTES_MAX,
     query::{Error, Failure, Map, Monitor, Pool},
     runtime::{Interrupt, Step, scheduler::checkpoint, sleep_until},
+    txn::PropertySet,
 };
 
 const TERMINATED: &str = "Neo.ClientError.Transaction.Terminated";
@@ -118,6 +120,8 @@ pub(crate) struct Activity {
     /// Conflicts since its last commit.
     pub(super) conflicts: AtomicU32,
     pub(super) contention: Contention,
+    /// The properties that its statements have looked at, in any of its attempts.
+    properties: Mutex<PropertySet>,
     deadline: Option<Instant>,
     pub(super) abort: OnceLock<Abort>,
     aborted: Notify,
@@ -150,7 +154,7 @@ impl Transactions {
         metadata: Map,
     ) -> Arc<Activity> {
         let timeout = timeout.or(self.budget.timeout).filter(|timeout| !timeout.is_zero());
-        let mut activity = self.unlisted(client);
+        let mut activity = Activity { properties: Mutex::default(), ..self.unlisted(client) };
         activity.deadline = timeout.and_then(|timeout| activity.began.checked_add(timeout));
         if fits(&metadata, LISTED_BYTES_MAX) {
             activity.metadata = metadata;
@@ -182,6 +186,7 @@ impl Transactions {
             aborted: Notify::new(),
             conflicts: AtomicU32::new(0),
             contention: Contention::default(),
+            properties: Mutex::new(PropertySet::All),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),
             statement: Mutex::default(),
@@ -192,6 +197,14 @@ impl Transactions {
 impl Activity {
     pub(super) fn statement(&self) -> MutexGuard<'_, CurrentStatement> {
         self.statement.lock().expect("no holder of this lock panics")
+    }
+
+    pub(super) fn properties_read(&self) -> PropertySet {
+        self.properties().clone()
+    }
+
+    fn properties(&self) -> MutexGuard<'_, PropertySet> {
+        self.properties.lock().expect("no holder of this lock panics")
     }
 
     pub(super) fn begin_statement(&self, text: &str) {
@@ -327,5 +340,16 @@ impl Monitor for Activity {
 
     fn check_before_long_step(&self) -> Result<(), Failure> {
         self.checkpoint(Step::Long)
+    }
+
+    fn reads_properties(&self, names: &[Arc<str>]) {
+        let mut properties = self.properties();
+        names.iter().for_each(|name| properties.insert(conflict::property(name)));
+    }
+
+    fn reads_all_properties(&self) {
+        if !mutant!(M336) {
+            *self.properties() = PropertySet::All;
+        }
     }
 }

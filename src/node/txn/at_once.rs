@@ -35,8 +35,11 @@ impl Transaction {
         {
             return Ok(None);
         }
-        let at_once =
-            AtOnce { since, reads: self.asked.reach(), deletes_node: writes.iter().any(Write::deletes_node) };
+        let at_once = AtOnce {
+            since,
+            reads: self.reads.keys.reach(),
+            deletes_node: writes.iter().any(Write::deletes_node),
+        };
         if !at_once.holds(*handle.shared.growth()) {
             return Ok(None);
         }

@@ -107,7 +107,7 @@ impl Transaction {
         &mut self,
         memory: &mut Reservation,
     ) -> Result<BTreeMap<PartitionId, Vec<Write>>, CommitError> {
-        self.settle().await?;
+        self.make_deferred_reads().await?;
         self.read_bases().await?;
         let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
         let copied_max = if self.shell.can_stage() { COMMIT_COPIES * COPIED_BYTES_MAX } else { usize::MAX };

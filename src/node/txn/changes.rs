@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Entities whose versions are remembered in case that they are needed. Others are read again when they are.
-const BASES_MAX: usize = 200_000;
+const BASES_MAX: usize = 1 << 22;
 /// Bytes of such a version in its hash table.
 const BASE_BYTES: usize = 192;
 /// Bytes of a change beside its entity, with the version that it follows.
@@ -387,7 +387,8 @@ mod tests {
 
     #[test]
     fn what_a_change_rests_on_is_remembered_however_much_was_read() {
-        let mut changes = Changes::new(Pool::new(usize::MAX), usize::MAX);
+        const REMEMBERED: usize = 1000;
+        let mut changes = Changes::new(Pool::new(usize::MAX), 4 * BASE_BYTES * REMEMBERED);
         let found = |number| Found {
             of: 0,
             identity: identity(number),
@@ -397,12 +398,12 @@ mod tests {
             edge: None,
             block: Vec::new(),
         };
-        (0..=BASES_MAX).for_each(|number| changes.read(&found(number)));
-        let last = identity(BASES_MAX);
+        (0..=REMEMBERED).for_each(|number| changes.read(&found(number)));
+        let last = identity(REMEMBERED);
         assert_eq!(changes.base(&last), None);
         changes.delete_edge(RelationshipId(last));
         let edge = Edge { label: "L".to_owned(), source: [1; 32], target: [2; 32], target_generation: 1 };
-        changes.rest_on(&Found { edge: Some(edge), ..found(BASES_MAX) });
+        changes.rest_on(&Found { edge: Some(edge), ..found(REMEMBERED) });
         assert_eq!(changes.base(&last).map(|base| base.version), Some([7; 32]));
         assert_eq!(changes.edges[&last].place, Some(([1; 32], "L".into())));
     }

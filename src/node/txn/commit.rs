@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc};
 use super::{
     Transaction, Transactions,
     graph::failure,
-    reads::Asked,
+    read_set::Reads,
     reservation::{Purpose, Reservation},
     two_phase::TwoPhaseCommit,
 };
 use crate::{
     error::{ClusterError, ErrorCode, of_statement},
     graph::{Cid, guard::Terms, transaction::Write},
+    level::FeatureLevel,
     limits::TRANSACTION_BYTES_MAX,
     placement::PartitionId,
     query::{Error, Failure, Monitor as _},
@@ -145,21 +146,23 @@ impl Transaction {
         let home = home.expect("there is a partition with writes");
         let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
         let changes = if is_of_edges { Reach::Edges } else { Reach::All };
+        let properties = self.activity.properties_read();
         let plan = Plan {
             attempt: self.attempt,
             from: self.number,
             home,
-            reads: PartitionId::of_group(home).and_then(|home| self.asked.seen_within(home)),
+            reads: PartitionId::of_group(home).and_then(|home| self.reads.within(home, &properties)),
             writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
         };
         if let Some(number) = self.commit_at_once(&plan, &terms, changes).await? {
             self.on_committed(number);
             return Ok(());
         }
-        self.settle_sought().await?;
-        let reads = Arc::new(std::mem::replace(&mut self.asked, Asked::new(self.activity.pool.clone(), 0)));
-        let commit =
-            TwoPhaseCommit { shell: Arc::clone(&self.shell), terms, changes, reads: Arc::clone(&reads) };
+        self.make_deferred_seeks().await?;
+        let (shell, empty) =
+            (Arc::clone(&self.shell), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
+        let reads = Arc::new(std::mem::replace(&mut self.reads, empty));
+        let commit = TwoPhaseCommit { shell, terms, changes, reads: Arc::clone(&reads), properties };
         let number = commit.run(plan, can_stage).await.inspect_err(|error| {
             if error.code() == ErrorCode::Conflict {
                 self.report_conflict(&reads);

@@ -1,6 +1,6 @@
 //! Checking nodes against constraints.
 //!
-//! That no other node has a value is a read like any other: it is repeated at the commit, so of two transactions that want the
+//! That no other node has a value is a read like any other: it is validated at the commit, so of two transactions that want the
 //! same value one is aborted.
 
 use std::{
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::Cid,
-    query::{Graph as _, Index, Key, Node, NodeFilter, NodeId, Value, show},
+    query::{Graph as _, Index, Key, Monitor as _, Node, NodeFilter, NodeId, Value, show},
     types::catalogue::Catalogue,
 };
 
@@ -56,6 +56,7 @@ impl Transaction {
         constraint: &Index,
         nodes: &[Arc<Node>],
     ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
+        self.activity.reads_properties(&constraint.properties);
         let mut breaches: Vec<_> = nodes.iter().map(|node| lacking(constraint, node)).collect();
         let (mut places, mut filters) = (Vec::new(), Vec::new());
         let mut unindexed = BTreeMap::<Key, Vec<usize>>::new();
@@ -91,7 +92,7 @@ impl Transaction {
             after = page.resume;
             if after.is_none() {
                 // Pages from the cache enter the read set.
-                self.settle().await?;
+                self.make_deferred_reads().await?;
                 break;
             }
         }

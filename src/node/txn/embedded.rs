@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
-    query::{Error, Map},
+    query::{Error, Map, Monitor as _},
     runtime::{
         Interrupt,
         scheduler::{INLINE_MAX, attempt},
@@ -78,7 +78,10 @@ impl Transactions {
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
         self.drain.admit()?;
-        self.begin_again(&self.activity(&self.application, None, Map::new()), age).await
+        let activity = self.activity(&self.application, None, Map::new());
+        // The application can read whole entities without a statement.
+        activity.reads_all_properties();
+        self.begin_again(&activity, age).await
     }
 
     /// Runs a job as a task of its own, and cancels it when this future is dropped.

@@ -7,7 +7,8 @@ use std::{
 
 use super::{
     Transaction,
-    reads::{Ask, NAMED_MAX, Owed},
+    read_set::CachedRead,
+    reads::{Ask, NAMED_MAX},
     remembered::{Living, warm},
     reservation::cluster_error,
     values,
@@ -82,7 +83,7 @@ impl Transaction {
     async fn owed_nodes(&mut self, ids: Vec<Identity>) -> Result<Vec<Option<Living>>, ClusterError> {
         let nodes = self.stored_nodes(&ids).await?;
         if self.recalls() {
-            self.owe(|| Owed::Nodes(ids));
+            self.record_cached(|| CachedRead::Nodes(ids));
         }
         Ok(nodes)
     }

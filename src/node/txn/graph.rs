@@ -127,10 +127,13 @@ impl Graph for Transaction {
             return Err(Failure::no_batches());
         }
         let (age, previous) = (self.age(), self.attempt);
-        let is_committed = match Box::pin(self.take().commit_as_batch()).await {
-            Ok(()) => true,
-            Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => false,
-            Err(error) => return Err(error.into()),
+        let (input, is_committed) = match (self.input.take(), Box::new(self.take())) {
+            (None, first) => (first, true),
+            (Some(input), batch) => match Box::pin(batch.commit_as_batch()).await {
+                Ok(()) => (input, true),
+                Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => (input, false),
+                Err(error) => return Err(error.into()),
+            },
         };
         *self = self.shell.begin_again(&self.activity, (!is_committed).then_some(age)).await.map_err(
             |error| match is_committed {
@@ -141,9 +144,20 @@ impl Graph for Transaction {
                 false => failure(error),
             },
         )?;
-        (self.is_of_one_statement, self.expects_changes) = (true, true);
+        (self.is_of_one_statement, self.expects_changes, self.input) = (true, true, Some(input));
         probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.number });
         Ok(is_committed)
+    }
+
+    fn keeps_input_snapshot(&self) -> bool {
+        true
+    }
+
+    fn swap_input_snapshot(&mut self) {
+        if let Some(mut other) = self.input.take() {
+            std::mem::swap(self, &mut *other);
+            self.input = Some(other);
+        }
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {

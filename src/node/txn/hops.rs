@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Transaction,
-    reads::{Ask, Owed},
+    read_set::CachedRead,
+    reads::Ask,
     remembered::{Link, LinksOf, Living, warm},
     reservation::{Reservation, cluster_error},
     scans::{Part, resumed},
@@ -72,7 +73,7 @@ impl Transaction {
         let mut rest: Rest = after.map(resumed).transpose()?.unwrap_or_default();
         let kinds: Arc<[String]> = expansion.kinds.iter().map(ToString::to_string).collect();
         if self.recalls() && !std::mem::replace(&mut rest.is_owed, true) {
-            self.owe(|| Owed::Hops(expansion.clone()));
+            self.record_cached(|| CachedRead::Hops(expansion.clone()));
         }
         let mut steps =
             if rest.parts() == 0 { self.recall_steps(expansion, &kinds, &mut rest) } else { Vec::new() };
@@ -202,6 +203,9 @@ impl Transaction {
         let entered = if steps.iter().any(|step| step.is_incoming) { &expansion.from[..] } else { &[] };
         let ids: Vec<_> =
             steps.iter().map(|step| step.link.far).chain(entered.iter().map(|node| node.0)).collect();
+        if self.recalls() {
+            self.record_nodes(&ids);
+        }
         let mut far = self.stored_nodes(&ids).await?;
         let entered = far.split_off(steps.len());
         let hop = |(Step { from, is_incoming, link }, far): (Step, Option<Living>)| {

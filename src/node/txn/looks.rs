@@ -134,6 +134,7 @@ impl Visit {
     fn rows(&self) -> usize {
         match &*self.ask.question {
             Question::Record(_) => 1,
+            Question::Conflicts(query) if self.ask.after.is_none() => 4 + query.reads.predicates.len() / 16,
             Question::Nodes(named) | Question::Edges(named) => named.len(),
             Question::NodesLike(filters)
                 if filters.iter().all(|filter| !filter.labels.is_empty() && !filter.equal.is_empty()) =>
@@ -302,7 +303,10 @@ impl Transactions {
         }
         let page_bytes =
             (self.budget.page_bytes() / open.len().max(1)).clamp(AnswerMemory::QUANTUM, ANSWER_BYTES_MAX);
-        if open.iter().map(|(_, visit)| visit.rows()).sum::<usize>() <= ROWS_IN_PLACE {
+        // A search examines every intent, and this thread may be the driver's.
+        let is_short = open.iter().map(|(_, visit)| visit.rows()).sum::<usize>() <= ROWS_IN_PLACE
+            && !open.iter().any(|(_, visit)| reads.has_many_intents(visit.ask.partition));
+        if is_short {
             // Few rows can still be large: then the rest is read on other threads.
             let bytes = Cell::new(0);
             let reserve = |more| {

@@ -30,10 +30,12 @@ mod hops;
 mod looks;
 mod numbers;
 mod planning;
+mod read_set;
 mod reads;
 mod registers;
 mod registry;
 mod remembered;
+mod repeated_reads;
 pub(crate) mod reservation;
 pub(crate) mod results;
 mod scans;
@@ -69,7 +71,7 @@ use self::{
     embedded::LongStatements,
     numbers::Asker,
     planning::Planning,
-    reads::Asked,
+    read_set::Reads,
     registry::Registry,
     remembered::Remembered,
     reservation::{Purpose, Reservation},
@@ -223,7 +225,12 @@ impl Transactions {
             number,
             since: None,
             admitted: GroupMap::default(),
-            asked: Asked::new(activity.pool.clone(), bound!(self.budget.transaction_bytes, 3 << 10)),
+            reads: Reads::new(
+                &activity.pool,
+                bound!(self.budget.transaction_bytes, 3 << 10),
+                self.coordinator.handle.shared.level(),
+            ),
+            input: None,
             changes: Changes::new(activity.pool.clone(), self.budget.transaction_bytes),
             is_read_only: false,
             expects_changes: false,
@@ -296,8 +303,9 @@ pub(crate) struct Transaction {
     since: Option<Growth>,
     /// From which index on the partitions' states answer.
     admitted: GroupMap<Index>,
-    /// What it has asked, to see before the commit whether it would still be answered the same.
-    asked: Asked,
+    reads: Reads,
+    /// In a statement with `IN TRANSACTIONS`: the snapshot that its input comes from, or the next batch while that is read.
+    input: Option<Box<Self>>,
     changes: Changes,
     /// It will change nothing: what it reads need not be remembered.
     is_read_only: bool,

@@ -1,6 +1,6 @@
 //! Numbers for transactions: given out by the node that leads the meta group, and asked for by all.
 
-use std::sync::Weak;
+use std::{sync::Weak, time::Duration};
 
 use kotoba_db_cluster_proto::v1;
 use tokio::{
@@ -15,21 +15,22 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
+    level::FeatureLevel,
     net,
     node::{
         handle::{AppliedOutcome, Command, NodeHandle, ReadUntil},
         probe::Step,
         routing::Route,
     },
-    placement::{LevelCommand, Registers},
+    placement::{LevelCommand, Registers, TimeAnchor},
     raft::{GroupId, Index, ReadMode, Term},
-    runtime::left,
-    txn::{Calm, Oracle, Timestamp},
+    runtime::{clock, left},
+    txn::{Calm, ClockReading, Oracle, Timestamp},
     wire::errors,
 };
 
-/// Numbers that are reserved at a time.
-const SHARE: u64 = 1 << 20;
+/// Timestamps that are reserved at a time: those of ten seconds.
+const SHARE: u64 = 10_000_000;
 
 /// Somebody who wants a number.
 #[derive(Debug)]
@@ -42,9 +43,9 @@ pub(super) struct Asker {
 /// Gives out numbers while this node leads the meta group. Who asks while leadership is being confirmed waits for the next
 /// time: the answer must be larger than all that were given out before.
 pub(super) async fn give_out(handle: NodeHandle, mut asked: mpsc::UnboundedReceiver<Asker>) {
-    let (mut oracle, mut askers) = (None, Vec::new());
+    let (mut oracle, mut askers, began) = (None, Vec::new(), Instant::now());
     while asked.recv_many(&mut askers, 4096).await > 0 {
-        if answer(&handle, &mut oracle, askers.drain(..)).await.is_none()
+        if answer(&handle, &mut oracle, askers.drain(..), began).await.is_none()
             && let Some((_, oracle)) = oracle.take()
         {
             // One who no longer waits does not want the answer.
@@ -59,6 +60,7 @@ async fn answer(
     handle: &NodeHandle,
     oracle: &mut Option<(Term, Oracle<Asker>)>,
     askers: impl Iterator<Item = Asker>,
+    began: Instant,
 ) -> Option<()> {
     let hint = handle.hint(GroupId::META)?;
     let leading = || hint.leads().then(|| hint.term());
@@ -79,8 +81,16 @@ async fn answer(
     let reserved = || Timestamp(handle.shared.numbers.load(std::sync::atomic::Ordering::Acquire));
     oracle.on_applied(index, reserved());
     oracle.on_confirmed();
-    if let Some(Timestamp(up_to)) = oracle.reservation() {
-        let entry = LevelCommand::Reserve { up_to }.encode();
+    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    let (monotonic_micros, unix_micros) = (micros(began.elapsed()), micros(clock::time_of_day()));
+    let anchor = (handle.shared.level() >= FeatureLevel::CHANGE_ROWS)
+        .then(|| oracle.on_time(ClockReading { monotonic_micros, unix_micros }))
+        .flatten()
+        .map(|Timestamp(timestamp)| LevelCommand::Anchor(TimeAnchor { timestamp, unix_micros }));
+    // The reservation comes first, so that a successor begins above every anchor.
+    let reservation = oracle.reservation().map(|Timestamp(up_to)| LevelCommand::Reserve { up_to });
+    for command in reservation.into_iter().chain(anchor) {
+        let entry = command.encode();
         let applied = Step::OracleReservation
             .run(GroupId::META, handle.propose(GroupId::META, entry.into()))
             .await

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     Transaction, Transactions,
-    reads::{Ask, Owed, View},
+    read_set::CachedRead,
+    reads::{Ask, View},
     remembered::{NodePage, PageOf, warm},
     reservation::{Cost, Reservation, cluster_error},
     values,
@@ -16,7 +17,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::look::{Filter, Looked, Question, Until},
     placement::PartitionId,
-    query::{Fragment, Node, NodeFilter, Page, Relationship, Scanned},
+    query::{Fragment, Monitor as _, Node, NodeFilter, Page, Relationship, Scanned},
     raft::{Index, PeerId},
 };
 
@@ -213,6 +214,10 @@ impl Transaction {
                 None => own.push(part),
             }
         }
+        if !routes.is_empty() {
+            // Other nodes do not report which properties the fragment has looked at.
+            self.activity.reads_all_properties();
+        }
         let (scan, mut memory) = (rest.scan(labels), self.page_memory());
         let there =
             routes.iter().map(|(peer, parts)| shell.apply_at(*peer, number, &scan, parts.clone(), fragment));
@@ -242,13 +247,13 @@ impl Transaction {
     }
 
     fn owe_pages(&mut self, scan: &Scan, read: &[Read]) {
-        self.owe(|| {
+        self.record_cached(|| {
             let question = scan.question();
             let ask = |(part, end): &Read| Ask {
                 until: Some(end.clone().map_or(Until::End, Until::Place)),
                 ..part.ask(&question)
             };
-            Owed::Pages(read.iter().map(ask).collect())
+            CachedRead::Pages(read.iter().map(ask).collect())
         });
     }
 

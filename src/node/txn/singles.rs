@@ -129,8 +129,8 @@ impl Transactions {
     ) -> Result<(), ClusterError> {
         batch.retain(|(_, reply)| !reply.is_closed());
         let mut transaction = self.begin().await?;
-        // It writes, so all that it reads is asked of the partitions, and again at the commit.
-        transaction.settle().await?;
+        // It writes, so it does not use the read cache.
+        transaction.make_deferred_reads().await?;
         let catalogue = self.catalogue()?;
         let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
         let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
@@ -165,7 +165,7 @@ impl Transactions {
         if writes.is_empty() {
             return Ok(());
         }
-        transaction.settle().await?;
+        transaction.make_deferred_reads().await?;
         let terms = Terms { version: catalogue.version, operations };
         transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
     }

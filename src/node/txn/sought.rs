@@ -4,13 +4,10 @@
 
 use std::sync::Arc;
 
-use super::{Transaction, reads::Ask, values};
+use super::{Transaction, values};
 use crate::{
     error::ClusterError,
-    graph::{
-        Cid,
-        look::{Identity, Question, Until},
-    },
+    graph::{Cid, look::Identity},
     placement::PartitionId,
     query::{Node, NodeFilter},
     raft::Index,
@@ -28,14 +25,15 @@ impl Transaction {
             return Ok(None);
         };
         let were_read: Vec<_> =
-            candidates.iter().map(|id| self.asked.has_node(self.home_of(id), id)).collect();
+            candidates.iter().map(|id| self.reads.keys.has_node(self.home_of(id).group(), id)).collect();
         let (stored, mut nodes) = (self.stored_nodes(&candidates).await?, Vec::new());
         for ((id, was_read), living) in candidates.iter().zip(were_read).zip(stored) {
             match living {
                 _ if self.changes.nodes.contains_key(id) => {}
                 Some(living) if values::passes(&living.node, filter) => nodes.push(living.node),
                 // One of another label, say. It may change as it likes: the filter is asked again.
-                _ if !was_read && self.asked.forget_node(self.home_of(id), id) => {
+                _ if !was_read => {
+                    self.reads.remove_node(self.home_of(id), id);
                     self.changes.forget_base(id);
                 }
                 _ => {}
@@ -43,7 +41,7 @@ impl Transaction {
         }
         nodes.extend(self.changes.nodes_like(filter));
         if !self.is_read_only {
-            self.asked.note_sought(asked);
+            self.record_seek(asked);
         }
         Ok(Some(nodes))
     }
@@ -70,17 +68,5 @@ impl Transaction {
         }
         self.is_in_all = true;
         true
-    }
-
-    /// Asks all partitions for what was sought.
-    pub(super) async fn settle_sought(&mut self) -> Result<(), ClusterError> {
-        while let Some(filters) = self.asked.next_sought() {
-            let (count, question) = (filters.len(), Arc::new(Question::NodesLike(filters)));
-            let ask =
-                |partition| Ask { until: Some(Until::End), ..Ask::new(partition, Arc::clone(&question)) };
-            self.ask(self.shell.partitions().map(ask).collect()).await?;
-            self.asked.drop_sought(count);
-        }
-        self.settle().await
     }
 }

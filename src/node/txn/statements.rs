@@ -74,7 +74,8 @@ impl Transactions {
             if age.is_some() {
                 first_retry.get_or_insert_with(Instant::now);
             }
-            transaction.is_of_one_statement = true;
+            // Batches are transactions of their own, and this one only reads their input.
+            (transaction.is_of_one_statement, transaction.is_read_only) = (true, has_batches);
             transaction.trace_statement(&parameters);
             let number = transaction.number;
             age = Some(transaction.age());

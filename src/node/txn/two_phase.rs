@@ -6,10 +6,10 @@ use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Fu
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    Transaction, Transactions, conflict,
+    Transactions, conflict,
     encounters::{lock_timeout, partition_of},
     enter::in_session,
-    reads::Asked,
+    read_set::{ReadValidation, Reads},
     reservation::LARGE_ENCODED_BYTES,
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
     },
     raft::GroupId,
     runtime::sleep_until,
-    txn::{Attempt, Coordinator, Entry, Outcome, Output, Plan, Reach, Request, Timestamp},
+    txn::{Attempt, Coordinator, Entry, Outcome, Output, Plan, PropertySet, Reach, Request, Timestamp},
 };
 
 /// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is
@@ -33,14 +33,15 @@ const UNRENEWED_BYTES_MAX: usize = 128 << 10;
 const UNRENEWED_ENTITIES_MAX: usize = 4096;
 
 /// The commit timestamp, or why there is none.
-type Verdict = Result<Timestamp, ClusterError>;
+type CommitResult = Result<Timestamp, ClusterError>;
 
 /// What a commit needs beside its plan.
 pub(super) struct TwoPhaseCommit {
     pub(super) shell: Arc<Transactions>,
     pub(super) terms: Terms,
     pub(super) changes: Reach,
-    pub(super) reads: Arc<Asked>,
+    pub(super) reads: Arc<Reads>,
+    pub(super) properties: PropertySet,
 }
 
 /// The result of one of the coordinator's outputs.
@@ -52,18 +53,18 @@ enum Completion<'a> {
 
 impl TwoPhaseCommit {
     /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would be in everybody's way.
-    pub(super) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> Verdict {
-        let ((client, verdict), work) = (oneshot::channel(), self.shell.drain.guard());
+    pub(super) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
+        let ((client, result), work) = (oneshot::channel(), self.shell.drain.guard());
         tokio::spawn(async move {
             let mut client = Some(client);
-            self.drive(plan, can_stage, &mut |verdict| {
+            self.drive(plan, can_stage, &mut |result| {
                 // A client that no longer waits does not want it.
-                let _ = client.take().map(|client| client.send(verdict));
+                let _ = client.take().map(|client| client.send(result));
             })
             .await;
             drop(work);
         });
-        verdict
+        result
             .await
             .map_err(|_| ClusterError::new(ErrorCode::Internal, "a commit ended without an answer"))?
     }
@@ -72,28 +73,24 @@ impl TwoPhaseCommit {
         &self,
         plan: Plan<Write, Seen>,
         can_stage: bool,
-        answer: &mut (dyn FnMut(Verdict) + Send),
+        answer: &mut (dyn FnMut(CommitResult) + Send),
     ) {
-        let (attempt, primary) = (plan.attempt, plan.home);
+        let (attempt, primary, start_ts) = (plan.attempt, plan.home, plan.from);
         let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
-        let is_long =
-            bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.entities() > UNRENEWED_ENTITIES_MAX;
+        let is_long = bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.size() > UNRENEWED_ENTITIES_MAX;
         let is_large = can_stage && bytes > staging().window_bytes;
         let next_renewal = || (can_stage && is_long).then(|| Instant::now() + lock_timeout() / 6);
         let mut coordinator =
             if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
         // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
         let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
-        // Once the primary may have committed it, a failure leaves the outcome unknown.
-        let (mut may_be_committed, mut renewal, mut is_answered) = (false, next_renewal(), false);
+        let (mut renewal, mut is_answered) = (next_renewal(), false);
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
         let mut stalled_at = Some(self.shell.deadline());
         let error: ClusterError = loop {
             while let Some(output) = coordinator.poll_output() {
                 match output {
                     Output::Propose(request) => {
-                        may_be_committed |= matches!(request.entry, Entry::Commit { .. })
-                            || matches!(request.entry, Entry::Transact { .. }) && !mutant!(M247);
                         let turn = turns.remove(&request.number);
                         let until =
                             if is_large { self.shell.large_step_deadline() } else { self.shell.deadline() };
@@ -106,9 +103,10 @@ impl TwoPhaseCommit {
                     }
                     Output::Refresh(at) => {
                         stalled_at = None;
-                        let validating =
-                            Transaction::is_unchanged(&self.shell, &self.reads, Some(attempt), at);
-                        let validating = Step::Validation.run(primary, validating);
+                        let (reads, properties) = (&*self.reads, &self.properties);
+                        let validation =
+                            ReadValidation { reads, start_ts, properties, committing: Some(attempt) };
+                        let validating = Step::Validation.run(primary, validation.holds_at(&self.shell, at));
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
                     Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
@@ -154,7 +152,7 @@ impl TwoPhaseCommit {
             }
         };
         // Its locks are removed by those who find them.
-        let is_known = !may_be_committed || error.code().effect() == Effect::Nothing;
+        let is_known = !coordinator.may_be_committed() || error.code().effect() == Effect::Nothing;
         let code = if is_known { ErrorCode::Unavailable } else { ErrorCode::UnknownOutcome };
         answer(Err(ClusterError::new(code, error.what())));
     }
@@ -174,18 +172,21 @@ impl TwoPhaseCommit {
         };
         let changes = if entry.ends_another(attempt) { Reach::All } else { self.changes };
         let terms = match entry {
-            Entry::Commit { .. } | Entry::Transact { .. } => self.terms.clone(),
+            Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => self.terms.clone(),
             _ => Terms { version: self.terms.version, operations: Vec::new() },
         };
-        let is_large = match &entry {
-            Entry::Lock { writes, .. } | Entry::Stage { writes, .. } | Entry::Transact { writes, .. } => {
+        let is_slow_to_encode = match &entry {
+            Entry::Lock { writes, .. }
+            | Entry::Stage { writes, .. }
+            | Entry::Transact { writes, .. }
+            | Entry::OnePhase { writes, .. } => {
                 writes.iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES
             }
             _ => false,
         };
         let (session, step) = (turn.session(), Step::of(&entry));
         let is_renewal = matches!(entry, Entry::Renew { .. });
-        let bytes = shell.step(is_large, move || terms.before(in_session(&session, &entry))).await?;
+        let bytes = shell.step(is_slow_to_encode, move || terms.before(in_session(&session, &entry))).await?;
         if matches!(step, Step::Commit | Step::OnePhaseCommit) {
             probe::trace(Event::Proposed { attempt, entry: &bytes });
         }

@@ -47,6 +47,17 @@ impl<'a> Environment<'a> {
     where
         'a: 'v,
     {
+        if !matches!(entity, Value::Map(_)) {
+            self.meter.read_all_properties();
+        }
+        self.named_properties(entity)
+    }
+
+    /// The same, for a caller that only takes a property whose name stands in the statement.
+    pub(super) fn named_properties<'v>(&self, entity: &'v Value) -> Result<&'v Map, Error>
+    where
+        'a: 'v,
+    {
         self.check(entity)?;
         match entity {
             Value::Node(node) => Ok(&self.overlay.node(node).properties),

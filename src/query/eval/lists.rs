@@ -9,8 +9,7 @@ use super::{
         syntax::ast::Quantifier,
         value::Value,
     },
-    Environment, Items, ListBuilder, Values, arithmetic, choose, evaluate, property_of, put, text, truth,
-    truth_value,
+    Environment, Items, ListBuilder, Values, arithmetic, choose, evaluate, put, text, truth, truth_value,
 };
 
 pub(super) fn literal(items: &[Expr], row: &mut Values, env: &Environment<'_>) -> Result<Value, Error> {
@@ -34,7 +33,7 @@ pub(super) fn index(list: &Value, index: &Value, env: &Environment<'_>) -> Resul
             Ok(item.cloned().unwrap_or(Value::Null))
         }
         (Value::Map(_) | Value::Node(_) | Value::Relationship(_), Value::String(name)) => {
-            property_of(list, name, env)
+            Ok(env.properties(list)?.get(name).cloned().unwrap_or(Value::Null))
         }
         (Value::Map(_) | Value::Node(_) | Value::Relationship(_), other) => {
             let message = format!("Properties have names, not {}", text::kind_name(other));

@@ -196,10 +196,10 @@ fn property(inner: &Expr, name: &Arc<str>, row: &mut Values, env: &Environment<'
     property_of(&evaluate(inner, row, env)?, name, env)
 }
 
-pub(crate) fn property_of(value: &Value, name: &str, env: &Environment<'_>) -> Result<Value, Error> {
+fn property_of(value: &Value, name: &str, env: &Environment<'_>) -> Result<Value, Error> {
     let properties = match value {
         Value::Null => return Ok(Value::Null),
-        Value::Node(_) | Value::Relationship(_) => env.properties(value)?,
+        Value::Node(_) | Value::Relationship(_) => env.named_properties(value)?,
         Value::Map(map) => map,
         Value::Point(point) => return text::coordinate(point, name),
         other => {

@@ -164,7 +164,13 @@ impl Lowering<'_> {
         let imports = live_slots(&plan, width, 0).into_iter().collect();
         let rows = self.count(batches.rows.as_deref(), "OF .. ROWS")?;
         let rows = rows.unwrap_or(Expr::Constant(Value::Integer(1000)));
-        self.plan.push(Operator::Batches(plan::Batches { plan, rows, imports, exports: Vec::new() }));
+        self.plan.push(Operator::Batches(plan::Batches {
+            plan,
+            rows,
+            imports,
+            exports: Vec::new(),
+            consumer: plan::Consumer::Graph,
+        }));
         Ok(())
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct Lowered {
     pub(crate) columns: Vec<Arc<str>>,
     /// The parameters that it cannot do without.
     pub(crate) parameters: BTreeSet<Arc<str>>,
+    /// The properties that it names.
+    pub(crate) properties: Vec<Arc<str>>,
     /// The names of the slots before the first projection.
     pub(crate) names: Names,
     pub(crate) writes: bool,
@@ -78,6 +80,7 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
                 && let [Operator::Batches(batches), rest @ ..] = &mut lowering.plan[place..]
             {
                 batches.exports.extend(live_slots(rest, width, columns.len()));
+                batches.consumer = super::plan::Consumer::of(rest);
             }
             keep_row_order(&mut lowering.plan);
             // A call without parentheses takes its arguments from parameters that the statement does not name.
@@ -93,6 +96,7 @@ pub(crate) fn lower(statement: &Statement, procedures: &Procedures) -> Result<Lo
                 writes,
                 columns,
                 parameters,
+                properties: statement.properties.clone(),
                 names: lowering.first_names,
                 width,
                 planning_work: budget.work(),

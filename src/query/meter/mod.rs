@@ -45,6 +45,7 @@ const GRANULE: usize = 16 << 10;
 #[derive(Debug)]
 pub(crate) struct Meter {
     monitor: Option<Arc<dyn Monitor>>,
+    has_read_all_properties: Cell<bool>,
     work: Cell<u64>,
     next_check: Cell<u64>,
     next_sweep: Cell<u64>,
@@ -67,6 +68,7 @@ impl Meter {
         let bytes_max = bytes_max.min(usize::MAX / 4);
         Self {
             monitor,
+            has_read_all_properties: Cell::new(false),
             work: Cell::new(0),
             next_check: Cell::new(CHECK_INTERVAL as u64),
             next_sweep: Cell::new(0),
@@ -83,6 +85,13 @@ impl Meter {
 
     pub(crate) fn monitor(&self) -> Option<&dyn Monitor> {
         self.monitor.as_deref()
+    }
+
+    /// Tells the monitor that the result may depend on properties that the statement does not name.
+    pub(crate) fn read_all_properties(&self) {
+        if !self.has_read_all_properties.replace(true) {
+            self.monitor.iter().for_each(|monitor| monitor.reads_all_properties());
+        }
     }
 
     /// Units of work so far.

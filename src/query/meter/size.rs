@@ -265,6 +265,7 @@ impl Meter {
             })
         };
         let entity = |properties: &Map, bytes: &mut usize| {
+            self.read_all_properties();
             *bytes += 4 * VALUE_BYTES;
             entries(properties, bytes)
         };

@@ -35,7 +35,7 @@ pub(crate) use self::{
     solve::solve,
 };
 use super::{
-    eval::Aggregate,
+    eval::{Aggregate, AggregateKind},
     fragment::Fragment,
     graph::{Direction, Index, SchemaChange},
     procedures::Procedure,
@@ -224,6 +224,36 @@ pub(crate) struct Batches {
     pub(crate) imports: Vec<Slot>,
     /// The slots that later clauses read. Their entities are read again after the last transaction.
     pub(crate) exports: Vec<Slot>,
+    pub(crate) consumer: Consumer,
+}
+
+/// What follows the batches. It must not see the graph between two of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consumer {
+    /// It reads the graph, and waits for the last batch.
+    Graph,
+    /// It reads only its rows, and waits if they hold entities.
+    Rows,
+    /// It only counts values, and never waits.
+    Count,
+}
+
+impl Consumer {
+    pub(crate) fn of(plan: &[Operator]) -> Self {
+        let is_count = |aggregate: &Aggregate| {
+            matches!(aggregate.kind, AggregateKind::CountRows | AggregateKind::Count)
+                && aggregate.arguments.iter().all(|argument| matches!(argument, Expr::Slot(_)))
+        };
+        match plan {
+            _ if !plan.iter().all(Operator::is_relational) => Self::Graph,
+            [Operator::Aggregate { keep: 0, keys, aggregates, .. }, ..]
+                if keys.is_empty() && aggregates.iter().all(is_count) =>
+            {
+                Self::Count
+            }
+            _ => Self::Rows,
+        }
+    }
 }
 
 /// How nodes are found.

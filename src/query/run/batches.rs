@@ -1,17 +1,19 @@
 //! `CALL { } IN TRANSACTIONS`.
+//!
+//! The input is read from the statement's first snapshot, a batch at a time, so no batch can feed it.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, mem::take, sync::Arc};
 
 use super::{
     super::{
         error::Error,
         eval::{Overlay, put},
         graph::Graph,
-        meter::{Meter, node_bytes, relationship_bytes},
-        plan::{Batches, Slot},
+        meter::{Holding, Meter, node_bytes, relationship_bytes},
+        plan::{Batches, Consumer, Slot},
         value::Value,
     },
-    BATCH, Output, Pipeline, Row, STEP_WORK, Session, Stage, arguments,
+    BATCH, Output, Pipeline, Row, Run, STEP_WORK, Session, Stage, State, arguments,
     rows::row_count,
     session::EntityIds,
 };
@@ -21,13 +23,22 @@ const NAME: &str = "CALL { } IN TRANSACTIONS";
 /// How often a batch is tried that meets other transactions.
 const ATTEMPTS: usize = 32;
 
+/// What the stage keeps between batches.
+#[derive(Debug, Default)]
+pub(super) struct Batching {
+    input: VecDeque<Row>,
+    input_memory: Holding,
+    /// Rows that later clauses get after the last batch.
+    withheld: Vec<Row>,
+    has_begun: bool,
+}
+
 impl Stage {
     pub(super) async fn batches<G: Graph>(
         &mut self,
         batches: &Batches,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
-        let Some(rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
         let size =
             usize::try_from(row_count(&batches.rows, "OF .. ROWS", &session.run)?).unwrap_or(usize::MAX);
         if size == 0 {
@@ -37,19 +48,46 @@ impl Stage {
                 "A transaction takes at least 1 row",
             ));
         }
-        // Nothing is changed yet. The first batch need not answer for all that was read to find the rows.
-        session.graph.commit_batch().await?;
-        let (mut rows, mut results, mut committed) = (rows.into_iter(), Vec::new(), 0);
-        let mut input = std::mem::take(&mut self.held);
-        while rows.len() > 0 {
-            let batch: Vec<_> = rows.by_ref().take(size).collect();
-            results
-                .extend(self.batch(batches, &batch, session).await.map_err(|error| after(committed, error))?);
-            input.release_part(batch.len(), batch.len() + rows.len(), &session.run.meter);
-            committed += batch.len();
+        let mut state =
+            if let State::Batches(state) = take(&mut self.state) { state } else { Box::default() };
+        for row in self.inbox.rows.drain(..) {
+            row.retain(&mut state.input_memory, NAME, &session.run.meter)?;
+            state.input.push_back(row);
         }
-        session.read_again(&results, &batches.exports).await.map_err(|error| after(committed, error))?;
-        Ok(self.done(results, &session.run))
+        let is_last = self.inbox.is_complete;
+        if !is_last && (state.input.len() < size || !session.graph.keeps_input_snapshot()) {
+            self.state = State::Batches(state);
+            return Ok(Output::Hungry);
+        }
+        if std::mem::replace(&mut state.has_begun, true) {
+            session.graph.swap_input_snapshot();
+        } else {
+            // Nothing is changed yet. The first batch need not answer for all that was read to find the rows.
+            session.graph.commit_batch().await?;
+        }
+        let (mut results, held) = (Vec::new(), self.held.bytes());
+        while state.input.len() >= size || is_last && !state.input.is_empty() {
+            let waiting = state.input.len();
+            let batch: Vec<_> = state.input.drain(..size.min(waiting)).collect();
+            results.extend(self.batch(batches, &batch, session).await?);
+            state.input_memory.release_part(batch.len(), waiting, &session.run.meter);
+            session.run.committed_rows += batch.len();
+        }
+        if is_last {
+            state.withheld.append(&mut results);
+            session.read_again(&state.withheld, &batches.exports).await?;
+            return Ok(self.done(state.withheld, &session.run));
+        }
+        // The clauses before must not see what the batches have changed.
+        session.read_again(&[], &[]).await?;
+        session.graph.swap_input_snapshot();
+        if state.withheld.is_empty() && can_pass_on(&results, batches, &session.run.meter)? {
+            self.held.release_bytes(self.held.bytes() - held, &session.run.meter);
+        } else {
+            state.withheld.append(&mut results);
+        }
+        self.state = State::Batches(state);
+        Ok(Output::Rows(results))
     }
 
     async fn batch<G: Graph>(
@@ -89,24 +127,33 @@ impl Stage {
     }
 }
 
-/// What has gone wrong after some rows were committed must not make anybody repeat the statement.
-fn after(committed: usize, mut error: Error) -> Error {
-    if committed > 0 {
-        error.message = format!("The first {committed} rows are committed. {}", error.message);
-        if error.code.starts_with("Neo.TransientError") {
-            error.code = Error::DATABASE;
+/// Whether later clauses make the same of these rows now as after the last batch.
+fn can_pass_on(rows: &[Row], batches: &Batches, meter: &Meter) -> Result<bool, Error> {
+    Ok(match batches.consumer {
+        Consumer::Graph => false,
+        Consumer::Rows => entities_in(rows, &batches.exports, meter)?.len() == 0,
+        Consumer::Count => true,
+    })
+}
+
+impl Run {
+    /// An error after some rows were committed must not make anybody repeat the statement.
+    pub(crate) fn after_batches(&self, mut error: Error) -> Error {
+        if self.committed_rows > 0 {
+            error.message =
+                format!("The first {} rows are committed. {}", self.committed_rows, error.message);
+            if error.code.starts_with("Neo.TransientError") {
+                error.code = Error::DATABASE;
+            }
         }
+        error
     }
-    error
 }
 
 impl<G: Graph> Session<G> {
     /// The entities in the rows are those of an earlier transaction: changing them as they are would undo what others did since.
     async fn read_again(&mut self, rows: &[Row], slots: &[Slot]) -> Result<(), Error> {
-        let (mut ids, mut visited) = (EntityIds::default(), HashSet::default());
-        for value in rows.iter().flat_map(|row| slots.iter().filter_map(|slot| row.values.get(*slot))) {
-            find_entities(value, &mut ids, &mut visited, &self.run.meter)?;
-        }
+        let ids = entities_in(rows, slots, &self.run.meter)?;
         self.run.overlay = Overlay::default();
         self.run.overlay_memory.release(&self.run.meter);
         self.run.overlay_memory.add(ids.len() * EntityIds::ID_BYTES, NAME, &self.run.meter)?;
@@ -136,6 +183,14 @@ impl<G: Graph> Session<G> {
         }
         Ok(())
     }
+}
+
+fn entities_in(rows: &[Row], slots: &[Slot], meter: &Meter) -> Result<EntityIds, Error> {
+    let (mut ids, mut visited) = (EntityIds::default(), HashSet::default());
+    for value in rows.iter().flat_map(|row| slots.iter().filter_map(|slot| row.values.get(*slot))) {
+        find_entities(value, &mut ids, &mut visited, meter)?;
+    }
+    Ok(ids)
 }
 
 /// `visited` has the addresses of shared lists and maps, which are searched once.

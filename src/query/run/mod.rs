@@ -169,6 +169,7 @@ enum State {
     Count(rows::Counting),
     /// The input of an operator that takes all rows first.
     Buffering(Vec<Row>),
+    Batches(Box<batches::Batching>),
     Inner(apply::Inner),
     /// Rows that are ready, and where they are all that comes.
     Ready(VecDeque<Row>),

@@ -27,6 +27,8 @@ impl Stage {
         if procedure.lists_names() {
             session.run.schema = session.graph.contents().await?;
         }
+        // A procedure can read the graph as it likes.
+        session.run.meter.read_all_properties();
         let mut found = Vec::new();
         while found.len() < session.run.batch
             && let Some(mut row) = self.inbox.take(1).and_then(|mut rows| rows.pop())

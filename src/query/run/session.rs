@@ -42,6 +42,8 @@ pub(crate) struct Run {
     /// Whether a subquery ran out of memory for a single row, so that smaller batches will not help.
     pub(super) is_out_of_memory: bool,
     pub(super) watch: Watch,
+    /// Input rows of `IN TRANSACTIONS` whose batches are committed.
+    pub(super) committed_rows: usize,
     /// The meter's work when the statement last yielded.
     yielded: u64,
     memo: Memo,
@@ -65,6 +67,7 @@ impl Run {
             batch: (BATCH_VALUES / width.max(1)).clamp(1, bound!(BATCH, 2)),
             is_out_of_memory: false,
             watch: Watch::default(),
+            committed_rows: 0,
             yielded: 0,
             memo: Memo::default(),
             profile: Vec::new(),

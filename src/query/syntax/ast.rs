@@ -19,6 +19,8 @@ pub(crate) struct Statement {
     pub(crate) levels: usize,
     /// The names of all parameters in it.
     pub(crate) parameters: BTreeSet<Arc<str>>,
+    /// The names of all properties and map keys in it.
+    pub(crate) properties: Vec<Arc<str>>,
 }
 
 /// What is wanted of a statement.

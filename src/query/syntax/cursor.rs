@@ -74,6 +74,7 @@ impl Cursor<'_> {
                 body,
                 levels: self.deepest / 2 + self.tallest,
                 parameters: self.parameters(),
+                properties: self.property_names(),
             })
         } else {
             Err(self.unexpected("a clause"))
@@ -86,6 +87,19 @@ impl Cursor<'_> {
             _ => None,
         });
         names.collect()
+    }
+
+    /// Taken from the tokens, so that no kind of expression can be overlooked. A name too many is harmless.
+    fn property_names(&self) -> Vec<Arc<str>> {
+        let names =
+            self.tokens.windows(3).filter_map(|three| match (&three[0].0, &three[1].0, &three[2].0) {
+                (Token::Symbol("."), Token::Word(name) | Token::Quoted(name), _)
+                | (Token::Symbol("{" | ","), Token::Word(name) | Token::Quoted(name), Token::Symbol(":")) => {
+                    Some(name)
+                }
+                _ => None,
+            });
+        BTreeSet::from_iter(names).into_iter().cloned().collect()
     }
 
     /// `CYPHER 5 runtime=slotted`: Neo4j's choice of language and planner, which tools send along.

@@ -107,7 +107,7 @@ impl Graph {
                     names.properties.extend(content.properties.keys().map(|&name| name.to_owned()));
                 }
             }
-            Question::Record(_) => unreachable!("clients do not read transaction records"),
+            Question::Record(_) | Question::Conflicts(_) => unreachable!("only coordinators ask this"),
         }
         (found, names)
     }
@@ -197,7 +197,7 @@ impl Graph {
         entity.versions.push(Version { cid: Cid::of(&block), generation, content, writer, block });
     }
 
-    fn generation(&self, node: Cid) -> Option<Generation> {
+    pub(super) fn generation(&self, node: Cid) -> Option<Generation> {
         self.versions(node)
             .last()
             .filter(|current| current.content.is_some())

@@ -8,7 +8,7 @@ use super::graph::Graph;
 use crate::{
     check::{Verdict, Violation},
     transactions::{
-        data::{Constraint, Content, Scalar},
+        data::{Constraint, Content, Name, Scalar},
         history::{History, Operation, OperationId, Position, Rank, Read, Single},
     },
 };
@@ -27,11 +27,11 @@ pub(super) fn replay(history: &History) -> Result<Graph, Violation> {
     let (mut graph, mut constraints) = (Graph::default(), BTreeMap::new());
     for (Position(at, _), step) in serial_order(history) {
         match step {
-            Step::Audit(read) => compare(&graph, read, format_args!("the audit of snapshot {at}"))?,
+            Step::Audit(read) => compare(&graph, read, None, format_args!("the audit of snapshot {at}"))?,
             Step::Snapshot(id) => {
                 let operation = &history.operations[id];
                 for read in &operation.reads {
-                    compare(&graph, read, format_args!("operation {id} at its snapshot {at}"))?;
+                    compare(&graph, read, None, format_args!("operation {id} at its snapshot {at}"))?;
                 }
                 if let Some(constraint) = operation.establishes {
                     constraints.insert(constraint, owners(&graph, constraint, id)?);
@@ -40,7 +40,12 @@ pub(super) fn replay(history: &History) -> Result<Graph, Violation> {
             Step::Commit(id) => {
                 let operation = &history.operations[id];
                 for read in &operation.reads {
-                    compare(&graph, read, format_args!("operation {id}, which committed at {at},"))?;
+                    compare(
+                        &graph,
+                        read,
+                        operation.properties.as_deref(),
+                        format_args!("operation {id}, which committed at {at},"),
+                    )?;
                 }
                 write(&mut graph, history, id)?;
                 for (&constraint, before) in &mut constraints {
@@ -77,15 +82,18 @@ fn serial_order(history: &History) -> Vec<(Position, Step<'_>)> {
     steps
 }
 
-fn compare(graph: &Graph, read: &Read, reader: Arguments<'_>) -> Verdict {
+/// With `properties`, the other properties of an entity may differ, and so its version.
+fn compare(graph: &Graph, read: &Read, properties: Option<&[Name]>, reader: Arguments<'_>) -> Verdict {
     let Read { partition, question, .. } = read;
     let (found, names) = graph.read(*partition, question);
+    let [serial, actual] = [&found, &read.found]
+        .map(|found| Vec::from_iter(found.iter().map(|found| project(found, properties))));
     let (same_entities, same_names) = if read.is_complete {
-        (found == read.found, names == read.names)
+        (serial == actual, names == read.names)
     } else {
         let has_names =
             read.names.labels.is_subset(&names.labels) && read.names.properties.is_subset(&names.properties);
-        (found.starts_with(&read.found), has_names)
+        (serial.starts_with(&actual), has_names)
     };
     ensure!(
         same_names,
@@ -101,6 +109,14 @@ fn compare(graph: &Graph, read: &Read, reader: Arguments<'_>) -> Verdict {
         describe(&found)
     );
     Ok(())
+}
+
+/// What a reader can tell of an entity.
+fn project(found: &Found, properties: Option<&[Name]>) -> (Found, Option<Content>) {
+    let Some(properties) = properties else { return (found.clone(), None) };
+    let mut content = (!found.deleted).then(|| Content::decode(&found.block));
+    content.iter_mut().for_each(|content| content.properties.retain(|name, _| properties.contains(name)));
+    (Found { version: found.identity, block: Vec::new(), ..found.clone() }, content)
 }
 
 fn describe(found: &[Found]) -> String {
@@ -130,6 +146,14 @@ fn write(graph: &mut Graph, history: &History, id: OperationId) -> Verdict {
 
 fn execute(graph: &mut Graph, id: OperationId, single: &Single) -> Verdict {
     if let Some((Err(GraphError::Constraint), _)) = single.outcome {
+        return Ok(());
+    }
+    // A partition that holds the target checks it again.
+    if let Some(((Err(GraphError::EndpointDeleted { cid }), _), (target, generation))) =
+        single.outcome.zip(single.target)
+        && cid == target
+        && graph.generation(target) != Some(generation)
+    {
         return Ok(());
     }
     let serial =

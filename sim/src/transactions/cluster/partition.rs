@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use kotoba_db_cluster::{
+    FeatureLevel,
     graph::{
         Cid,
         digest::full_digest,
         look::Look,
         read::{self, Detail, EdgeEnds},
-        transaction::{Left, advance_bytes, left_of},
+        transaction::{Left, advance_bytes, left_of, with_advance},
     },
     raft::{GroupId, Index, Term},
     txn::{Gate, Reach, Timestamp},
@@ -97,12 +98,12 @@ impl Leader {
 }
 
 impl Partition {
-    pub(crate) fn new(group: GroupId) -> Self {
+    pub(crate) fn new(group: GroupId, level: FeatureLevel) -> Self {
         let mut partition = Self {
             log: Vec::new(),
-            baseline: Replica::new(group),
+            baseline: Replica::new(group, level),
             results: Vec::new(),
-            replicas: std::array::from_fn(|_| Replica::new(group)),
+            replicas: std::array::from_fn(|_| Replica::new(group, level)),
             leader: Leader::new(1, 0, Index::ZERO),
             deposed: None,
             last_read: None,
@@ -119,6 +120,10 @@ impl Partition {
 
     pub(crate) fn committed_term(&self) -> u64 {
         self.baseline.machine.applied().term.0
+    }
+
+    pub(crate) fn level(&self) -> FeatureLevel {
+        self.baseline.machine.level()
     }
 
     pub(crate) fn clock(&self) -> Timestamp {
@@ -139,8 +144,15 @@ impl Partition {
 
     pub(crate) fn propose(&mut self, proposal: &Proposal, sequence: u64) -> Option<Slot> {
         self.leader.gate.takes_writes().then(|| {
-            self.advance_clock();
-            let Proposal { payload, purpose, name, .. } = proposal.clone();
+            let Proposal { mut payload, purpose, name, .. } = proposal.clone();
+            let has_prefix = self.replicas[self.leader.replica].machine.level() == FeatureLevel::CURRENT;
+            match self.leader.gate.before_write().filter(|_| has_prefix) {
+                Some(floor) => {
+                    payload = with_advance(floor, &payload);
+                    self.leader.gate.on_logged(floor, Index(self.log.len() as u64 + 1));
+                }
+                None => self.advance_clock(),
+            }
             self.append(Entry { term: self.leader.term, payload, purpose, name, sequence })
         })
     }

@@ -36,10 +36,10 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(super) fn new(group: GroupId) -> Self {
+    pub(super) fn new(group: GroupId, level: FeatureLevel) -> Self {
         let (durable, start) = (Store::default(), Position::new(Index::ZERO, Term(0)));
         let store = Watched::new(durable.clone());
-        let machine = intact(GraphMachine::create_at_level(&store, group, start, FeatureLevel::CURRENT));
+        let machine = intact(GraphMachine::create_at_level(&store, group, start, level));
         Self { group, machine, store, durable }
     }
 

@@ -12,12 +12,14 @@ use kotoba_db_cluster::{
         transaction::{Entry, Seen, Write, staging},
     },
     raft::GroupId,
-    txn::{AtOnce, Attempt, Coordinator, Decision, Growth, Outcome, Output, Plan, Reach, Timestamp},
+    txn::{
+        AtOnce, Attempt, Coordinator, Decision, Growth, LocalReads, Outcome, Output, Plan, Reach, Timestamp,
+    },
 };
 
 use super::{
     propose,
-    reader::{ReadSet, Snapshot},
+    reader::{Reads, Snapshot},
     session::{Session, Ticket},
     timestamps,
 };
@@ -42,7 +44,7 @@ pub(crate) struct Commit {
     /// The append counters from before the start timestamp.
     pub(crate) growth: Growth,
     pub(crate) primary: GroupId,
-    pub(crate) reads: ReadSet,
+    pub(crate) reads: Reads,
     pub(crate) writes: BTreeMap<GroupId, Vec<Write>>,
     pub(crate) terms: Terms,
 }
@@ -75,7 +77,7 @@ impl Commit {
         decision.get()
     }
 
-    async fn coordinate(&self, sim: &Sim, reads: Option<Vec<Seen>>, answer: &Cell<Option<Decision>>) {
+    async fn coordinate(&self, sim: &Sim, reads: Option<LocalReads<Seen>>, answer: &Cell<Option<Decision>>) {
         let plan = Plan {
             attempt: self.attempt,
             from: self.start,
@@ -122,7 +124,7 @@ impl Commit {
                         .filter(|window| window.through == at)
                         .expect("validation uses the commit timestamp");
                     let snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
-                    coordinator.on_refreshed(self.reads.validate(snapshot).await);
+                    coordinator.on_refreshed(self.reads.validate(self.start, snapshot).await);
                     faults::aim(sim, partition_of(self.primary));
                 }
                 Some(Output::Answer(decision)) => {
@@ -174,7 +176,9 @@ impl Commit {
     fn proposal(&self, ticket: &Ticket, to: GroupId, entry: &Entry) -> Proposal {
         let version = Terms { version: self.terms.version, operations: Vec::new() };
         let (terms, purpose) = match entry {
-            Entry::Commit { .. } | Entry::Transact { .. } => (&self.terms, Purpose::Write(self.id)),
+            Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => {
+                (&self.terms, Purpose::Write(self.id))
+            }
             Entry::Lock { .. } | Entry::Stage { .. } => (&version, Purpose::Write(self.id)),
             _ => (&version, Purpose::Other),
         };

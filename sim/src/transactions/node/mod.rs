@@ -10,6 +10,7 @@ mod replication;
 pub(super) mod session;
 pub(super) mod single_read;
 pub(super) mod timestamps;
+pub(super) mod upgrade;
 
 use super::{
     cluster::{Partition, group_of},
@@ -20,7 +21,9 @@ use super::{
 pub(super) fn start(sim: &Sim) {
     sim.spawn(timestamps::run_oracle);
     for partition in 0..sim.with(|world| world.profile.partitions) {
-        sim.with(|world| world.partitions.push(Partition::new(group_of(partition))));
+        sim.with(|world| {
+            world.partitions.push(Partition::new(group_of(partition), upgrade::first_level(world)))
+        });
         sim.spawn(|sim| replication::run(sim, partition));
         sim.spawn(|sim| locks::clean_up(sim, partition));
     }

@@ -2,6 +2,7 @@
 
 use kotoba_db_cluster::{
     graph::{
+        GraphError,
         guard::Terms,
         transaction::{Entry, entry_bytes},
     },
@@ -36,6 +37,11 @@ pub(crate) async fn send(sim: &Sim, proposal: &Proposal) -> Response {
             {
                 Situation::Retried
             }
+            // The partition has not logged the cluster's feature level yet.
+            Fate::Applied(Response::Single(Err(GraphError::Malformed), _)) if proposal.name == "OnePhase" => {
+                sim.sleep(100).await;
+                Situation::Retried
+            }
             Fate::Applied(response) => return response,
         };
         sim.with(|world| world.situations.count(situation));
@@ -46,7 +52,7 @@ pub(crate) async fn send(sim: &Sim, proposal: &Proposal) -> Response {
 pub(crate) async fn outcome(sim: &Sim, proposal: &Proposal) -> Outcome {
     match send(sim, proposal).await {
         Response::Transaction(Ok(outcome)) => {
-            if let Outcome::Refused | Outcome::Met(_) = outcome
+            if let Outcome::Refused | Outcome::Inconclusive | Outcome::Met(_) = outcome
                 && let Purpose::Write(_) = proposal.purpose
             {
                 faults::duplicate_rejected(sim, proposal);
@@ -68,6 +74,7 @@ pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &Terms, entry: &E
         Entry::Advance(_) => "Advance",
         Entry::Write { .. } => "Write",
         Entry::Transact { .. } => "Transact",
+        Entry::OnePhase { .. } => "OnePhase",
         Entry::Lock { .. } => "Lock",
         Entry::Stage { .. } => "Stage",
         Entry::Renew { .. } => "Renew",

@@ -1,22 +1,28 @@
 //! Snapshot reads, and the read set that a commit validates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_db_cluster::{
     graph::{
         Cid,
         look::{Look, Looked, Question, Quota, Until},
+        read_set::ReadSet,
         transaction::{Place, Seen},
     },
     raft::Index,
-    txn::{Attempt, Calm, Encounter, Reach, Reader, Timestamp, Verdict},
+    txn::{Attempt, Calm, Encounter, LocalReads, PropertySet, Reach, Reader, Timestamp, Verdict},
 };
 
 use super::{admission, locks, replication::replica_at, session::Session};
 use crate::{
     choice::Topic,
     situations::Situation,
-    transactions::{executor::Sim, faults, world::World},
+    transactions::{
+        cluster::{group_of, partition_of},
+        executor::Sim,
+        faults,
+        world::World,
+    },
 };
 
 /// A request for the first page, without a limit.
@@ -64,7 +70,11 @@ impl Snapshot {
         let mut encounters = BTreeMap::new();
         loop {
             request.admitted = Index(index as u64);
-            let page = sim.with(|world| self.serve(world, partition, &request));
+            let mut page = sim.with(|world| self.serve(world, partition, &request));
+            // The changes seem to have been scanned before the intent was resolved.
+            if mutant!(M337) && !encounters.is_empty() && matches!(request.question, Question::Conflicts(_)) {
+                page.found.clear();
+            }
             if page.met.is_empty() {
                 self.admitted.insert(partition, index);
                 return Some(page);
@@ -117,17 +127,80 @@ impl Snapshot {
     }
 }
 
-/// The pages that a transaction has read.
+/// What a transaction has read.
+pub(crate) struct Reads {
+    keys: ReadSet,
+    pub(crate) properties: PropertySet,
+    /// Present below the feature level of change rows.
+    repeated: Option<RepeatedReads>,
+    partitions: BTreeSet<usize>,
+}
+
+impl Reads {
+    pub(crate) fn new(world: &World) -> Self {
+        let repeated = (!world.has_change_rows).then(RepeatedReads::default);
+        Self { keys: ReadSet::default(), properties: PropertySet::All, repeated, partitions: BTreeSet::new() }
+    }
+
+    pub(crate) fn insert(&mut self, partition: usize, request: &Look, page: &Looked) {
+        self.partitions.insert(partition);
+        self.keys.add([group_of(partition)], &request.question);
+        self.keys.add_results(group_of(partition), page);
+        if let Some(repeated) = &mut self.repeated {
+            repeated.insert(partition, request, page);
+        }
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
+        self.partitions.iter().copied()
+    }
+
+    /// The reads for a one-phase commit.
+    pub(super) fn within(&self, partition: usize) -> Option<LocalReads<Seen>> {
+        match &self.repeated {
+            Some(repeated) => repeated.within(partition).map(LocalReads::Versions),
+            None => self.keys.within(group_of(partition), &self.properties).map(LocalReads::Keys),
+        }
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        self.keys.reach()
+    }
+
+    /// Whether the reads at `start` hold in a later snapshot.
+    pub(super) async fn validate(&self, start: Timestamp, mut snapshot: Snapshot) -> bool {
+        if let Some(repeated) = &self.repeated {
+            return repeated.validate(snapshot).await;
+        }
+        let mut validation = self.keys.validation(start, &self.properties);
+        loop {
+            let checks = validation.next_round();
+            if checks.is_empty() {
+                return true;
+            }
+            for check in checks {
+                let request =
+                    Look { after: check.after.clone(), ..request((*check.question).clone(), start) };
+                let response = snapshot.page(partition_of(check.partition), &request).await;
+                if !response.is_some_and(|response| validation.on_response(check, response)) {
+                    return false;
+                }
+            }
+        }
+    }
+}
+
+/// The pages that a commit reads again.
 #[derive(Default)]
-pub(crate) struct ReadSet {
+struct RepeatedReads {
     /// Each page's partition, range and digest.
     pages: Vec<(usize, Look, [u8; 16])>,
     /// The nodes that were read by identity.
     nodes: Vec<Seen>,
 }
 
-impl ReadSet {
-    pub(crate) fn insert(&mut self, partition: usize, request: &Look, page: &Looked) {
+impl RepeatedReads {
+    fn insert(&mut self, partition: usize, request: &Look, page: &Looked) {
         if let Question::Nodes(nodes) = &request.question {
             self.nodes.extend(nodes.iter().map(|node| Seen {
                 place: Place::node(Cid::from_digest(*node)),
@@ -138,24 +211,18 @@ impl ReadSet {
         self.pages.push((partition, Look { until, ..request.clone() }, page.digest()));
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
+    fn partitions(&self) -> impl Iterator<Item = usize> {
         self.pages.iter().map(|(partition, ..)| *partition)
     }
 
     /// The reads for a one-phase commit, if all are of nodes by identity in this partition.
-    pub(super) fn within(&self, partition: usize) -> Option<Vec<Seen>> {
+    fn within(&self, partition: usize) -> Option<Vec<Seen>> {
         let by_identity = self.questions().all(|question| matches!(question, Question::Nodes(_)));
         (by_identity && self.partitions().all(|read| read == partition)).then(|| self.nodes.clone())
     }
 
-    pub(super) fn reach(&self) -> Reach {
-        let is_of_nodes =
-            self.questions().all(|question| matches!(question, Question::Nodes(_) | Question::NodesLike(_)));
-        if is_of_nodes { Reach::Nodes } else { Reach::All }
-    }
-
     /// Whether every page is unchanged in a later snapshot.
-    pub(super) async fn validate(&self, mut snapshot: Snapshot) -> bool {
+    async fn validate(&self, mut snapshot: Snapshot) -> bool {
         for (partition, request, digest) in &self.pages {
             if snapshot.page(*partition, request).await.is_none_or(|page| page.digest() != *digest) {
                 return false;

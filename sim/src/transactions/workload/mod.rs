@@ -8,9 +8,17 @@ mod single;
 mod statements;
 mod transaction;
 
+use kotoba_db_cluster::FeatureLevel;
+
 use self::client::Client;
 use super::{
-    data::Origin, executor::Sim, faults, history::Action, node::single_read, profile::Mix, world::World,
+    data::Origin,
+    executor::Sim,
+    faults,
+    history::Action,
+    node::{single_read, upgrade},
+    profile::Mix,
+    world::World,
 };
 use crate::{
     check::{Check, Violation},
@@ -31,6 +39,7 @@ pub(super) async fn run(sim: Sim) {
         world.log(Kind::Phase, None, |world| format!("clients start: {:?}", world.profile));
     });
     sim.spawn(faults::run);
+    sim.spawn(upgrade::run);
     let clients: Vec<_> = (0..clients).map(|id| sim.spawn(|sim| work(Client::new(&sim, id)))).collect();
     while clients.iter().any(|client| client.get().is_none()) {
         sim.sleep(100).await;
@@ -106,6 +115,7 @@ async fn settle(sim: &Sim) {
         world.in_flight == 0
             && world.partitions.iter().all(|partition| {
                 partition.leader.applied == partition.leader.last
+                    && partition.level() == FeatureLevel::CURRENT
                     && partition.leftovers() == Default::default()
             })
     };

@@ -10,7 +10,11 @@ use super::{
     constraints,
     transaction::{End, Transaction},
 };
-use crate::transactions::{data::Origin, history::Kind, profile::Mix};
+use crate::transactions::{
+    data::{Origin, PROPERTIES},
+    history::Kind,
+    profile::Mix,
+};
 
 /// Runs a read-only transaction.
 pub(super) async fn query(client: &Client) {
@@ -24,6 +28,9 @@ pub(super) async fn query(client: &Client) {
 /// Runs a read-write transaction.
 pub(super) async fn update(client: &Client) -> End {
     let mut transaction = Transaction::begin(client, Kind::Transaction).await;
+    if client.chance(500) {
+        transaction.only_looks_at(PROPERTIES.into_iter().filter(|_| client.chance(300)).collect());
+    }
     for _ in 0..client.one_of(&[0, 1, 1, 1, 2, 3]) {
         read(&mut transaction).await;
     }

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 
 use kotoba_db_cluster::{
     graph::{
-        Cid, Generation,
+        Cid, Generation, conflict,
         guard::{Deferred, Terms},
         look::{Found, Look, Question},
         transaction::{Place, Write},
     },
     raft::GroupId,
-    txn::{Attempt, Growth, Timestamp},
+    txn::{Attempt, Growth, PropertySet, Timestamp},
 };
 
 use super::client::Client;
 use crate::transactions::{
     cluster::group_of,
-    data::{Catalogue, Content, version_block},
+    data::{Catalogue, Content, Name, version_block},
     history::{Kind, Mutation, OperationId, Read},
     node::{
         commit::Commit,
-        reader::{self, ReadSet, Snapshot},
+        reader::{self, Reads, Snapshot},
         timestamps,
     },
 };
@@ -49,7 +49,7 @@ pub(super) struct Transaction<'c> {
     pub(super) catalogue: Catalogue,
     snapshot: Snapshot,
     growth: Growth,
-    reads: ReadSet,
+    reads: Reads,
     /// The entities that reads have returned, or proved absent.
     pub(super) known: BTreeMap<Cid, Option<State>>,
     /// The new contents. `None` deletes.
@@ -69,10 +69,17 @@ impl<'c> Transaction<'c> {
             catalogue,
             snapshot,
             growth,
-            reads: ReadSet::default(),
+            reads: sim.with(|world| Reads::new(world)),
             known: BTreeMap::new(),
             writes: BTreeMap::new(),
         }
+    }
+
+    /// Declares that the client looks at no other properties of what it reads. Its updates keep the others, like `SET`.
+    pub(super) fn only_looks_at(&mut self, names: Vec<Name>) {
+        self.reads.properties =
+            PropertySet::Named(names.iter().map(|name| conflict::property(name)).collect());
+        self.client.record(self.id, |operation| operation.properties = Some(names));
     }
 
     /// Reads up to `pages` pages of the snapshot. Returns the entities found.

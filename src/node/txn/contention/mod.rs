@@ -2,7 +2,7 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `keys` | the conflict keys of a transaction's reads and writes |
+//! | `keys` | the conflict keys of a transaction's write set |
 //! | `service` | the table on the meta group's leader, and the requests that reach it |
 //! | `lease` | takes, renews and releases one transaction's lock |
 //! | `restart` | runs a statement again at a fresh snapshot, once it has the lock |
@@ -18,11 +18,8 @@ use std::sync::{
 };
 
 use self::lease::Lease;
-pub(super) use self::{
-    keys::read_keys,
-    service::{LockRequest, LockService},
-};
-use super::{Transaction, Transactions, activity::Activity, conflict, reads::Asked};
+pub(super) use self::service::{LockRequest, LockService};
+use super::{Transaction, Transactions, activity::Activity, conflict, read_set::Reads};
 use crate::{
     error::ClusterError,
     txn::{Attempt, Footprint},
@@ -95,7 +92,7 @@ impl Transaction {
     }
 
     /// Makes the keys of a transaction hot that has lost a conflict.
-    pub(super) fn report_conflict(&self, reads: &Asked) {
+    pub(super) fn report_conflict(&self, reads: &Reads) {
         // The node's own transactions carry single writes, which do not queue.
         if self.activity.registration.is_none() {
             return;
@@ -118,15 +115,15 @@ impl Transaction {
         {
             return None;
         }
-        let mut footprint = self.footprint(&self.asked);
+        let mut footprint = self.footprint(&self.reads);
         let reads_hot_key =
             !writes_hot_key && footprint.read_for_update(|key| hot.0.get(&key) == Some(&true));
         (writes_hot_key || reads_hot_key).then_some(footprint)
     }
 
-    fn footprint(&self, reads: &Asked) -> Footprint {
+    fn footprint(&self, reads: &Reads) -> Footprint {
         let mut footprint = Footprint::default();
-        reads.predicates(&mut |predicate| footprint.read(predicate));
+        reads.keys.predicates().for_each(|predicate| footprint.read(predicate.to_vec()));
         for (keys, predecessor) in keys::writes(&self.changes) {
             footprint.write(&keys);
             predecessor.into_iter().for_each(|predicate| footprint.read(predicate));

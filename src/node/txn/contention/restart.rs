@@ -6,13 +6,18 @@
 use std::sync::Arc;
 
 use super::super::{
-    Transaction, conflict, graph::failure, reads::ReadSavepoint, results::Buffer, statements::context,
+    Transaction, conflict,
+    graph::failure,
+    read_set::{ReadSavepoint, ReadValidation},
+    results::Buffer,
+    statements::context,
 };
 use crate::{
     error::ClusterError,
     node::probe::{self, Event},
     query::{Error, Map, Statement},
     raft::GroupMap,
+    txn::PropertySet,
 };
 
 /// Rows of a read-only statement beyond which it is streamed, and cannot be restarted.
@@ -32,7 +37,7 @@ impl Transaction {
         if !may_queue || self.is_read_only || statement.terminates() || self.activity.contention.has_lock() {
             return Ok(None);
         }
-        let Some(reads) = self.asked.savepoint() else { return Ok(None) };
+        let Some(reads) = self.reads.savepoint() else { return Ok(None) };
         // An inline attempt of an embedded statement has the same savepoint, and still needs it afterwards.
         let is_nested = self.changes.has_savepoint();
         self.changes.set_savepoint();
@@ -62,7 +67,7 @@ impl Transaction {
             self.changes.roll_back_to_savepoint();
         }
         self.changes.set_savepoint();
-        self.asked.roll_back_to(reads);
+        self.reads.roll_back_to(reads);
         self.shell.lock(&activity, self.attempt, footprint, false).await;
         self.refresh_snapshot().await.map_err(failure)?;
         Ok(None)
@@ -73,13 +78,17 @@ impl Transaction {
     /// # Errors
     /// A conflict, if what it has read has changed since its old one.
     async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
-        self.settle_sought().await?;
+        self.make_deferred_seeks().await?;
         let shell = Arc::clone(&self.shell);
         let since = Some(*shell.coordinator.handle.shared.growth());
         let number = shell.draw(shell.deadline()).await?;
-        if !mutant!(M296) && !Self::is_unchanged(&shell, &self.asked, None, number).await? {
+        // All properties count: earlier writes are whole versions, which will follow those of the new snapshot.
+        let properties = &if mutant!(M335) { self.activity.properties_read() } else { PropertySet::All };
+        let validation =
+            ReadValidation { reads: &self.reads, start_ts: self.number, properties, committing: None };
+        if !mutant!(M296) && !validation.holds_at(&shell, number).await? {
             shell.coordinator.handle.shared.metrics.conflicts.inc();
-            self.report_conflict(&self.asked);
+            self.report_conflict(&self.reads);
             return Err(conflict());
         }
         probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: number });

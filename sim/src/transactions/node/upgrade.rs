@@ -1,0 +1,41 @@
+//! Raises the feature level to that of change rows while transactions run.
+
+use kotoba_db_cluster::{FeatureLevel, graph::level_entry, txn::Reach};
+
+use crate::{
+    choice::Topic,
+    transactions::{
+        cluster::{Proposal, Purpose},
+        executor::Sim,
+        world::World,
+    },
+};
+
+/// The last level at which commits repeat their reads.
+const BEFORE_CHANGE_ROWS: u32 = 8;
+
+pub(super) fn first_level(world: &World) -> FeatureLevel {
+    if world.has_change_rows { FeatureLevel::CURRENT } else { FeatureLevel::common(BEFORE_CHANGE_ROWS) }
+}
+
+/// Coordinators learn of the level first, and each partition logs it after a delay of its own.
+pub(crate) async fn run(sim: Sim) {
+    let Some(delay) = sim.with(|world| world.profile.upgrade) else { return };
+    let due = sim.now() + delay;
+    while sim.with(|world| world.time < due && world.has_faults()) {
+        sim.sleep(100).await;
+    }
+    sim.with(|world| world.has_change_rows = true);
+    for partition in 0..sim.with(|world| world.profile.partitions) {
+        sim.spawn(|sim| raise(sim, partition));
+    }
+}
+
+async fn raise(sim: Sim, partition: usize) {
+    sim.sleep(sim.with(|world| world.choices.below(Topic::Tardy, 2, 1_500))).await;
+    let payload = level_entry(FeatureLevel::CURRENT);
+    let proposal = Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Other, name: "Level" };
+    while sim.with(|world| world.partitions[partition].level() < FeatureLevel::CURRENT) {
+        super::propose::send(&sim, &proposal).await;
+    }
+}

@@ -1,0 +1,102 @@
+//! Change rows: a partition's versions in timestamp order, from feature level 9.
+//!
+//! | table | key behind it | value |
+//! |---|---|---|
+//! | `2d` change | timestamp, log index, identity | 0 for a node or 1 for an edge, then the predecessor's log index if it has one |
+//!
+//! The rows follow from the versions, so snapshots omit them and an import derives them again.
+
+use bytes::Bytes;
+
+use super::{
+    Cid, Kind,
+    conflict::Subject,
+    rows::{self, CHANGE, KEY_PREFIX, When},
+    stored::{Rows, Stored},
+};
+use crate::{
+    raft::{GroupId, Index},
+    storage::graph_store::{KeyRange, StoreError},
+    txn::{Timestamp, WriteKeys},
+};
+
+/// The log entry from which a partition's versions have explicit timestamps and change rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Activation {
+    pub(crate) index: Index,
+    /// The partition's clock at that entry. The change rows are complete only above it.
+    pub(crate) floor: Timestamp,
+}
+
+/// One version and its predecessor.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ChangeRow {
+    pub(super) identity: Cid,
+    pub(super) kind: Kind,
+    pub(super) when: When,
+    pub(super) predecessor: Option<Index>,
+}
+
+/// Reads a row from a store view, or from a batch that is being applied.
+pub(super) type Getter<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>;
+
+/// The change rows with timestamps from `start` on, and below `end`.
+pub(super) fn range(group: GroupId, start: Timestamp, end: Timestamp) -> KeyRange {
+    let key = |timestamp: Timestamp| rows::key(group, CHANGE, &[&timestamp.0.to_be_bytes()]);
+    KeyRange { start: key(start), end: Some(key(end)) }
+}
+
+impl ChangeRow {
+    /// Writes the row, unless the version is older than the activation. Some older versions have a timestamp too.
+    pub(super) fn write(self, group: GroupId, activation: Option<Activation>, rows: &mut impl Rows) {
+        let When { index, number } = self.when;
+        let is_covered = activation.is_some_and(|activation| index >= activation.index || mutant!(M322));
+        let Some(timestamp) = number.filter(|_| is_covered) else { return };
+        let parts = [&timestamp.0.to_be_bytes()[..], &index.0.to_be_bytes(), self.identity.digest()];
+        let key = rows::fixed_key::<{ KEY_PREFIX + 48 }>(group, CHANGE, &parts);
+        let kind = [u8::from(self.kind == Kind::Edge)];
+        match self.predecessor {
+            Some(predecessor) => rows.add(&key, &[&kind, &predecessor.0.to_le_bytes()]),
+            None => rows.add(&key, &[&kind]),
+        }
+    }
+
+    pub(super) fn parse(key: &[u8], row: &[u8]) -> Result<Self, StoreError> {
+        let parse = || {
+            let (timestamp, rest) = key.get(KEY_PREFIX..)?.split_first_chunk()?;
+            let (index, identity) = rest.split_first_chunk()?;
+            let (kind, predecessor) = row.split_first()?;
+            Some(Self {
+                identity: Cid::from_digest(identity.try_into().ok()?),
+                kind: *[Kind::Node, Kind::Edge].get(usize::from(*kind))?,
+                when: When {
+                    index: Index(u64::from_be_bytes(*index)),
+                    number: Some(Timestamp(u64::from_be_bytes(*timestamp))),
+                },
+                predecessor: match predecessor {
+                    [] => None,
+                    bytes => Some(Index(u64::from_le_bytes(bytes.try_into().ok()?))),
+                },
+            })
+        };
+        parse().ok_or(StoreError::Damaged("a change row"))
+    }
+
+    /// Reads both versions, and returns their conflict keys.
+    pub(super) fn write_keys(self, group: GroupId, get: Getter<'_>) -> Result<WriteKeys, StoreError> {
+        let missing = || StoreError::Damaged("the version of a change row");
+        let entity = match self.kind {
+            Kind::Node => Stored::node(group, self.identity, &mut *get)?,
+            Kind::Edge => Stored::edge(group, self.identity, &mut *get)?,
+        };
+        let entity = entity.ok_or_else(missing)?;
+        let mut block = |index| {
+            if index == entity.head.index {
+                return Ok(entity.block.clone());
+            }
+            rows::parse_history_row(&get(&rows::history_key(&entity.key, index))?.ok_or_else(missing)?)
+        };
+        let (before, after) = (self.predecessor.map(&mut block).transpose()?, block(self.when.index)?);
+        Subject::of_row(&entity)?.write_keys(before.as_deref(), &after)
+    }
+}

@@ -1,0 +1,207 @@
+//! A partition's side of read validation: it checks a transaction's predicates against the [change rows](super::changes) since
+//! the start timestamp, and against the intents of other transactions.
+//!
+//! Both checks use one view of the store. Otherwise an intent could become a version between them, and escape both.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Cid,
+    changes::{self, ChangeRow, Getter},
+    conflict::Subject,
+    cursor::Cursor,
+    level,
+    look::{Found, Identity, Look, Looked, Question, Until},
+    machine::Applying,
+    rows::{self, HELD, INTENT, KEY_PREFIX},
+    stored::Stored,
+    transaction::{Intent, all_holders, attempt_part, clock_of, split_held_key},
+};
+use crate::{
+    raft::GroupId,
+    storage::graph_store::{KeyRange, ReadView, StoreError},
+    txn::{Holder, ReadKeys, Timestamp, Validity, WriteKeys},
+};
+
+/// Change rows that one response covers.
+const PAGE_ROWS: usize = 16_384;
+/// Change rows, and intents, that a one-phase commit examines while it is applied. Part of the log format.
+const ONE_PHASE_ROWS_MAX: usize = 1024;
+
+/// A request to validate reads. The response has a `found` entry if there is a conflict.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConflictQuery {
+    /// The transaction's start timestamp. Versions at it were not read, so they count.
+    pub since: Timestamp,
+    /// What it has read.
+    pub reads: ReadKeys,
+    /// Whether a matching intent counts as a conflict, and is not reported for lock resolution.
+    pub is_probe: bool,
+}
+
+/// Answers one page of a query. `intents` has the keys of all other transactions' intents, if they are known.
+pub(super) fn validate(
+    view: &impl ReadView,
+    group: GroupId,
+    request: &Look<&Question>,
+    query: &ConflictQuery,
+    intents: Option<&BTreeSet<Vec<u8>>>,
+) -> Result<Looked, StoreError> {
+    let floor = match level::activation_of(view, group)? {
+        Some(activation) => activation.floor,
+        None => clock_of(view, group)?,
+    };
+    if query.since <= floor && !mutant!(M321) {
+        return Ok(conflict(Identity::default()));
+    }
+    let met = conflicting_holders(view, group, request, &query.reads, intents)?;
+    match met.is_empty() {
+        true => scan_changes(view, group, request, query),
+        false if query.is_probe => Ok(conflict(Identity::default())),
+        false => Ok(Looked { met, ..Looked::default() }),
+    }
+}
+
+fn scan_changes(
+    view: &impl ReadView,
+    group: GroupId,
+    request: &Look<&Question>,
+    query: &ConflictQuery,
+) -> Result<Looked, StoreError> {
+    let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(M329))));
+    let mut range = changes::range(group, since, request.number);
+    if let Some(after) = request.after.as_ref().filter(|after| **after >= range.start) {
+        range = range.after(after);
+    }
+    let (mut changes, mut examined) = (Cursor::new(view, range), 0);
+    while let Some((key, row)) = changes.next()? {
+        if matches!(&request.until, Some(Until::Place(last)) if key > *last) {
+            break;
+        }
+        let change = ChangeRow::parse(&key, &row)?;
+        if query.reads.conflicts(&change.write_keys(group, &mut |key| view.get(key))?) {
+            return Ok(conflict(*change.identity.digest()));
+        }
+        examined += 1;
+        if request.until.is_none() && examined >= bound!(PAGE_ROWS).min(request.limit as usize) {
+            return Ok(Looked { resume: Some(key), ..Looked::default() });
+        }
+    }
+    Ok(Looked::default())
+}
+
+/// The transactions with an intent that conflicts, and that was locked before the validator's admission.
+fn conflicting_holders(
+    view: &impl ReadView,
+    group: GroupId,
+    request: &Look<&Question>,
+    reads: &ReadKeys,
+    intents: Option<&BTreeSet<Vec<u8>>>,
+) -> Result<Vec<Holder>, StoreError> {
+    let mut met = BTreeSet::new();
+    let mut is_met = |key: &[u8]| -> Result<bool, StoreError> {
+        let Some(row) = view.get(key)? else { return Ok(false) };
+        let intent = Intent::parse(&row)?;
+        let is_met = intent.since <= request.admitted.0
+            && !request.ignored.contains(&intent.holder.attempt)
+            && !met.contains(&intent.holder)
+            && reads.conflicts(&intent_keys(group, key, &intent, &mut |key| view.get(key))?);
+        Ok(is_met && met.insert(intent.holder))
+    };
+    if let Some(intents) = intents {
+        intents.iter().try_for_each(|key| is_met(key).map(drop))?;
+        return Ok(met.into_iter().collect());
+    }
+    for holder in all_holders(view, group)?.iter().filter(|holder| !request.ignored.contains(&holder.attempt))
+    {
+        let prefix = rows::key(group, HELD, &[&attempt_part(holder.attempt)]);
+        let mut held = Cursor::new(view, KeyRange::prefix(&prefix));
+        while let Some((key, _)) = held.next()? {
+            let (.., intent) = split_held_key(group, &key).ok_or(StoreError::Damaged("a lock"))?;
+            if is_met(&intent)? {
+                break;
+            }
+        }
+    }
+    Ok(met.into_iter().collect())
+}
+
+/// The keys of the version that an intent would become. Its lock keeps the predecessor current.
+pub(super) fn intent_keys(
+    group: GroupId,
+    key: &[u8],
+    intent: &Intent,
+    get: Getter<'_>,
+) -> Result<WriteKeys, StoreError> {
+    let identity: &Identity = key.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
+    let row = [&rows::group_prefix(group)[..], &key[KEY_PREFIX..]].concat();
+    let after = intent.then.as_ref().unwrap_or(&intent.block);
+    match Stored::edge_at(Cid::from_digest(*identity), row, get)? {
+        Some(current) => Subject::of_row(&current)?.write_keys(Some(&current.block), after),
+        None => Subject::of_first_block(identity, &intent.block)?.write_keys(None, after),
+    }
+}
+
+fn conflict(identity: Identity) -> Looked {
+    let found = Found {
+        of: 0,
+        identity,
+        version: identity,
+        generation: 0,
+        deleted: false,
+        edge: None,
+        block: Vec::new(),
+    };
+    Looked { found: vec![found], ..Looked::default() }
+}
+
+impl<S: ReadView> Applying<'_, S> {
+    /// Validates a one-phase commit against the state before its entry, in bounded work.
+    pub(super) fn validate_one_phase(
+        &mut self,
+        since: Timestamp,
+        reads: &ReadKeys,
+    ) -> Result<Validity, StoreError> {
+        let group = self.group;
+        if reads.predicates.is_empty() {
+            return Ok(Validity::Valid);
+        }
+        if self.activation.is_none_or(|activation| since <= activation.floor && !mutant!(M321)) {
+            return Ok(Validity::Conflict);
+        }
+        if self.clock >= since {
+            let range = changes::range(group, since, Timestamp(u64::MAX));
+            let Some(changes) = self.few_rows(&range)? else { return Ok(Validity::Unknown) };
+            for (key, row) in changes {
+                let write =
+                    ChangeRow::parse(&key, &row)?.write_keys(group, &mut |key| self.overlay.peek(key))?;
+                if reads.conflicts(&write) {
+                    return Ok(Validity::Conflict);
+                }
+            }
+        }
+        if *self.locked == 0 || mutant!(M330) {
+            return Ok(Validity::Valid);
+        }
+        let range = KeyRange::prefix(&rows::key(group, INTENT, &[]));
+        let Some(intents) = self.few_rows(&range)? else { return Ok(Validity::Unknown) };
+        for (key, row) in intents {
+            // Only a reader can ask the primary whether that transaction commits.
+            if reads.conflicts(&intent_keys(group, &key, &Intent::parse(&row)?, &mut |key| {
+                self.overlay.peek(key)
+            })?) {
+                return Ok(Validity::Unknown);
+            }
+        }
+        Ok(Validity::Valid)
+    }
+
+    /// `None` if the range has too many.
+    fn few_rows(&mut self, range: &KeyRange) -> Result<Option<Vec<(Vec<u8>, Bytes)>>, StoreError> {
+        let rows = self.overlay.scan(range, bound!(ONE_PHASE_ROWS_MAX) + 1)?;
+        Ok((rows.len() <= bound!(ONE_PHASE_ROWS_MAX)).then_some(rows))
+    }
+}

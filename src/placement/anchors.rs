@@ -1,0 +1,78 @@
+//! Time anchors: what converts between transaction timestamps and wall-clock time.
+//!
+//! Timestamps advance by one per microsecond of the oracle's monotonic clock, so no ordering depends on the time of day. An anchor
+//! pairs a timestamp with the time at which it was issued, and holds until the next one.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+/// Anchors that are kept. Beyond it the oldest goes, and its timestamps have no time any more.
+const ANCHORS_MAX: usize = 4096;
+
+/// A timestamp and its wall-clock time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TimeAnchor {
+    /// The timestamp.
+    pub timestamp: u64,
+    /// Microseconds since 1970, UTC.
+    pub unix_micros: u64,
+}
+
+/// Anchors by rising timestamp.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TimeAnchors(Vec<TimeAnchor>);
+
+impl TimeAnchors {
+    pub(super) const EMPTY: Self = Self(Vec::new());
+
+    /// Adds an anchor, unless a later timestamp has one already.
+    pub(super) fn push(&mut self, anchor: TimeAnchor) {
+        if self.0.last().is_none_or(|last| last.timestamp < anchor.timestamp) {
+            self.0.push(anchor);
+            self.0.drain(..self.0.len().saturating_sub(ANCHORS_MAX));
+        }
+    }
+
+    pub(super) fn is_valid(&self) -> bool {
+        self.0.len() <= ANCHORS_MAX && self.0.is_sorted_by(|one, next| one.timestamp < next.timestamp)
+    }
+
+    /// Whether there is none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// When a timestamp was issued, in microseconds since 1970. `None` before the first anchor.
+    #[must_use]
+    pub fn time_of(&self, timestamp: u64) -> Option<u64> {
+        let anchor = self.0.iter().rfind(|anchor| anchor.timestamp <= timestamp)?;
+        Some(anchor.unix_micros.saturating_add(timestamp - anchor.timestamp))
+    }
+
+    /// The timestamp that was current at a time. Where the wall clock ran backwards, the later anchor wins.
+    #[must_use]
+    pub fn timestamp_at(&self, unix_micros: u64) -> Option<u64> {
+        let place = self.0.iter().rposition(|anchor| anchor.unix_micros <= unix_micros)?;
+        let timestamp = self.0[place].timestamp.saturating_add(unix_micros - self.0[place].unix_micros);
+        Some(self.0.get(place + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conversions_follow_downtime_and_a_clock_that_is_set_back() {
+        let mut anchors = TimeAnchors::default();
+        for (timestamp, unix_micros) in [(100, 5000), (200, 9000), (150, 1), (300, 9050)] {
+            anchors.push(TimeAnchor { timestamp, unix_micros });
+        }
+        let times = [99, 150, 290, 310].map(|timestamp| anchors.time_of(timestamp));
+        assert_eq!(times, [None, Some(5050), Some(9090), Some(9060)]);
+        let timestamps = [4999, 5050, 7000, 9010, 9090].map(|time| anchors.timestamp_at(time));
+        assert_eq!(timestamps, [None, Some(150), Some(199), Some(210), Some(340)]);
+    }
+}
