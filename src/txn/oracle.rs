@@ -3,11 +3,13 @@
 use alloc::vec::Vec;
 use core::mem::take;
 
+use serde::{Deserialize, Serialize};
+
 use super::Timestamp;
 use crate::raft::Index;
 
 /// Numbers of which none was given to a new leader of a partition. That stays true for ever, wherever it is told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Calm {
     /// They are above this one …
     pub after: Timestamp,

@@ -204,7 +204,9 @@ async fn hand_on(
     }
     if !forwards.is_empty() {
         let replier = ForwardReplier { queue: Arc::clone(queue), connection };
+        peers.serve_calls(&mut forwards, &replier);
         match peers.0.handler.get() {
+            _ if forwards.is_empty() => {}
             Some(handler) => handler.handle(peer, forwards, replier),
             None => refuse(&forwards, &replier),
         }

@@ -9,7 +9,7 @@
 //! ```text
 //! driver, coordinator ── send, forward ──▶ PeerQueue ── FrameStream ──▶ transport
 //! driver ◀── Command::Frame, Command::PeerClosed ── receive ◀── transport
-//! coordinator ◀── ForwardHandler ──┘
+//! coordinator ◀── ForwardHandler, CallHandler ──┘
 //! ```
 //!
 //! Sending never waits: what finds no room or no connection is dropped and counted, which Raft
@@ -17,6 +17,7 @@
 //! only the streams into it.
 
 mod bulk;
+mod calls;
 mod forward;
 mod gossip;
 mod hello;
@@ -48,6 +49,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+pub(crate) use calls::{CallHandler, CallReplier};
 pub(crate) use forward::{ForwardError, ForwardHandler, ForwardReplier, ForwardResponder, ForwardResult};
 pub(crate) use hello::{
     ERROR_CODE_METADATA, Gone, GoneReason, HelloError, HelloRefusal, LocalHello, PROTOCOL_VERSION,
@@ -107,6 +109,7 @@ struct Inner {
     config: PeersConfig,
     members: RwLock<Members>,
     handler: OnceLock<Arc<dyn ForwardHandler>>,
+    call_handler: OnceLock<Arc<dyn CallHandler>>,
     gossiping: OnceLock<Mutex<Gossiping>>,
     counters: Counters,
     refusals: Mutex<Refusals>,
@@ -224,6 +227,7 @@ impl Peers {
             config,
             members: RwLock::default(),
             handler: OnceLock::new(),
+            call_handler: OnceLock::new(),
             gossiping: OnceLock::new(),
             counters: Counters::default(),
             refusals: Mutex::default(),

@@ -496,6 +496,7 @@ fn reply_bytes(reply: &v1::ForwardReply) -> usize {
             + response.error_message.len()
             + response.result_cid.len()
             + response.version_cid.len()
+            + response.transaction.len()
     });
     ITEM_BYTES + texts
 }

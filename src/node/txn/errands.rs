@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     Transaction, Transactions,
     contention::LockRequest,
-    looks::ADMISSION,
+    looks::{ADMISSION, ResponseSize},
     planning::reserve_plan,
     reads::View,
     reservation::{Cost, Purpose, Reservation, cluster_error, fits},
@@ -230,7 +230,11 @@ impl Transactions {
         within: Duration,
     ) -> Option<T> {
         let request = v1::LookRequest { errand: encoded(errand).into(), ..v1::LookRequest::default() };
-        let answers = self.request(peer, request, self.calm.get(), within).await;
+        let size = match errand {
+            Errand::News { .. } | Errand::Lock(_) => ResponseSize::Small,
+            Errand::Apply(_) | Errand::List | Errand::Terminate(_) => ResponseSize::Any,
+        };
+        let answers = self.request(peer, request, size, self.calm.get(), within).await;
         let answers =
             answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "an errand failed")).ok()?;
         postcard::from_bytes(&answers.first()?.looked).ok()

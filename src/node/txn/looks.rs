@@ -10,10 +10,18 @@ use std::{
 
 use futures_util::{TryFutureExt as _, future::join_all};
 use kotoba_db_cluster_proto::v1;
+use prost::Message as _;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 
-use super::{Transactions, activity::Activity, calm, reads::Ask, reservation::LARGE_ENCODED_BYTES};
+use super::{
+    Transactions,
+    activity::Activity,
+    calls::{self, Call, Reply},
+    calm,
+    reads::Ask,
+    reservation::LARGE_ENCODED_BYTES,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::look::{Look, Looked, Question, Quota},
@@ -63,11 +71,12 @@ impl AnswerMemory {
     const QUANTUM: usize = 16 << 10;
 
     pub(super) fn new(activity: &Activity) -> Self {
-        Self(Arc::new(Mutex::new(Share::new(
-            activity.pool.clone(),
-            "a statement",
-            activity.statement_bytes_max,
-        ))))
+        Self::up_to(activity, usize::MAX)
+    }
+
+    pub(super) fn up_to(activity: &Activity, bytes_max: usize) -> Self {
+        let bytes_max = bytes_max.min(activity.statement_bytes_max);
+        Self(Arc::new(Mutex::new(Share::new(activity.pool.clone(), "a statement", bytes_max))))
     }
 
     fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
@@ -88,6 +97,13 @@ pub(super) struct Visit {
     /// 0: the reader has to be let in.
     pub(super) admitted: Index,
     pub(super) ignored: Vec<Attempt>,
+}
+
+/// What a request to another node is expected to return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ResponseSize {
+    Small,
+    Any,
 }
 
 /// An answer, and from which index on the partition's state gives it.
@@ -144,6 +160,12 @@ impl Visit {
             Question::Out(ends) => ends.nodes.len() * RANGE_ROWS * 4,
             _ => ROWS_IN_PLACE + 1,
         }
+    }
+
+    /// Whether its response is likely to be small: it is the first page of a search by identity, value or endpoint.
+    fn is_selective(&self) -> bool {
+        let is_hop = matches!(&*self.ask.question, Question::In(ends) if ends.nodes.len() <= RANGE_ROWS);
+        self.ask.after.is_none() && (is_hop || self.rows() <= ROWS_IN_PLACE)
     }
 
     fn answer(
@@ -366,17 +388,20 @@ impl Transactions {
         while visits.len() > 0 {
             let mut request =
                 v1::LookRequest { without_blocks: !reading.wants_blocks, ..v1::LookRequest::default() };
-            let mut bytes = 0;
+            let (mut bytes, mut size) = (0, ResponseSize::Small);
             while bytes < GRPC_MESSAGE_BYTES_MAX / 4
                 && let Some(visit) = visits.next()
             {
                 let partition = visit.ask.partition.0;
+                if !visit.is_selective() {
+                    size = ResponseSize::Any;
+                }
                 let look = codec.write(visit, reading.number).expect("plain data always encodes");
                 bytes += look.len();
                 request.looks.push(v1::PartitionLook { partition, look: look.into() });
             }
             let count = request.looks.len();
-            match self.request(peer, request, reading.calm, self.coordinator.deadline).await {
+            match self.request(peer, request, size, reading.calm, self.coordinator.deadline).await {
                 Ok(answers) if answers.len() == count => {
                     let bytes: usize = answers.iter().map(|answer| answer.looked.len()).sum();
                     let decode = move || answers.iter().map(read_answer).collect();
@@ -402,9 +427,21 @@ impl Transactions {
         &self,
         peer: PeerId,
         request: v1::LookRequest,
+        size: ResponseSize,
         calm: Option<Calm>,
         within: Duration,
     ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
+        if size == ResponseSize::Small && request.encoded_len() <= calls::REQUEST_BYTES_MAX {
+            let call = || Call::Read { window: calm, request: request.encode_to_vec() };
+            match self.coordinator.unless_silent(peer, self.call(peer, call, within)).await? {
+                Some(Reply::Read(response)) => {
+                    let response = v1::LookResponse::decode(bytes::Bytes::from(response));
+                    return Ok(response.map_err(|_| calls::unreadable())?.answers);
+                }
+                Some(_) => return Err(calls::unreadable()),
+                None => {}
+            }
+        }
         let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
         let mut client = self.coordinator.channels.transactions(&address)?;
         let call = |mut request: Request<_>| async move {
@@ -423,7 +460,16 @@ impl Transactions {
         self: &Arc<Self>,
         request: Request<v1::LookRequest>,
     ) -> Result<v1::LookResponse, ClusterError> {
-        let (calm, request) = (calm::read(request.metadata()), request.into_inner());
+        let (calm, memory) = (calm::read(request.metadata()), AnswerMemory::new(&self.internal_activity()));
+        self.answer_within(request.into_inner(), calm, &memory).await
+    }
+
+    pub(super) async fn answer_within(
+        self: &Arc<Self>,
+        request: v1::LookRequest,
+        calm: Option<Calm>,
+        memory: &AnswerMemory,
+    ) -> Result<v1::LookResponse, ClusterError> {
         self.calm.hear(calm);
         if !request.errand.is_empty() {
             let looked = self.run_errand(&request.errand).await?.into();
@@ -444,8 +490,7 @@ impl Transactions {
             wants_blocks: !request.without_blocks,
             calm,
         };
-        let memory = AnswerMemory::new(&self.internal_activity());
-        let answers = self.look_here(visits, reading, &memory).await;
+        let answers = self.look_here(visits, reading, memory).await;
         let found = answers.iter().flatten().flat_map(|(_, looked)| &looked.found);
         let size: usize = found.map(|found| size_of_val(found) + found.block.len()).sum();
         // The encoded answers, and the message that they are copied into.

@@ -10,6 +10,7 @@ mod backoff;
 mod backup;
 mod blocks;
 pub(crate) mod budget;
+mod calls;
 mod calm;
 mod catalogue;
 mod changes;
@@ -162,6 +163,10 @@ impl Transactions {
             long_statements: LongStatements::default(),
         });
         tokio::spawn(numbers::provide(Arc::downgrade(&transactions), numbers_wanted));
+        transactions
+            .coordinator
+            .peers
+            .set_call_handler(Arc::new(calls::Server(Arc::downgrade(&transactions))));
         let (errands, asked) = mpsc::unbounded_channel();
         transactions.coordinator.errands.get_or_init(|| errands);
         tokio::spawn(singles::run(Arc::downgrade(&transactions), asked));

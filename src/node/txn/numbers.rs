@@ -3,6 +3,7 @@
 use std::{sync::Weak, time::Duration};
 
 use kotoba_db_cluster_proto::v1;
+use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
@@ -11,7 +12,9 @@ use tonic::{Request, Response};
 
 use super::{
     Transactions, backoff,
+    calls::{self, Call, Reply},
     calm::{self, Drawer},
+    contention::{read_hot_keys, write_hot_keys},
 };
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -23,9 +26,9 @@ use crate::{
         routing::Route,
     },
     placement::{LevelCommand, Registers, TimeAnchor},
-    raft::{GroupId, Index, ReadMode, Term},
+    raft::{GroupId, Index, PeerId, ReadMode, Term},
     runtime::{clock, left},
-    txn::{Calm, ClockReading, Oracle, Timestamp},
+    txn::{Calm, ClockReading, HotKeys, Oracle, Timestamp},
     wire::errors,
 };
 
@@ -38,6 +41,16 @@ pub(super) struct Asker {
     drawer: Drawer,
     /// The number is the calm's last. Nothing: another node has to be asked.
     answer: oneshot::Sender<Option<Calm>>,
+}
+
+/// A timestamp for another node, with what that node must know at it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Grant {
+    /// It ends with the timestamp.
+    window: Calm,
+    /// Encoded, if they are newer than the node's.
+    registers: Vec<u8>,
+    hot_keys: HotKeys,
 }
 
 /// Gives out numbers while this node leads the meta group. Who asks while leadership is being confirmed waits for the next
@@ -134,14 +147,10 @@ impl Transactions {
         for attempt in 0.. {
             let number = match self.coordinator.route(GroupId::META, attempt) {
                 Route::Here => self.draw_here(drawer).await.map(|calm| calm.through),
-                Route::Peer(peer) => match self.coordinator.routing.address(peer) {
-                    Some(address) => {
-                        let drawing =
-                            self.coordinator.unless_silent(peer, Box::pin(self.draw_at(&address, drawer)));
-                        timeout(left(until), drawing).await.ok().and_then(Result::ok)
-                    }
-                    None => None,
-                },
+                Route::Peer(peer) => {
+                    let drawing = self.coordinator.unless_silent(peer, self.draw_at(peer, drawer));
+                    timeout(left(until), drawing).await.ok().and_then(Result::ok)
+                }
                 Route::Nobody => None,
             };
             if let Some(number) = number {
@@ -180,36 +189,71 @@ impl Transactions {
         &self,
         request: Request<v1::DrawRequest>,
     ) -> Result<Response<v1::DrawResponse>, ClusterError> {
-        let calm = self.draw_here(Drawer::read(request.metadata())).await.ok_or(ClusterError::NoLeader)?;
-        let known = self.coordinator.handle.shared.registers();
-        let registers =
-            if known.version() > request.get_ref().registers { known.encode() } else { Vec::new() };
+        let is_for_leader = Drawer::read(request.metadata()) == Drawer::Leader;
+        let Grant { window, registers, hot_keys } =
+            self.grant(is_for_leader, request.get_ref().registers).await?;
         let mut response =
-            Response::new(v1::DrawResponse { number: calm.through.0, registers: registers.into() });
-        calm::write(calm, response.metadata_mut());
-        self.locks.write(response.metadata_mut());
+            Response::new(v1::DrawResponse { number: window.through.0, registers: registers.into() });
+        calm::write(window, response.metadata_mut());
+        write_hot_keys(&hot_keys, response.metadata_mut());
         Ok(response)
     }
 
-    async fn draw_at(&self, address: &str, drawer: Drawer) -> Result<Timestamp, ClusterError> {
-        let mut client = self.coordinator.channels.transactions(address)?;
+    pub(super) async fn grant(
+        &self,
+        is_for_leader: bool,
+        registers_version: u64,
+    ) -> Result<Grant, ClusterError> {
+        let drawer = if is_for_leader { Drawer::Leader } else { Drawer::Reader };
+        let window = self.draw_here(drawer).await.ok_or(ClusterError::NoLeader)?;
+        let known = self.coordinator.handle.shared.registers();
+        let registers = if known.version() > registers_version { known.encode() } else { Vec::new() };
+        Ok(Grant {
+            window,
+            registers,
+            hot_keys: self.locks.hot_keys().as_deref().cloned().unwrap_or_default(),
+        })
+    }
+
+    async fn draw_at(&self, peer: PeerId, drawer: Drawer) -> Result<Timestamp, ClusterError> {
+        let registers_version = self.coordinator.handle.shared.registers().version();
+        let call = || Call::Timestamp { is_for_leader: drawer == Drawer::Leader, registers_version };
+        match self.call(peer, call, self.coordinator.deadline).await? {
+            Some(Reply::Timestamp(Grant { window, registers, hot_keys })) => {
+                self.learn(Some(window), &registers, hot_keys).map(|()| window.through)
+            }
+            Some(_) => Err(calls::unreadable()),
+            None => Box::pin(self.draw_by_grpc(peer, drawer, registers_version)).await,
+        }
+    }
+
+    async fn draw_by_grpc(
+        &self,
+        peer: PeerId,
+        drawer: Drawer,
+        registers: u64,
+    ) -> Result<Timestamp, ClusterError> {
+        let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
+        let mut client = self.coordinator.channels.transactions(&address)?;
         let call = |mut request: Request<_>| async move {
             drawer.write(request.metadata_mut());
             client.draw(request).await
         };
-        let shared = &self.coordinator.handle.shared;
-        let request = v1::DrawRequest { registers: shared.registers().version() };
-        let answer = net::within(self.coordinator.deadline, request, call).await;
-        let answer = answer.map_err(|status| errors::of_status(&status))?;
-        self.calm.hear(calm::read(answer.metadata()));
-        self.locks.read(answer.metadata());
-        let answer = answer.into_inner();
-        if !answer.registers.is_empty() {
-            let registers = Registers::decode(&answer.registers);
-            shared.learn_registers(
-                &registers.ok_or_else(|| errors::malformed("the registers cannot be read"))?,
-            );
-        }
+        let answer = net::within(self.coordinator.deadline, v1::DrawRequest { registers }, call).await;
+        let (metadata, answer, _) = answer.map_err(|status| errors::of_status(&status))?.into_parts();
+        self.learn(calm::read(&metadata), &answer.registers, read_hot_keys(&metadata))?;
         Ok(Timestamp(answer.number))
+    }
+
+    /// Takes what came with a timestamp.
+    fn learn(&self, window: Option<Calm>, registers: &[u8], hot_keys: HotKeys) -> Result<(), ClusterError> {
+        self.calm.hear(window);
+        self.locks.learn(hot_keys);
+        if !registers.is_empty() {
+            let registers = Registers::decode(registers)
+                .ok_or_else(|| errors::malformed("the registers cannot be read"))?;
+            self.coordinator.handle.shared.learn_registers(&registers);
+        }
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Drives the [`Coordinator`] of a commit. Each step has a deadline, and the commit as a whole has none.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
@@ -31,6 +31,8 @@ use crate::{
 /// unavailable, and should then give way.
 const UNRENEWED_BYTES_MAX: usize = 128 << 10;
 const UNRENEWED_ENTITIES_MAX: usize = 4096;
+/// Nobody waits for the deletion of a transaction record, so a node proposes them together, in one frame and one flush.
+const FORGET_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The commit timestamp, or why there is none.
 type CommitResult = Result<Timestamp, ClusterError>;
@@ -163,9 +165,13 @@ impl TwoPhaseCommit {
         attempt: Attempt,
         Request { number, to, entry }: Request<Write, Seen>,
         turn: Option<Turn<'a>>,
-        until: Instant,
+        mut until: Instant,
     ) -> Result<Completion<'a>, ClusterError> {
         let shell = &*self.shell;
+        if matches!(entry, Entry::Forget(_)) {
+            tokio::time::sleep_until(shell.coordinator.peers.next_tick(FORGET_INTERVAL)).await;
+            until += FORGET_INTERVAL;
+        }
         let turn = match turn {
             Some(turn) => turn,
             None => shell.turn(until).await?,

@@ -18,7 +18,7 @@ use std::sync::{
 };
 
 use self::lease::Lease;
-pub(super) use self::service::{LockRequest, LockService};
+pub(super) use self::service::{LockRequest, LockService, read_hot_keys, write_hot_keys};
 use super::{Transaction, Transactions, activity::Activity, conflict, read_set::Reads};
 use crate::{
     error::ClusterError,

@@ -56,6 +56,19 @@ impl Default for LockService {
     }
 }
 
+/// Adds the hot keys to a timestamp's gRPC response.
+pub(in crate::node::txn) fn write_hot_keys(hot: &HotKeys, metadata: &mut MetadataMap) {
+    if !hot.0.is_empty() {
+        let bytes = postcard::to_allocvec(hot).expect("plain data always encodes");
+        metadata.insert_bin(HOT_KEYS, MetadataValue::from_bytes(&bytes));
+    }
+}
+
+pub(in crate::node::txn) fn read_hot_keys(metadata: &MetadataMap) -> HotKeys {
+    let bytes = metadata.get_bin(HOT_KEYS).and_then(|value| value.to_bytes().ok());
+    bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default()
+}
+
 impl LockService {
     /// This node has issued a timestamp to itself.
     pub(in crate::node::txn) fn learn_own(&self) {
@@ -63,25 +76,12 @@ impl LockService {
         self.learn(hot);
     }
 
-    /// Adds the hot keys to a timestamp's response.
-    pub(in crate::node::txn) fn write(&self, metadata: &mut MetadataMap) {
-        if let Some(hot) = self.hot_keys() {
-            let bytes = postcard::to_allocvec(&*hot).expect("plain data always encodes");
-            metadata.insert_bin(HOT_KEYS, MetadataValue::from_bytes(&bytes));
-        }
-    }
-
-    /// Takes the hot keys from a timestamp's response.
-    pub(in crate::node::txn) fn read(&self, metadata: &MetadataMap) {
-        let bytes = metadata.get_bin(HOT_KEYS).and_then(|value| value.to_bytes().ok());
-        self.learn(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default());
-    }
-
-    pub(super) fn hot_keys(&self) -> Option<Arc<HotKeys>> {
+    pub(in crate::node::txn) fn hot_keys(&self) -> Option<Arc<HotKeys>> {
         self.hot.lock().expect("no holder of this lock panics").clone()
     }
 
-    fn learn(&self, hot: HotKeys) {
+    /// Takes the hot keys that came with a timestamp.
+    pub(in crate::node::txn) fn learn(&self, hot: HotKeys) {
         *self.hot.lock().expect("no holder of this lock panics") = (!hot.0.is_empty()).then(|| Arc::new(hot));
     }
 
