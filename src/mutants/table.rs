@@ -691,4 +691,10 @@ mutants! {
         "an update of a property that the transaction does not name";
     M337 Transactions Safety "validation scans change rows and intents in two views of the store",
         "an intent that is resolved between the two scans";
+    M338 Transactions Safety "the read cache ignores that a partition no longer knows what has changed",
+        "more changes than the journal holds, or a restart";
+    M339 Transactions Safety "an intent does not invalidate the read cache",
+        "a committed transaction whose intents are not resolved yet";
+    M340 Transactions Safety "cached incoming edges do not depend on their sources",
+        "a single write that deletes a source";
 }

@@ -201,3 +201,38 @@ fn a_staged_commit_that_is_aborted_stops_locking_and_awaits_its_chunks() {
     commit.on_outcome(number, Outcome::Done);
     assert!(commit.has_ended());
 }
+
+#[test]
+fn an_inconclusive_one_phase_commit_goes_on_as_a_two_phase_commit() {
+    let reads = ReadKeys { predicates: Predicates::default(), properties: PropertySet::All };
+    let (writes, reads) = ([(HOME, vec![1])].into(), Some(LocalReads::Keys(reads)));
+    let mut commit = Commit::new(Plan { attempt: attempt(5), from: Timestamp(5), home: HOME, writes, reads });
+    let (number, _, entry) = only(&mut commit);
+    assert!(matches!(entry, Entry::OnePhase { .. }) && commit.may_be_committed());
+    commit.on_outcome(number, Outcome::Inconclusive);
+    let (next, _, entry) = only(&mut commit);
+    assert_eq!(entry, Entry::Lock { holder: Holder { attempt: attempt(5), home: HOME }, writes: vec![1] });
+    assert!(next != number && !commit.may_be_committed());
+}
+
+#[test]
+fn timestamps_follow_the_monotonic_clock_and_anchors_the_wall_clock() {
+    use crate::raft::Index;
+    let mut oracle = Oracle::new(Index::ZERO, 10_000_000);
+    oracle.on_applied(Index::ZERO, Timestamp(100));
+    let mut issue = |monotonic_micros, unix_micros| {
+        oracle.ask(());
+        assert!(oracle.begin_round());
+        oracle.on_confirmed();
+        let anchor = oracle.on_time(ClockReading { monotonic_micros, unix_micros });
+        if let Some(reserved) = oracle.reservation() {
+            oracle.on_applied(Index::ZERO, reserved);
+        }
+        (oracle.answer().expect("it is reserved").0.0, anchor.map(|anchor| anchor.0))
+    };
+    assert_eq!(issue(7, 1_000_000), (101, Some(101)));
+    assert_eq!(issue(7, 1_000_000), (102, None));
+    assert_eq!(issue(60_000_007, 61_050_000), (60_000_101, None), "after an idle minute");
+    assert_eq!(issue(60_000_017, 5), (60_000_111, Some(60_000_111)), "the wall clock was set back");
+    assert_eq!(issue(60_000_027, 15), (60_000_121, None));
+}

@@ -1,7 +1,10 @@
 """Large and contended transactions on three nodes, through Neo4j's driver. Prints what they cost."""
 
+import re
 import threading
 import time
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from neo4j import GraphDatabase
 from neo4j.exceptions import DriverError, Neo4jError
@@ -25,6 +28,11 @@ def cpu_seconds(processes):
     return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)  # Linux's clock of a process
 
 
+def log_bytes(nodes):
+    pages = (urllib.request.urlopen(f"http://{address}/metrics").read().decode() for address in nodes.addresses)
+    return sum(float(re.search(r"^kotoba_wal_written_bytes_total (\S+)", page, re.MULTILINE)[1]) for page in pages)
+
+
 def create_and_delete(options, partitions, entities):
     with Nodes(options) as nodes:
         processes = nodes.start(f"--partitions={partitions}")
@@ -34,9 +42,9 @@ def create_and_delete(options, partitions, entities):
         assert run(nodes, COUNT, 1) == [entities]
         run(nodes, "MATCH (n) DETACH DELETE n", 2)
         assert run(nodes, COUNT) == [0]
-        cost = cpu_seconds(processes) - before
-        print(f"{partitions} partitions, {entities} entities: {time.monotonic() - began:.1f} s, {cost:.1f} CPU s", flush=True)
-        return cost
+        cpu, logged = cpu_seconds(processes) - before, log_bytes(nodes)
+        print(f"{partitions} partitions, {entities} entities: {time.monotonic() - began:.1f} s, {cpu:.1f} CPU s, {logged / 1e6:.0f} MB of log")
+        return cpu, logged
 
 
 def killed_midway(options, partitions, victim):
@@ -80,15 +88,13 @@ def hot_counter(options):
                         results.append(driver.execute_query(INCREMENT).records[0][0])
                         waits.append(time.monotonic() - asked)
 
-            threads = [threading.Thread(target=count, args=[client % 3]) for client in range(clients)]
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join()
+            with ThreadPoolExecutor(clients) as pool:
+                list(pool.map(count, [client % 3 for client in range(clients)]))
             rates[clients] = (len(results) - done) / (time.monotonic() - began)
             print(f"{clients} clients: {rates[clients]:.0f} commits a second, longest call {max(waits):.2f} s", flush=True)
         assert sorted(results) == list(range(1, len(results) + 1))
         print(f"16 clients against one: {rates[16] / rates[1]:.2f}")
+        assert rates[16] >= 0.8 * rates[1]
 
 
 def main():
@@ -101,7 +107,9 @@ def main():
     for partitions in (1, 64):
         if options.only in (None, "size"):
             small, large = (create_and_delete(options, partitions, size) for size in (options.entities // 10, options.entities))
-            print(f"ten times the size costs {large / small:.1f} times the CPU", flush=True)
+            cpu, logged = (more / less for more, less in zip(large, small))
+            print(f"ten times the size costs {cpu:.1f} times the CPU and {logged:.1f} times the log bytes", flush=True)
+            assert max(cpu, logged) <= 13
         if options.only in (None, "kill"):
             for victim in (0, 1):
                 killed_midway(options, partitions, victim)

@@ -15,6 +15,7 @@ mod bolt;
 mod certificates;
 mod checks;
 mod command;
+mod conflicts;
 mod constraints;
 mod damaged_log;
 mod disk_budget;

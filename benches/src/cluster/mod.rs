@@ -42,6 +42,9 @@ pub(crate) struct Options {
     /// Seconds of one run.
     #[arg(long, default_value_t = 2)]
     seconds: u64,
+    /// Partitions of our cluster, if not the default. etcd is one Raft group.
+    #[arg(long)]
+    partitions: Option<u32>,
     /// The program to measure. Without it, it is built.
     #[arg(long)]
     program: Option<PathBuf>,
@@ -116,7 +119,7 @@ type Contender<'a> = (Peer, Mode, &'a dyn Servers);
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let program = options.program.clone().map_or_else(build, Ok)?;
-    let ours = Kotoba::start(&program)?;
+    let ours = Kotoba::with_partitions(&program, options.partitions)?;
     let etcd = Etcd::start()?;
     if etcd.is_none() {
         eprintln!("etcd is not installed, so only our side is measured; next: apt-get install etcd-server");

@@ -123,6 +123,10 @@ pub(super) struct Kotoba {
 
 impl Kotoba {
     pub(super) fn start(program: &Path) -> anyhow::Result<Self> {
+        Self::with_partitions(program, None)
+    }
+
+    pub(super) fn with_partitions(program: &Path, partitions: Option<u32>) -> anyhow::Result<Self> {
         let (mut processes, addresses) = (Processes::new()?, free_addresses(3)?);
         let endpoints = addresses.join(",");
         for address in &addresses {
@@ -131,6 +135,7 @@ impl Kotoba {
             let mut command = Command::new(program);
             command
                 .args(["--node-id", &id, "--address", address, "--peers", &endpoints])
+                .args(partitions.map(|count| format!("--partitions={count}")))
                 .arg("--data-dir")
                 .arg(data);
             processes.spawn(command.env("KOTOBA_LOG", "warn"))?;

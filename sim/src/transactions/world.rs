@@ -9,6 +9,7 @@ use super::{
     cluster::{OracleGroup, Partition, Proposal, Slot},
     data::{Catalogue, Directory},
     history::{History, OperationId},
+    node::cache::ReadCache,
     profile::Profile,
 };
 use crate::{
@@ -34,6 +35,7 @@ pub(crate) struct World {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) oracle: OracleGroup,
     pub(crate) catalogue: Catalogue,
+    pub(crate) cache: ReadCache,
     /// Single writes that partitions handed back for a constraint check, with their partitions.
     pub(crate) deferred: Vec<(usize, OperationId, Deferred)>,
     /// Duplicate requests in the network, and running coordinators.
@@ -65,6 +67,7 @@ impl World {
             partitions: Vec::new(),
             oracle: OracleGroup::new(profile.reservation),
             catalogue: Catalogue::default(),
+            cache: ReadCache::default(),
             deferred: Vec::new(),
             in_flight: 0,
             wants_rival: false,

@@ -1,5 +1,6 @@
 //! Transactions on real blocks.
 
+mod change_rows;
 mod constraints;
 mod staging;
 

@@ -7,6 +7,7 @@
 //! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
 
 mod census;
+mod invalidation;
 mod news;
 #[cfg(feature = "node")]
 mod search;
@@ -20,10 +21,11 @@ use std::{
 
 use bytes::Bytes;
 
-pub(crate) use self::news::News;
-#[cfg(feature = "node")]
-pub(crate) use self::news::Topic;
 use self::{census::Census, news::Journal, sieves::Sieves};
+pub use self::{
+    invalidation::Invalidations,
+    news::{News, Topic},
+};
 use super::{
     Applied, applied,
     look::{Filter, Hints, Identity, Look, Looked, Question, Quota, Until, look_with},
@@ -191,7 +193,7 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// What has changed behind an entry, or is about to, for a reader who was let in. `None`: that cannot be told now.
-    pub(crate) fn news(&self, group: GroupId, since: Index) -> Result<Option<News>, StoreError> {
+    pub fn news(&self, group: GroupId, since: Index) -> Result<Option<News>, StoreError> {
         let post = self.post(group);
         let mut post = lock(&post);
         if post.watch.is_none() {

@@ -22,11 +22,12 @@ const JOURNAL_MAX: usize = 1024;
 /// Something that answers depend on. Different things may be one topic: then an answer is given up in vain. Nodes tell them to
 /// each other, so the numbers are a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Topic(pub(crate) u32);
+pub struct Topic(pub(crate) u32);
 
 impl Topic {
     /// The version of a node.
-    pub(crate) fn node(node: &Identity) -> Self {
+    #[must_use]
+    pub fn node(node: &Identity) -> Self {
         Self::of(node, 0)
     }
 
@@ -45,8 +46,23 @@ impl Topic {
         Self::of(node, 3)
     }
 
+    /// What the edges that leave a node depend on.
+    #[must_use]
+    pub fn of_outgoing(node: &Identity) -> [Self; 2] {
+        [Self::leaving(node), Self::life(node)]
+    }
+
+    /// What the edges that enter a node from these sources depend on.
+    pub fn of_incoming<'a>(
+        node: &Identity,
+        sources: impl Iterator<Item = &'a Identity>,
+    ) -> impl Iterator<Item = Self> {
+        sources.filter(|_| !mutant!(M340)).map(Self::life).chain([Self::entering(node)])
+    }
+
     /// All nodes of a partition.
-    pub(crate) fn nodes(group: GroupId) -> Self {
+    #[must_use]
+    pub fn nodes(group: GroupId) -> Self {
         Self(group.0)
     }
 
@@ -58,7 +74,7 @@ impl Topic {
 
 /// What has changed in a partition behind an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct News {
+pub struct News {
     /// Up to this log index.
     pub(crate) index: u64,
     /// No change has a larger number.

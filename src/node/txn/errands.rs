@@ -118,7 +118,7 @@ impl Transactions {
                 routes.entry(leader).or_default().push(Since {
                     partition: partition.0,
                     admitted,
-                    heard: memory.heard(partition),
+                    heard: memory.invalidations.position(partition.group()),
                 });
             }
         }
@@ -142,7 +142,7 @@ impl Transactions {
             let Some((admitted, news)) = told else { continue };
             view.admitted.insert(PartitionId(since.partition).group(), admitted);
             if let Some(news) = news {
-                memory.hear(PartitionId(since.partition), &news, number);
+                memory.invalidations.enter(PartitionId(since.partition).group(), &news, number);
                 heard += 1;
             }
         }

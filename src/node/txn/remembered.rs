@@ -1,10 +1,4 @@
-//! What transactions of this node have read, decoded, for later ones.
-//!
-//! What was read at R holds at S if R ≤ S and nothing that it depends on has a version from R up to S. So each
-//! [`Topic`] has a *stamp* that none of its known versions is above, and what is remembered counts while its topics' stamps are
-//! below R. A reader may use it once it is *informed*: let into the partitions, so that nothing more is written below S, and their
-//! [`News`] entered here. A locked row may yet get any number below S, and is stamped S: its readers go to the partition, and
-//! meet the lock there.
+//! The read cache: entities that this node's transactions have read, decoded. [`Invalidations`] decides which still hold.
 
 use std::{
     fmt,
@@ -15,12 +9,11 @@ use super::values::{node_bytes, relationship_bytes};
 use crate::{
     graph::{
         look::Identity,
-        watch::{News, Topic},
+        watch::{Invalidations, Topic},
     },
     hashed::HashMap,
     placement::PartitionId,
     query::{Node, Relationship},
-    raft::{GroupMap, Index},
     txn::Timestamp,
 };
 
@@ -88,12 +81,7 @@ impl Remembered {
 }
 
 pub(super) struct Memory {
-    /// Up to where the changes of each partition are in the stamps.
-    heard: GroupMap<Index>,
-    stamps: Vec<u64>,
-    /// The stamp of everything, and the largest of all.
-    floor: Timestamp,
-    latest: Timestamp,
+    pub(super) invalidations: Invalidations,
     shelves: Vec<Shelf>,
     /// The one that was cleared last.
     cleared: usize,
@@ -118,36 +106,12 @@ struct Entry<T> {
 impl Memory {
     fn new(bytes_max: usize) -> Self {
         Self {
-            heard: GroupMap::default(),
-            stamps: vec![0; STAMPS],
-            floor: Timestamp::ZERO,
-            latest: Timestamp::ZERO,
+            invalidations: Invalidations::new(STAMPS),
             shelves: std::iter::repeat_with(Shelf::default).take(SHELVES).collect(),
             cleared: 0,
             bytes: 0,
             bytes_max,
         }
-    }
-
-    /// Behind which entry a partition's news begin.
-    pub(super) fn heard(&self, partition: PartitionId) -> Index {
-        self.heard.get(&partition.group()).copied().unwrap_or(Index::ZERO)
-    }
-
-    /// Enters what a reader at a number was told.
-    pub(super) fn hear(&mut self, partition: PartitionId, news: &News, number: Timestamp) {
-        if news.changed.is_none() {
-            self.floor = self.floor.max(news.clock);
-            self.latest = self.latest.max(news.clock);
-        }
-        let changed = news.changed.iter().flatten().map(|topic| (topic, news.clock));
-        for (topic, at) in changed.chain(news.locked.iter().map(|topic| (topic, number))) {
-            let stamp = &mut self.stamps[topic.0 as usize % STAMPS];
-            *stamp = at.0.max(*stamp);
-            self.latest = self.latest.max(at);
-        }
-        let heard = self.heard.get_or_insert_with(partition.group(), || Index::ZERO);
-        *heard = Index(news.index).max(*heard);
     }
 
     /// A node for an informed reader: `Some(None)` where it does not live.
@@ -158,10 +122,9 @@ impl Memory {
     pub(super) fn links(&self, of: &LinksOf, number: Timestamp) -> Option<&Vec<Link>> {
         let entry = self.shelves[shelf_of(&of.node)].links.get(of)?;
         if !of.is_incoming {
-            return self.valid(entry, number, [Topic::leaving(&of.node), Topic::life(&of.node)]);
+            return self.valid(entry, number, Topic::of_outgoing(&of.node));
         }
-        let sources = entry.value.iter().map(|link| Topic::life(&link.far));
-        self.valid(entry, number, sources.chain([Topic::entering(&of.node)]))
+        self.valid(entry, number, Topic::of_incoming(&of.node, entry.value.iter().map(|link| &link.far)))
     }
 
     pub(super) fn page(&self, of: &PageOf, number: Timestamp) -> Option<&NodePage> {
@@ -175,13 +138,7 @@ impl Memory {
         number: Timestamp,
         topics: impl IntoIterator<Item = Topic>,
     ) -> Option<&'e T> {
-        let at = entry.read_at;
-        let is_unchanged = || {
-            self.latest < at
-                || (self.floor < at
-                    && topics.into_iter().all(|topic| self.stamps[topic.0 as usize % STAMPS] < at.0))
-        };
-        (at == number || (at < number && is_unchanged())).then_some(&entry.value)
+        self.invalidations.holds(entry.read_at, number, topics).then_some(&entry.value)
     }
 
     pub(super) fn keep_node(&mut self, node: Identity, value: Option<Living>, read_at: Timestamp) {
@@ -240,6 +197,7 @@ fn shelf_of(node: &Identity) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::graph::watch::News;
 
     #[test]
     fn what_was_read_holds_from_then_until_it_may_have_changed() {
@@ -256,7 +214,7 @@ mod tests {
             let mut memory = Memory::new(1 << 20);
             memory.keep_node(node, None, Timestamp(5));
             let news = News { index: 1, clock: Timestamp(clock), changed, locked };
-            memory.hear(PartitionId(0), &news, Timestamp(7));
+            memory.invalidations.enter(PartitionId(0).group(), &news, Timestamp(7));
             let known = [4, 5, 7].map(|number| memory.node(&node, Timestamp(number)).is_some());
             assert_eq!(known, [false, true, holds], "{news:?}");
         }

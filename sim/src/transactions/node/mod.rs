@@ -2,6 +2,7 @@
 //! simulator runs.
 
 mod admission;
+pub(super) mod cache;
 pub(super) mod commit;
 pub(super) mod locks;
 pub(super) mod propose;

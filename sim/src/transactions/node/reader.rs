@@ -18,7 +18,7 @@ use crate::{
     choice::Topic,
     situations::Situation,
     transactions::{
-        cluster::{group_of, partition_of},
+        cluster::{group_of, intact, partition_of},
         executor::Sim,
         faults,
         world::World,
@@ -46,20 +46,55 @@ pub(crate) struct Snapshot {
     /// The transaction that validates its read set here.
     validator: Option<Attempt>,
     admitted: BTreeMap<usize, usize>,
+    /// It has the invalidations of all partitions.
+    uses_cache: bool,
 }
 
 impl Snapshot {
     pub(crate) fn new(sim: &Sim, session: &Session, window: Calm, validator: Option<Attempt>) -> Self {
-        Self { sim: sim.clone(), session: session.clone(), window, validator, admitted: BTreeMap::new() }
+        Self {
+            sim: sim.clone(),
+            session: session.clone(),
+            window,
+            validator,
+            admitted: BTreeMap::new(),
+            uses_cache: false,
+        }
     }
 
     pub(crate) fn timestamp(&self) -> Timestamp {
         self.window.through
     }
 
+    /// Gets the invalidations of all partitions, which allows cached reads.
+    pub(crate) async fn enable_cache(&mut self) {
+        let (sim, timestamp, mut is_complete) = (&self.sim, self.timestamp(), true);
+        for partition in 0..sim.with(|world| world.profile.partitions) {
+            let since = sim.with(|world| world.cache.invalidations.position(group_of(partition)));
+            let index = admission::admit(sim, partition, self.window).await;
+            self.admitted.insert(partition, index);
+            let news = sim.with(|world| {
+                intact(replica_at(world, partition, index).store.news(group_of(partition), since))
+            });
+            faults::delay(sim).await;
+            match news {
+                Some(news) => {
+                    sim.with(|world| world.cache.invalidations.enter(group_of(partition), &news, timestamp))
+                }
+                None => is_complete = false,
+            }
+        }
+        self.uses_cache = is_complete;
+    }
+
     /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction.
     pub(crate) async fn page(&mut self, partition: usize, request: &Look) -> Option<Looked> {
         let (sim, session, timestamp) = (&self.sim, &self.session, self.timestamp());
+        if let Some(page) =
+            sim.with(|world| world.cache.get(partition, request, timestamp)).filter(|_| self.uses_cache)
+        {
+            return Some(page);
+        }
         faults::delay(sim).await;
         let mut index = match self.admitted.get(&partition) {
             Some(index) => *index,
@@ -77,6 +112,9 @@ impl Snapshot {
             }
             if page.met.is_empty() {
                 self.admitted.insert(partition, index);
+                if self.uses_cache {
+                    sim.with(|world| world.cache.insert(partition, &request, &page));
+                }
                 return Some(page);
             }
             sim.with(|world| world.situations.count(Situation::LockedRowRead));

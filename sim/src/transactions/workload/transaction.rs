@@ -47,7 +47,7 @@ pub(super) struct Transaction<'c> {
     pub(super) client: &'c Client,
     pub(super) id: OperationId,
     pub(super) catalogue: Catalogue,
-    snapshot: Snapshot,
+    pub(super) snapshot: Snapshot,
     growth: Growth,
     reads: Reads,
     /// The entities that reads have returned, or proved absent.
