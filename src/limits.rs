@@ -57,6 +57,10 @@ pub const SIFTED_VALUES_MAX: usize = 458_752;
 pub const NAMED_VALUES_MAX: usize = 14_336;
 /// Bytes of one line of an import: escapes make a text up to six times as long.
 pub const IMPORT_LINE_BYTES_MAX: u64 = 8 << 20;
+/// Memory of one external sort. Beyond it, sorted runs are spilled to disk.
+pub const SORT_BUFFER_BYTES: usize = 16 << 20;
+/// Runs that an external sort merges at once. More take another pass.
+pub const SORT_RUNS_MAX: usize = 256;
 /// Bytes of one edge label or node key.
 pub const LABEL_BYTES_MAX: usize = 1024;
 /// Bytes of one client id.

@@ -41,7 +41,7 @@ pub(super) struct NodeArgs {
     /// The node's data directory [default: ./kotoba-data/NODE-ID].
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: Option<PathBuf>,
-    /// Partitions of a new cluster [default: 64].
+    /// Partitions of a new cluster [default: 64, or those of a restored backup].
     #[arg(long, value_name = "N")]
     pub(super) partitions: Option<u32>,
     /// Replicas of each partition of a new cluster [default: 3].
@@ -722,9 +722,12 @@ pub(super) struct BackupArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The directory that `backup` wrote.
+    /// The directory that `backup` or `import --to-backup` wrote.
     #[arg(value_name = "DIRECTORY")]
     pub(super) backup: PathBuf,
+    /// With another number of `--partitions`: forgets all clients. A request that one of them repeats executes again.
+    #[arg(long)]
+    pub(super) drop_sessions: bool,
     #[command(flatten)]
     pub(super) node: NodeArgs,
     #[command(flatten)]

@@ -7,27 +7,38 @@ use serde_json::json;
 use super::{args::RestoreArgs, output, progress::Progress, settings::Settings};
 use crate::{
     error::{ClusterError, ErrorCode},
-    node::backup::{Backup, Manifest},
+    graph::bulk::HistoryDigest,
+    node::backup::{Backup, FirstNode, Manifest, Repartitioning},
 };
 
 pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
     let manifest = Manifest::read(&args.backup)?;
-    let partitions = manifest.partitions.len();
-    if let Some(wanted) = settings.partitions.filter(|wanted| *wanted as usize != partitions) {
-        let what = format!("the backup has {partitions} partitions, which cannot be changed to {wanted}");
-        return Err(ClusterError::new(ErrorCode::Configuration, what));
+    let saved = manifest.partitions.len();
+    let repartitioning = settings.partitions.filter(|wanted| *wanted as usize != saved);
+    let repartitioning =
+        repartitioning.map(|partitions| Repartitioning { partitions, keeps_sessions: !args.drop_sessions });
+    if args.drop_sessions && repartitioning.is_none() {
+        let what =
+            format!("--drop-sessions needs --partitions with another number than the backup's {saved}");
+        return Err(ClusterError::new(ErrorCode::Usage, what));
     }
     let Settings { node_id, address, data_dir, replication_factor, tuning, .. } = &settings;
-    // Each is read twice.
-    let progress = Progress::new("restore", 2 * partitions as u64);
+    let node = FirstNode { id: node_id, address, data_dir, replication_factor: *replication_factor, tuning };
+    let progress = Progress::new("restore", Backup::steps(&manifest, repartitioning));
     let one_more = || progress.one_more();
-    let backup = Backup::check(&args.backup, &manifest, &one_more)?;
-    backup.restore(node_id, address, data_dir, *replication_factor, tuning)?;
+    let history = Backup::check(&args.backup, &manifest, &one_more)?.restore(node, repartitioning)?;
     drop(progress);
+    let partitions = repartitioning.map_or(saved, |new| new.partitions as usize);
     let data_dir = data_dir.display().to_string();
-    let summary = json!({ "partitions": partitions, "data_dir": data_dir, "node": node_id.0 });
-    output::print(args.output.output, &summary, || format!("{partitions} partitions in {data_dir}"))?;
+    let mut summary = json!({ "partitions": partitions, "data_dir": data_dir, "node": node_id.0 });
+    let mut text = format!("{partitions} partitions in {data_dir}");
+    if let Some(HistoryDigest { versions, sum }) = history {
+        summary["repartitioned"] =
+            json!({ "from": saved, "versions": versions, "digest": format!("{sum:032x}") });
+        text += &format!(", made from {saved}: {versions} versions read back and verified");
+    }
+    output::print(args.output.output, &summary, || text)?;
     output::message(&format!(
         "start it:  kotoba-cluster --node-id={node_id} --address={address} --data-dir={data_dir}\nthen others, with \
          empty data directories:  kotoba-cluster --node-id=… --address=… --peers={address}"

@@ -12,9 +12,9 @@ use super::{
 /// What to say of a command that ends half way. Nothing where it is short, or sees to that itself.
 pub(super) fn advice(command: &Command) -> Option<&'static str> {
     Some(match command {
-        Command::Import(_) => import::GO_ON,
+        Command::Import(args) if !args.is_offline() => import::GO_ON,
         Command::Export(_) | Command::Find(_) => "the output is incomplete, and the same command begins anew",
-        Command::Backup(_) | Command::Restore(_) | Command::Recover { .. } => {
+        Command::Import(_) | Command::Backup(_) | Command::Restore(_) | Command::Recover { .. } => {
             "what is written is of no use yet, and the same command begins anew"
         }
         Command::Verify(_) => "not all replicas are compared, and the same command begins anew",

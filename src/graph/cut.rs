@@ -16,12 +16,14 @@ use crate::{
         command::Fingerprint,
         content,
         guard::Defined,
-        rows::{self, CLOCK, GUARD, HELD, INTENT, KEY_PREFIX, OUTCOME, RECORD, SESSION},
+        level,
+        rows::{self, CLOCK, GUARD, HELD, INTENT, KEY_PREFIX, LEVEL, OUTCOME, RECORD, SESSION},
         session,
         single::Report,
         snapshot::{self, ImportError},
         transaction::{Intent, clock_of, parse_clock},
     },
+    level::FeatureLevel,
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
     txn::Timestamp,
@@ -34,6 +36,8 @@ pub struct Cut {
     pub clock: Timestamp,
     /// The version of the constraints that it knows.
     pub constraints: u64,
+    /// Its feature level.
+    pub(crate) level: FeatureLevel,
     /// Without it everything stays.
     below: Option<Timestamp>,
     /// Where the clock came to there.
@@ -59,7 +63,12 @@ impl Cut {
                 Some(OUTCOME) => {
                     // Those of transactions are of no client.
                     let outcome = value.get(size_of::<Fingerprint>()..).and_then(Report::decode);
-                    outcomes.extend(outcome.map(|outcome| (key, outcome)));
+                    let Some((Ok(receipt), report)) = outcome else { return Ok(()) };
+                    // The clock, which decides for those without a number, comes later in the snapshot.
+                    let number = report.change.map(|_| report.number);
+                    if below.is_some_and(|below| number.is_none_or(|number| number >= below)) {
+                        outcomes.push((key, receipt.index, number));
+                    }
                 }
                 Some(CLOCK) => {
                     cut.clock = parse_clock(value)?;
@@ -67,14 +76,17 @@ impl Cut {
                         cut.unseen = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
                     }
                 }
+                Some(LEVEL) => {
+                    let unknown = StoreError::Damaged("its feature level is not known to this program");
+                    cut.level = level::parse(value).ok_or(unknown)?;
+                }
                 Some(GUARD) => cut.constraints = Defined::parse(value)?.guard.version,
                 _ => {}
             }
             Ok(())
         })?;
-        for (key, (outcome, report)) in outcomes {
-            if outcome.is_ok_and(|receipt| cut.is_later(receipt.index, report.change.map(|_| report.number)))
-            {
+        for (key, index, number) in outcomes {
+            if cut.is_later(index, number) {
                 let client = key.get(KEY_PREFIX..KEY_PREFIX + 16).unwrap_or_default();
                 *cut.clients.entry(client.to_vec()).or_default() += 1;
                 cut.outcomes.insert(key);

@@ -6,6 +6,8 @@
 //! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
 
 mod block;
+#[cfg(feature = "node")]
+pub(crate) mod bulk;
 mod cid;
 mod command;
 mod content;

@@ -68,7 +68,7 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    #[cfg(test)]
+    #[cfg(any(test, feature = "node"))]
     pub(crate) fn with_sessions(sessions: u64) -> Self {
         Self { sessions, ..Self::default() }
     }
@@ -101,22 +101,22 @@ impl Counters {
 
 /// The row of one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct SessionRow {
+pub(super) struct SessionRow {
     /// The first id that may still be executed.
-    open_from: u64,
-    last_used: Index,
-    outcomes: u32,
+    pub(super) open_from: u64,
+    pub(super) last_used: Index,
+    pub(super) outcomes: u32,
     client_id: String,
 }
 
 impl SessionRow {
     /// Shows it in parts.
-    fn encode<T>(&self, take: impl FnOnce(&[&[u8]]) -> T) -> T {
+    pub(super) fn encode<T>(&self, take: impl FnOnce(&[&[u8]]) -> T) -> T {
         let (open_from, last_used) = (self.open_from.to_le_bytes(), self.last_used.0.to_le_bytes());
         take(&[&open_from, &last_used, &self.outcomes.to_le_bytes(), self.client_id.as_bytes()])
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let parse = || {
             let (open_from, rest) = bytes.split_first_chunk()?;
             let (last_used, rest) = rest.split_first_chunk()?;

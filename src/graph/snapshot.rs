@@ -35,9 +35,9 @@ const MAGIC: [u8; 7] = *b"KDBSNAP";
 /// The stream has the rows of a group, or those that release 0.1 has for a graph.
 const OF_ROWS: u8 = 1;
 /// The stream has the contents of a graph.
-const OF_CONTENT: u8 = 2;
+pub(super) const OF_CONTENT: u8 = 2;
 /// A frame is closed at the first row that makes it this large.
-const FRAME_BYTES: usize = 64 << 10;
+pub(super) const FRAME_BYTES: usize = 64 << 10;
 /// A frame that claims more is damaged: no row comes near it.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
 /// A longer key is damaged. The store on disk has 16-bit key lengths, and adds a prefix of its own.
@@ -193,7 +193,7 @@ impl<V: ReadView> Export<V> {
     }
 }
 
-fn put_row(frame: &mut BytesMut, key: &[u8], value: &[u8]) {
+pub(super) fn put_row(frame: &mut BytesMut, key: &[u8], value: &[u8]) {
     let key_bytes = u32::try_from(key.len()).expect("keys are bounded");
     let value_bytes = u32::try_from(value.len()).expect("values are bounded");
     frame.put_u32_le(key_bytes);
@@ -203,7 +203,7 @@ fn put_row(frame: &mut BytesMut, key: &[u8], value: &[u8]) {
 }
 
 impl SnapshotHeader {
-    fn encode(&self, version: u8) -> Bytes {
+    pub(super) fn encode(&self, version: u8) -> Bytes {
         let mut out = BytesMut::with_capacity(HEADER_BYTES);
         out.put_slice(&MAGIC);
         out.put_u8(version);
@@ -223,7 +223,7 @@ impl SnapshotHeader {
         Self::read_with_version(reader).map(|(header, _)| header)
     }
 
-    fn read_with_version(reader: &mut impl Read) -> Result<(Self, u8), ImportError> {
+    pub(super) fn read_with_version(reader: &mut impl Read) -> Result<(Self, u8), ImportError> {
         let bytes: [u8; HEADER_BYTES] = read_array(reader)?;
         let (covered, checksum) = bytes.split_at(HEADER_BYTES - 4);
         let version = covered[MAGIC.len()];
@@ -291,7 +291,12 @@ fn inspect_all(
 }
 
 /// Refuses an item that a later export would lose.
-fn check_item(header: &SnapshotHeader, version: u8, key: &[u8], value: &Bytes) -> Result<(), ImportError> {
+pub(super) fn check_item(
+    header: &SnapshotHeader,
+    version: u8,
+    key: &[u8],
+    value: &Bytes,
+) -> Result<(), ImportError> {
     let index = match version {
         OF_CONTENT => content::split_key(key).map(|(_, index)| index),
         _ if header.group == GroupId::META => None,
@@ -410,7 +415,12 @@ fn finish<S: GraphStore>(store: &S, header: &SnapshotHeader, mut batch: Batch) -
 }
 
 /// Takes an item of a graph's contents.
-fn take(builder: &mut Builder, key: &[u8], value: &Bytes, rows: &mut impl Rows) -> Result<(), ImportError> {
+pub(super) fn take(
+    builder: &mut Builder,
+    key: &[u8],
+    value: &Bytes,
+    rows: &mut impl Rows,
+) -> Result<(), ImportError> {
     let Some((entity, index)) = content::split_key(key) else {
         builder.sums.add(row_sum(key, value));
         rows.add(key, &[value]);
@@ -453,7 +463,7 @@ pub(super) fn each_item(
 
 /// Reads the frames behind a header, checks them, and hands the items over frame by frame. Returns the
 /// digest of all.
-fn read_items(
+pub(super) fn read_items(
     reader: &mut impl Read,
     group: GroupId,
     version: u8,

@@ -8,5 +8,7 @@ pub mod disk;
 #[cfg(feature = "graph")]
 pub mod graph_store;
 #[cfg(feature = "node")]
+pub(crate) mod sort;
+#[cfg(feature = "node")]
 pub(crate) mod tables;
 pub mod wal;

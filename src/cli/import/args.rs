@@ -4,7 +4,10 @@ use std::{cell::Cell, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 
-use crate::cli::args::{ConnectArgs, OutputArgs};
+use crate::{
+    cli::args::{ConnectArgs, OutputArgs},
+    limits::PARTITIONS_MAX,
+};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
@@ -13,10 +16,23 @@ pub(in crate::cli) struct ImportArgs {
     pub(super) files: Vec<PathBuf>,
     #[command(flatten)]
     pub(super) options: Options,
+    /// Writes a backup for `restore` into this empty directory, and needs no cluster: the fastest way to a new one.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["endpoints", "user", "password_file"])]
+    pub(super) to_backup: Option<PathBuf>,
+    /// The partitions of that backup [default: 64].
+    #[arg(long, value_name = "N", requires = "to_backup")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
+    pub(super) partitions: Option<u32>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
+}
+
+impl ImportArgs {
+    pub(in crate::cli) fn is_offline(&self) -> bool {
+        self.to_backup.is_some()
+    }
 }
 
 #[derive(Debug, Default, Args)]

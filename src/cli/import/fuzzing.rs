@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args as _, Command, FromArgMatches as _};
 
-use super::{Options, formats, load::Ends};
+use super::{Options, formats, load::Ends, spools::Spools};
 use crate::{cli::fuzzing::FileEntity, error::ClusterError};
 
 /// The nodes, then the edges that the files hold.
@@ -24,13 +24,13 @@ pub fn import(paths: &[PathBuf], flags: &[&str]) -> Result<Vec<FileEntity>, Clus
             Options::augment_args(Command::new("import").no_binary_name(true)).try_get_matches_from(flags);
         matches.and_then(|matches| Options::from_arg_matches(&matches)).expect("the flags are valid")
     };
-    let (mut load, mut entities) = (formats::read_all(paths, &options)?, Vec::new());
-    for node in load.nodes.read()?.chain(load.implied.read()?) {
+    let (mut load, mut entities) = (formats::read_all(paths, &options, Spools::new()?)?, Vec::new());
+    for node in load.sink.nodes.read()?.chain(load.sink.implied.read()?) {
         let node = node.expect(READABLE);
         let properties = node.properties().expect(READABLE);
         entities.push(FileEntity { name: node.name, ends: None, properties, marks: node.marks });
     }
-    for edge in load.edges.read()? {
+    for edge in load.sink.edges.read()? {
         let edge = edge.expect(READABLE);
         let properties = edge.properties().expect(READABLE);
         let Ends { label, from, to } = edge.name;

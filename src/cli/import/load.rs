@@ -1,16 +1,16 @@
-//! What files say, checked and ready to be sent.
+//! What files say: each node and edge is checked, and handed to a sink.
 
 use std::{collections::BTreeMap, fmt};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::notes::{Notes, subject};
 use crate::{
     cli::{
-        files::{no_room, spool::Spool, wrong},
+        files::{no_room, wrong},
         progress::Count,
     },
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::{
         Block, Cid, GraphOperation, Marks, NodeBlock, Operation, OperationDetails, OperationError,
         Properties, single::Extras,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Where something stands: the number of its file, and its own.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place(usize, u64);
 
 /// The names of the files, each with what is counted in it.
@@ -53,7 +53,7 @@ pub(super) struct Record<T> {
     pub(super) place: Place,
     pub(super) name: T,
     /// The properties, as those of a node.
-    block: Vec<u8>,
+    pub(super) block: Vec<u8>,
     pub(super) marks: Marks,
 }
 
@@ -63,65 +63,51 @@ impl<T> Record<T> {
     }
 }
 
-/// What is known of a name.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Named {
-    /// The node that the files create for it, unless there is one.
-    pub(super) new: Option<[u8; 32]>,
-    /// That node is only there for the edges of a list.
-    pub(super) is_implied: bool,
-    /// The node that the cluster has for it, and its life.
-    pub(super) there: Option<([u8; 32], u64)>,
-    /// The cluster has others of this key.
-    pub(super) is_shared: bool,
-}
-
-impl Named {
-    pub(super) fn cid(&self) -> Option<Cid> {
-        self.there.map(|(there, _)| there).or(self.new).map(Cid::from_digest)
-    }
-}
-
 /// How many were left out for a reason, and where the first one stands.
 pub(super) type Skipped = BTreeMap<&'static str, (u64, String)>;
 
-/// All files of an import.
-pub(super) struct Load {
-    pub(super) files: Files,
-    pub(super) nodes: Spool<Record<String>>,
-    /// Nodes that are created unless the files or the cluster have them.
-    pub(super) implied: Spool<Record<String>>,
-    pub(super) edges: Spool<Record<Ends>>,
-    /// Every name once, with where it stands first.
-    pub(super) names: Spool<(Place, String)>,
-    pub(super) named: Notes<Named>,
-    /// How often each edge came.
-    equal: Notes<u64>,
-    /// Whether anything has labels or types.
-    pub(super) has_marks: bool,
-    /// Whether any name is a CID.
-    pub(super) has_cids: bool,
-    pub(super) skipped: Skipped,
-    read: Count,
+/// Why `--missing-nodes skip` leaves an edge out.
+pub(super) const END_MISSING: &str = "an end of the edge is missing";
+
+/// A node as it would be created.
+pub(super) struct NewNode {
+    pub(super) identity: Cid,
+    pub(super) first_block: Bytes,
+    pub(super) record: Record<String>,
 }
 
-impl Load {
-    pub(super) fn new() -> Result<Self, ClusterError> {
-        Ok(Self {
-            files: Files::default(),
-            nodes: Spool::new()?,
-            implied: Spool::new()?,
-            edges: Spool::new()?,
-            names: Spool::new()?,
-            named: Notes::default(),
-            equal: Notes::default(),
-            has_marks: false,
-            has_cids: false,
-            skipped: Skipped::new(),
-            read: Count::new("nodes and edges checked"),
-        })
-    }
+/// Takes the nodes and edges of the files, in their order, and relates them by name.
+pub(super) trait Sink {
+    fn node(&mut self, node: NewNode) -> Result<(), ClusterError>;
 
+    /// Whether there may be no node of this name yet.
+    fn may_lack(&mut self, place: Place, name: &str) -> Result<bool, ClusterError>;
+
+    /// A node that is created unless there is another one of its name.
+    fn implied(&mut self, node: NewNode) -> Result<(), ClusterError>;
+
+    fn edge(&mut self, edge: Record<Ends>) -> Result<(), ClusterError>;
+}
+
+/// All files of an import.
+pub(super) struct Load<S: ?Sized = dyn Sink> {
+    pub(super) files: Files,
+    /// Whether anything has labels or types.
+    pub(super) has_marks: bool,
+    pub(super) is_empty: bool,
+    pub(super) skipped: Skipped,
+    read: Count,
+    pub(super) sink: S,
+}
+
+impl<S: Sink> Load<S> {
+    pub(super) fn new(sink: S) -> Self {
+        let (files, read) = (Files::default(), Count::new("nodes and edges checked"));
+        Self { files, has_marks: false, is_empty: true, skipped: Skipped::new(), read, sink }
+    }
+}
+
+impl<S: Sink + ?Sized> Load<S> {
     /// What follows is of this file.
     pub(super) fn begin(&mut self, name: String) {
         self.files.0.push((name, "line"));
@@ -144,16 +130,9 @@ impl Load {
     }
 
     pub(super) fn node(&mut self, number: u64, key: String, content: Content) -> Result<(), ClusterError> {
-        let (cid, record) = self.node_record(number, key, content)?;
-        let known = self.mention(record.place, &record.name)?;
-        if known.new.is_some_and(|other| other != cid && !known.is_implied) {
-            return Err(wrong(format!(
-                "the node {:?} was given other properties before: a key names one node",
-                record.name
-            )));
-        }
-        self.named.set(subject(record.name.as_bytes()), Named { new: Some(cid), ..Named::default() })?;
-        self.nodes.push(&record)
+        let node = self.new_node(number, key, content)?;
+        check_key(&node.record.name)?;
+        self.sink.node(node)
     }
 
     /// A node that an edge brings along.
@@ -163,13 +142,12 @@ impl Load {
         key: &str,
         content: impl FnOnce() -> Content,
     ) -> Result<(), ClusterError> {
-        if self.mention(self.place(number), key)?.new.is_some() {
+        check_key(key)?;
+        if !self.sink.may_lack(self.place(number), key)? {
             return Ok(());
         }
-        let (cid, record) = self.node_record(number, key.to_owned(), content())?;
-        self.named
-            .set(subject(key.as_bytes()), Named { new: Some(cid), is_implied: true, ..Named::default() })?;
-        self.implied.push(&record)
+        let node = self.new_node(number, key.to_owned(), content())?;
+        self.sink.implied(node)
     }
 
     pub(super) fn edge(
@@ -184,59 +162,51 @@ impl Load {
         let (label, properties) = (ends.label.clone(), block.properties.into_iter().collect());
         let operation =
             Operation::CreateEdge { source_cid: somewhere, target_cid: somewhere, label, properties };
-        let mut marks =
-            self.checked(marks, &convert::canonical(operation, OperationDetails::default())?)?.marks;
-        self.mention(place, &ends.from)?;
-        self.mention(place, &ends.to)?;
-        // Equal edges are told apart by their count, which is the same when the files come again.
-        // A key made here is counted too, since an exported edge in the same files may have it.
-        loop {
-            let edge = subject(
-                &postcard::to_allocvec(&(&ends, &marks, &bytes[..])).expect("plain data always encodes"),
-            );
-            let count = self.equal.get(edge)?.unwrap_or(0) + 1;
-            self.equal.set(edge, count)?;
-            if count == 1 {
-                break;
-            }
-            marks.edge_key = Some(format!("{}#{count}", marks.edge_key.unwrap_or_default()));
-        }
-        self.edges.push(&Record { place, name: ends, block: bytes.into(), marks })
+        let marks = self.checked(marks, &convert::canonical(operation, OperationDetails::default())?)?.marks;
+        check_key(&ends.from)?;
+        check_key(&ends.to)?;
+        self.sink.edge(Record { place, name: ends, block: bytes.into(), marks })
     }
 
-    fn node_record(
+    fn new_node(
         &mut self,
         number: u64,
         key: String,
         Content { properties, marks }: Content,
-    ) -> Result<([u8; 32], Record<String>), ClusterError> {
+    ) -> Result<NewNode, ClusterError> {
         let block = first_block(&key, properties, marks.is_empty())?;
         let extras = self.checked(marks, &GraphOperation::CreateNode { block: block.clone() })?;
-        let cid = *Cid::of(&extras.mark(&block)).digest();
-        Ok((cid, Record { place: self.place(number), name: key, block: block.into(), marks: extras.marks }))
+        let first_block = extras.mark(&block);
+        let record =
+            Record { place: self.place(number), name: key, block: block.into(), marks: extras.marks };
+        Ok(NewNode { identity: Cid::of(&first_block), first_block, record })
     }
 
     fn checked(&mut self, marks: Marks, operation: &GraphOperation) -> Result<Extras, ClusterError> {
         self.read.one_more();
+        self.is_empty = false;
         self.has_marks |= !marks.labels.is_empty() || !marks.types.is_empty();
         let extras = Extras { marks, ..Extras::default() };
         marks::check(&extras, operation)?;
         Ok(extras)
     }
+}
 
-    fn mention(&mut self, place: Place, name: &str) -> Result<Named, ClusterError> {
-        let subject = subject(name.as_bytes());
-        if let Some(known) = self.named.get(subject)? {
-            return Ok(known);
-        }
-        if name.len() > LABEL_BYTES_MAX {
-            return Err(OperationError::KeyTooLong(name.len()).into());
-        }
-        self.has_cids |= name.parse::<Cid>().is_ok();
-        self.names.push(&(place, name.to_owned()))?;
-        self.named.set(subject, Named::default())?;
-        Ok(Named::default())
-    }
+pub(super) fn check_key(key: &str) -> Result<(), ClusterError> {
+    if key.len() > LABEL_BYTES_MAX { Err(OperationError::KeyTooLong(key.len()).into()) } else { Ok(()) }
+}
+
+/// Two nodes of the files have this key and differ.
+pub(super) fn duplicate_key(key: &str) -> ClusterError {
+    wrong(format!("the node {key:?} was given other properties before: a key names one node"))
+}
+
+/// An edge names a node that is not `within` the places that were searched.
+pub(super) fn missing_node(name: &str, within: &str) -> ClusterError {
+    let what = format!(
+        "{name:?} is neither the key nor the CID of a node in {within} (--missing-nodes creates such nodes, or skips their edges)"
+    );
+    ClusterError::new(ErrorCode::EndpointMissing, what)
 }
 
 /// The identity of the node with this key and these first properties: what the cluster will answer.
@@ -244,7 +214,7 @@ pub(in crate::cli) fn identity_of_node(key: &str, properties: Properties) -> Res
     first_block(key, properties, true).map(|block| Cid::of(&block))
 }
 
-fn first_block(key: &str, properties: Properties, is_plain: bool) -> Result<bytes::Bytes, ClusterError> {
+fn first_block(key: &str, properties: Properties, is_plain: bool) -> Result<Bytes, ClusterError> {
     let mut node = NodeBlock { key: None, properties };
     // An export calls a node without a key by its CID. Where the properties are still the first ones, that very node is meant.
     match key.parse::<Cid>() {

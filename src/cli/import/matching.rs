@@ -10,13 +10,14 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
     IN_FLIGHT,
-    load::{Load, Named},
+    load::{Load, missing_node},
     notes::{Notes, subject},
+    spools::{Named, Spools},
 };
 use crate::{
     cli::{connect::cid, files::at, names::shared_key, progress::Count},
     client::{Client, ReadFrom, v1},
-    error::{ClusterError, ErrorCode},
+    error::ClusterError,
     graph::{Cid, Kind},
     placement::{PartitionId, partition_of},
 };
@@ -27,11 +28,15 @@ const AT_ONCE: usize = 1024;
 const PARTITIONS: usize = 8;
 
 /// Notes for each name what the cluster has.
-pub(super) async fn find(client: &Client, load: &mut Load, partitions: u32) -> Result<(), ClusterError> {
+pub(super) async fn find(
+    client: &Client,
+    load: &mut Load<Spools>,
+    partitions: u32,
+) -> Result<(), ClusterError> {
     let mut progress = Count::new("keys compared with the cluster's");
     let mut unread: BTreeMap<_, _> =
         (0..partitions).map(|partition| (PartitionId(partition), Bytes::new())).collect();
-    for _ in 0..load.names.count() / AT_ONCE as u64 {
+    for _ in 0..load.sink.names.count() / AT_ONCE as u64 {
         let page = |(partition, resume)| async move {
             let page = client.scan_kind(partition, Kind::Node, resume, AT_ONCE as u32, ReadFrom::default());
             page.await.map(|page| (partition, page))
@@ -41,11 +46,11 @@ pub(super) async fn find(client: &Client, load: &mut Load, partitions: u32) -> R
             unread.extend((!page.done).then_some((partition, page.resume)));
             for node in &page.entities {
                 progress.one_more();
-                note(&mut load.named, node)?;
+                note(&mut load.sink.named, node)?;
             }
         }
     }
-    let mut names = load.names.read()?.peekable();
+    let mut names = load.sink.names.read()?.peekable();
     while !unread.is_empty() && names.peek().is_some() {
         let keys = names
             .by_ref()
@@ -64,7 +69,7 @@ pub(super) async fn find(client: &Client, load: &mut Load, partitions: u32) -> R
         });
         let mut found = by_keys.buffer_unordered(PARTITIONS).chain(by_cids.buffer_unordered(IN_FLIGHT));
         while let Some(nodes) = found.try_next().await? {
-            nodes.iter().try_for_each(|node| note(&mut load.named, node))?;
+            nodes.iter().try_for_each(|node| note(&mut load.sink.named, node))?;
         }
     }
     Ok(())
@@ -89,35 +94,30 @@ fn note(named: &mut Notes<Named>, node: &v1::Entity) -> Result<(), ClusterError>
 }
 
 /// Every name must mean one node, but for those of edges that may be left out.
-pub(super) fn check(load: &mut Load, may_lack: bool) -> Result<(), ClusterError> {
-    if !load.has_cids {
+pub(super) fn check(load: &mut Load<Spools>, may_lack: bool) -> Result<(), ClusterError> {
+    if !load.sink.has_cids {
         return each_is_known(load, may_lack);
     }
     // An edge may name a node of the files by the CID that it is going to have.
-    for node in load.nodes.read()? {
-        let known = load.named.get(subject(node?.name.as_bytes()))?.unwrap_or_default();
+    for node in load.sink.nodes.read()? {
+        let known = load.sink.named.get(subject(node?.name.as_bytes()))?.unwrap_or_default();
         let Some(name) = known.new.map(|new| subject(Cid::from_digest(new).to_string().as_bytes())) else {
             continue;
         };
-        if load.named.get(name)?.is_some_and(|alias| alias.cid().is_none()) {
-            load.named.set(name, known)?;
+        if load.sink.named.get(name)?.is_some_and(|alias| alias.cid().is_none()) {
+            load.sink.named.set(name, known)?;
         }
     }
     each_is_known(load, may_lack)
 }
 
-fn each_is_known(load: &mut Load, may_lack: bool) -> Result<(), ClusterError> {
-    for name in load.names.read()? {
+fn each_is_known(load: &mut Load<Spools>, may_lack: bool) -> Result<(), ClusterError> {
+    for name in load.sink.names.read()? {
         let (place, name) = name?;
-        let known = load.named.get(subject(name.as_bytes()))?.unwrap_or_default();
+        let known = load.sink.named.get(subject(name.as_bytes()))?.unwrap_or_default();
         let error = match known.cid() {
             Some(one) if known.is_shared => shared_key(&name, &one.to_string()),
-            None if !may_lack => {
-                let what = format!(
-                    "{name:?} is neither the key nor the CID of a node in the files or in the cluster (--missing-nodes creates such nodes, or skips their edges)"
-                );
-                ClusterError::new(ErrorCode::EndpointMissing, what)
-            }
+            None if !may_lack => missing_node(&name, "the files or in the cluster"),
             Some(_) | None => continue,
         };
         return Err(at(load.files.name(place))(error));

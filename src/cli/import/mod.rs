@@ -3,6 +3,8 @@
 //! All files are read and checked first (`formats`, `load`), and their names are looked for in the cluster (`matching`), so that
 //! nothing is sent of files that are wrong somewhere. Then nodes are written, then edges (`steps`). Each write changes nothing
 //! where the cluster has what it says: so the same command goes on where one was stopped, and no file says how far it got.
+//!
+//! With `--to-backup` the same readers feed `offline`, which needs no cluster.
 
 mod args;
 mod formats;
@@ -11,7 +13,10 @@ pub(super) mod fuzzing;
 mod load;
 mod matching;
 mod notes;
+mod offline;
 mod pages;
+mod parallel;
+mod spools;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -27,8 +32,9 @@ pub(super) use self::{
 };
 use self::{
     args::{Missing, Options},
-    load::Load,
+    load::{END_MISSING, Load, Skipped},
     notes::subject,
+    spools::Spools,
     steps::{Cluster, Step, Steps},
 };
 use super::{
@@ -48,7 +54,10 @@ const IN_FLIGHT: usize = 64;
 pub(super) const GO_ON: &str = "what is written stays, and the same command resumes behind it";
 
 pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
-    let mut load = formats::read_all(&args.files, &args.options)?;
+    if let Some(directory) = &args.to_backup {
+        return offline::run(&args, directory);
+    }
+    let mut load = formats::read_all(&args.files, &args.options, Spools::new()?)?;
     let client = connect(args.connect).await?;
     let report = import(&client, &mut load, &args.options).await?;
     let Report { nodes, edges, acknowledged, seconds, fsyncs } = report;
@@ -57,14 +66,10 @@ pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
         (nodes.all() + edges.all(), load.skipped.values().map(|(count, _)| count).sum::<u64>());
     let (created, updated, unchanged) =
         (nodes.created + edges.created, nodes.updated, nodes.unchanged + edges.unchanged);
-    let reasons = load
-        .skipped
-        .iter()
-        .map(|(why, (count, first))| json!({ "why": why, "count": count, "first": first }));
     let json = json!({
         "operations": operations, "acknowledged": acknowledged, "seconds": seconds, "per_second": per_second, "fsyncs": fsyncs,
         "created": created, "updated": updated, "unchanged": unchanged, "skipped": skipped,
-        "nodes": nodes, "edges": edges, "reasons": reasons.collect::<Vec<_>>(), "dry_run": args.options.dry_run,
+        "nodes": nodes, "edges": edges, "reasons": reasons(&load.skipped), "dry_run": args.options.dry_run,
     });
     output::print(args.output.output, &json, || {
         let (seconds, per_second) = (format!("{seconds:.2}"), format!("{per_second:.0}"));
@@ -83,13 +88,24 @@ pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
             row![operations, acknowledged, seconds, per_second, fsyncs, created, updated, unchanged, skipped],
         ])
     })?;
-    for (why, (count, first)) in &load.skipped {
+    print_notices(&load.skipped, &args.options);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn reasons(skipped: &Skipped) -> Vec<serde_json::Value> {
+    skipped
+        .iter()
+        .map(|(why, (count, first))| json!({ "why": why, "count": count, "first": first }))
+        .collect()
+}
+
+fn print_notices(skipped: &Skipped, options: &Options) {
+    for (why, (count, first)) in skipped {
         output::message(&format!("{count} skipped: {why} (first at {first})"));
     }
-    if args.options.dry_run {
+    if options.dry_run {
         output::message("a dry run: nothing was written");
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// What an import came to.
@@ -129,20 +145,20 @@ pub(super) async fn import_text(
     client: &Client,
     text: &str,
 ) -> Result<(Report, Vec<(String, Cid)>), ClusterError> {
-    let (mut load, options, mut nodes) = (Load::new()?, Options::default(), Vec::new());
+    let (mut load, options, mut nodes) = (Load::new(Spools::new()?), Options::default(), Vec::new());
     load.begin("the graph".to_owned());
     formats::json::read(&Text::of(&mut text.as_bytes())?, &options, &mut load)?;
     let report = import(client, &mut load, &options).await?;
-    for name in load.names.read()? {
+    for name in load.sink.names.read()? {
         let (_, name) = name?;
-        let cid = load.named.get(subject(name.as_bytes()))?.and_then(|known| known.cid());
+        let cid = load.sink.named.get(subject(name.as_bytes()))?.and_then(|known| known.cid());
         nodes.extend(cid.map(|cid| (name, cid)));
     }
     nodes.sort_unstable();
     Ok((report, nodes))
 }
 
-async fn import(client: &Client, load: &mut Load, options: &Options) -> Result<Report, ClusterError> {
+async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> Result<Report, ClusterError> {
     let fsyncs_before = fsyncs(client).await?;
     let cluster =
         Cluster { client, partitions: client.partitions().await?, takes_marks: client.takes_marks().await? };
@@ -153,7 +169,7 @@ async fn import(client: &Client, load: &mut Load, options: &Options) -> Result<R
     matching::find(client, load, cluster.partitions).await?;
     matching::check(load, options.missing_nodes == Some(Missing::Skip))?;
 
-    let Load { files, nodes, implied, edges, named, skipped, .. } = load;
+    let Load { files, skipped, sink: Spools { nodes, implied, edges, named, .. }, .. } = load;
     let (files, named, counts) = (&*files, &*named, [nodes.count() + implied.count(), edges.count()]);
     let nodes = nodes.read()?.map(|node| Step::of_node(node?, false, named));
     let mut nodes = nodes
@@ -167,7 +183,7 @@ async fn import(client: &Client, load: &mut Load, options: &Options) -> Result<R
         } else if let Some(step) = Step::of_edge(edge, named)? {
             return Ok(Some(step));
         } else {
-            "an end of the edge is missing"
+            END_MISSING
         };
         skipped.entry(why).or_insert_with(|| (0, files.name(place).to_string())).0 += 1;
         Ok(None)

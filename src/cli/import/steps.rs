@@ -9,8 +9,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
     IN_FLIGHT, Tally,
-    load::{Content, Ends, Files, Named, Place, Record},
+    load::{Content, Ends, Files, Place, Record},
     notes::{Notes, subject},
+    spools::Named,
 };
 use crate::{
     cli::{entity::marks_of, files::at, progress::Progress, properties::to_wire},

@@ -3,11 +3,11 @@
 use super::*;
 use crate::graph::{Marks, NodeBlock, Properties, Value, json::properties_to_text};
 
-fn loaded(files: &[(&str, &[u8])], options: &Options) -> Result<Load, ClusterError> {
+fn loaded(files: &[(&str, &[u8])], options: &Options) -> Result<Load<Spools>, ClusterError> {
     let directory = tempfile::tempdir().unwrap();
     let paths: Vec<_> = files.iter().map(|(name, _)| directory.path().join(name)).collect();
     paths.iter().zip(files).for_each(|(path, (_, bytes))| std::fs::write(path, bytes).unwrap());
-    let mut load = formats::read_all(&paths, options)?;
+    let mut load = formats::read_all(&paths, options, Spools::new()?)?;
     matching::check(&mut load, false)?;
     Ok(load)
 }
@@ -23,10 +23,10 @@ fn shown(files: &[(&str, &[u8])], options: &Options) -> String {
             .collect::<Vec<_>>()
             .join(" ")
     };
-    let nodes = load.nodes.read().unwrap().chain(load.implied.read().unwrap()).map(Result::unwrap);
+    let nodes = load.sink.nodes.read().unwrap().chain(load.sink.implied.read().unwrap()).map(Result::unwrap);
     let mut lines: Vec<_> =
         nodes.map(|node| line(&node.name, node.properties().unwrap(), &node.marks)).collect();
-    for edge in load.edges.read().unwrap().map(Result::unwrap) {
+    for edge in load.sink.edges.read().unwrap().map(Result::unwrap) {
         let load::Ends { label, from, to } = &edge.name;
         lines.push(line(&format!("{from}-{label}->{to}"), edge.properties().unwrap(), &edge.marks));
     }

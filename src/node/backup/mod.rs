@@ -8,10 +8,16 @@
 //!
 //! A restore makes the data directory of a new cluster's only node. Others join it like any other cluster, and receive
 //! what they shall hold; so there is one source, and no two nodes can begin with different states. Each partition goes on
-//! at the log position it was saved at: so what the backup holds of positions and requests stays true.
+//! at the log position it was saved at: so what the backup holds of positions and requests stays true. With another
+//! number of partitions, the backup is first rewritten (`repartition`).
 
+mod ingest;
 #[cfg(not(madsim))]
 pub(crate) mod recover;
+mod repartition;
+#[cfg(all(test, not(madsim)))]
+mod tests;
+mod writer;
 
 use std::{
     ffi::OsStr,
@@ -22,6 +28,10 @@ use std::{
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::repartition::Repartitioning;
+use self::repartition::Rewritten;
+#[cfg_attr(madsim, expect(unused_imports, reason = "the simulator's nodes are given no commands"))]
+pub(crate) use self::writer::{BackupWriter, Shape};
 use super::{
     data_dir::identity::{self, Genesis, Identity},
     state::{first_state, graph_dir},
@@ -29,6 +39,7 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
+        bulk::HistoryDigest,
         cut::Cut,
         snapshot::{self, ImportError, SnapshotHeader},
         watch::Watched,
@@ -38,7 +49,7 @@ use crate::{
     raft::Position,
     runtime::fs::{self, File},
     storage::{
-        graph_store::GraphStore,
+        graph_store::{GraphStore, StoreError, TablesStore},
         wal::{DataDirLock, LOCK_FILE, LogId, OsDisk, WalOptions, WalWriter},
     },
     txn::Timestamp,
@@ -54,6 +65,8 @@ const FORMAT_NUMBERED: u32 = 3;
 const FORMAT: u32 = 1;
 /// Where a directory's files are until all of them are there.
 const UNFINISHED: &str = "unfinished";
+/// Where a repartitioned backup is within that, until it is restored.
+const REWRITTEN: &str = "rewritten";
 
 /// What `backup.json` says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +99,13 @@ pub(crate) struct SavedPartition {
     /// Its feature level. The file says it.
     #[serde(skip)]
     level: FeatureLevel,
+}
+
+impl SavedPartition {
+    fn new(partition: PartitionId, bytes: u64, header: &SnapshotHeader, level: FeatureLevel) -> Self {
+        let (index, digest) = (header.position.index.0, format!("{:032x}", header.digest));
+        Self { file: file_name(partition), bytes, index, digest, level }
+    }
 }
 
 impl Manifest {
@@ -150,16 +170,43 @@ pub(crate) fn file_name(partition: PartitionId) -> String {
 /// # Errors
 /// Where it cannot be read, is damaged or another partition's.
 pub(crate) fn inspect(dir: &Path, partition: PartitionId) -> Result<SavedPartition, ClusterError> {
-    let file = file_name(partition);
-    let path = dir.join(&file);
+    let path = dir.join(file_name(partition));
     let read = || -> Result<_, ImportError> {
         let opened = File::open(&path)?;
         let bytes = opened.metadata()?.len();
-        Ok((bytes, snapshot::inspect(partition.group(), &mut BufReader::new(opened))?))
+        let (header, level) = snapshot::inspect(partition.group(), &mut BufReader::new(opened))?;
+        Ok(SavedPartition::new(partition, bytes, &header, level))
     };
-    let (bytes, (SnapshotHeader { position, digest, .. }, level)) =
-        read().map_err(|error| unusable(&path, &error))?;
-    Ok(SavedPartition { file, bytes, index: position.index.0, digest: format!("{digest:032x}"), level })
+    read().map_err(|error| unusable(&path, &error))
+}
+
+/// Verifies the checksums of a partition's file, and finds what a restore at this number leaves out.
+fn survey(
+    path: &Path,
+    partition: PartitionId,
+    below: Option<Timestamp>,
+) -> Result<(SavedPartition, Position, Cut), ImportError> {
+    let mut file = File::open(path)?;
+    let header = SnapshotHeader::read(&mut file)?;
+    if header.group != partition.group() {
+        return Err(ImportError::OtherGroup(header.group.0));
+    }
+    let cut = Cut::survey(header.group, &mut BufReader::new(File::open(path)?), below)?;
+    Ok((SavedPartition::new(partition, file.metadata()?.len(), &header, cut.level), header.position, cut))
+}
+
+/// Tells a fault of the backup's file from one of the new directory.
+fn failed(path: &Path, error: ImportError) -> ClusterError {
+    match error {
+        ImportError::Store(StoreError::Damaged(what)) => unusable(path, &ImportError::Damaged(what)),
+        ImportError::Store(error) => error.into(),
+        error => unusable(path, &error),
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn unsortable(error: io::Error) -> StoreError {
+    StoreError::Io { action: "sort rows in a temporary file", cause: error.to_string() }
 }
 
 fn unusable(path: &Path, problem: &impl std::fmt::Display) -> ClusterError {
@@ -176,7 +223,18 @@ fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), Cluste
     Ok(())
 }
 
-/// A complete backup that was found sound.
+/// The first node of a new cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FirstNode<'a> {
+    pub(crate) id: &'a NodeId,
+    pub(crate) address: &'a str,
+    pub(crate) data_dir: &'a Path,
+    /// Without it, that of the backup.
+    pub(crate) replication_factor: Option<u32>,
+    pub(crate) tuning: &'a Tuning,
+}
+
+/// A complete backup whose checksums are right.
 pub(crate) struct Backup<'a> {
     dir: &'a Path,
     manifest: &'a Manifest,
@@ -184,14 +242,22 @@ pub(crate) struct Backup<'a> {
     level: FeatureLevel,
     /// One for each partition.
     cuts: Vec<Cut>,
+    positions: Vec<Position>,
+    /// Those of the new cluster.
     registers: Registers,
-    /// Hears of each partition that was read.
+    /// Hears of each step: see [`Backup::steps`].
     progress: &'a dyn Fn(),
 }
 
 impl<'a> Backup<'a> {
+    /// How often checking and restoring read or write a partition.
+    pub(crate) fn steps(manifest: &Manifest, repartitioning: Option<Repartitioning>) -> u64 {
+        // A new partition is written, checked, restored and verified.
+        2 * manifest.partitions.len() as u64 + repartitioning.map_or(0, |new| 4 * u64::from(new.partitions))
+    }
+
     /// Reads all of a backup once: a damaged one is refused before anything begins with it. Each partition is read a
-    /// second time when it is restored.
+    /// second time when it is restored, which also checks its blocks.
     ///
     /// # Errors
     /// Where a file is missing, damaged, or not the one that was saved.
@@ -200,104 +266,112 @@ impl<'a> Backup<'a> {
         manifest: &'a Manifest,
         progress: &'a dyn Fn(),
     ) -> Result<Self, ClusterError> {
-        let registers = manifest
+        let mut registers = manifest
             .registers()
             .ok_or_else(|| unusable(&dir.join(MANIFEST), &"its registers are damaged"))?;
+        if manifest.partitions.is_empty() {
+            return Err(unusable(&dir.join(MANIFEST), &"it names no partition"));
+        }
         let mut level = if registers.version() > 0 { FeatureLevel::CATALOGUE } else { FeatureLevel::FIRST };
-        let mut cuts = Vec::new();
+        let (mut cuts, mut positions) = (Vec::new(), Vec::new());
         for (partition, saved) in (0..).map(PartitionId).zip(&manifest.partitions) {
-            let found = inspect(dir, partition)?;
+            let path = dir.join(file_name(partition));
+            let (found, position, cut) = survey(&path, partition, manifest.number.map(Timestamp))
+                .map_err(|error| failed(&path, error))?;
             level = level.max(found.level);
             if found != (SavedPartition { level: found.level, ..saved.clone() }) {
                 return Err(unusable(&dir.join(&saved.file), &"it is not the file that was saved"));
             }
-            let (path, below) = (dir.join(&saved.file), manifest.number.map(Timestamp));
-            let survey = || Cut::survey(partition.group(), &mut BufReader::new(File::open(&path)?), below);
-            let cut = if found.level < FeatureLevel::TRANSACTIONS { Ok(Cut::default()) } else { survey() };
-            cuts.push(cut.map_err(|error| unusable(&path, &error))?);
+            cuts.push(cut);
+            positions.push(position);
             progress();
         }
-        Ok(Self { dir, manifest, level, cuts, registers, progress })
-    }
-
-    /// What the new cluster's meta group begins with. Readers would miss what has a larger number than they get, and partitions
-    /// refuse writers who know earlier constraints than they do.
-    fn meta(&self, first: MetaGroup) -> Result<MetaGroup, ClusterError> {
-        let mut registers = self.registers.clone();
+        // Partitions refuse writers who know earlier constraints than they do, and check no single write against later ones.
         let version = Catalogue::decode(registers.get(Register::Catalogue))?.version;
-        if self.cuts.iter().any(|cut| cut.constraints != version) {
-            // Until partitions have heard of them, single writes are not checked.
-            renew_constraints(&mut registers, self.cuts.iter().map(|cut| cut.constraints).fold(0, u64::max))?;
+        if cuts.iter().any(|cut| cut.constraints != version) {
+            renew_constraints(&mut registers, cuts.iter().map(|cut| cut.constraints).fold(0, u64::max))?;
         }
-        let numbers = self.cuts.iter().map(|cut| cut.clock.0).max().unwrap_or(0);
-        Ok(MetaGroup::new(first.into_state(), self.level).with(numbers, registers))
-    }
-
-    /// Puts a partition's state into a store. Returns its log position.
-    ///
-    /// # Errors
-    /// Where the file cannot be read any more, or the store cannot be written.
-    pub(crate) fn import<S: GraphStore>(
-        &self,
-        store: &S,
-        partition: PartitionId,
-    ) -> Result<Position, ClusterError> {
-        let path = self.dir.join(file_name(partition));
-        let imported = File::open(&path).map_err(ImportError::Read).and_then(|file| {
-            snapshot::import_cut(
-                store,
-                partition.group(),
-                &mut BufReader::new(file),
-                &self.cuts[partition.0 as usize],
-            )
-        });
-        match imported {
-            Ok(header) => {
-                (self.progress)();
-                Ok(header.position)
-            }
-            Err(ImportError::Store(error)) => Err(error.into()),
-            Err(error) => Err(unusable(&path, &error)),
-        }
+        Ok(Self { dir, manifest, level, cuts, positions, registers, progress })
     }
 
     /// Makes the data directory of a new cluster's first node, which holds everything of the backup. No node
-    /// starts with a part of it.
+    /// starts with a part of it. After repartitioning it returns the history, which was read back and compared.
     ///
     /// # Errors
     /// Where the directory is not empty or cannot be written, or the backup cannot be read any more.
     pub(crate) fn restore(
         &self,
-        node_id: &NodeId,
-        address: &str,
-        data_dir: &Path,
-        replication_factor: Option<u32>,
-        tuning: &Tuning,
-    ) -> Result<(), ClusterError> {
-        let unfinished = Unfinished::begin(data_dir)?;
-        let mut identity = Identity::open(unfinished.path(), node_id)?;
-        let incarnation = identity.incarnation();
-        let member = GenesisMember { node_id: node_id.clone(), address: address.to_owned(), incarnation };
-        let membership = identity.found(Genesis {
-            members: vec![member],
-            partition_count: u32::try_from(self.manifest.partitions.len()).unwrap_or(u32::MAX),
-            replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
-        })?;
-        Identity::mark(unfinished.path(), self.level)?;
-        // As a node has it: for another type of store the whole graph would be compiled again.
-        let store = Watched::new(graph_dir::open(unfinished.path(), &tuning.store)?);
-        let options =
-            WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
-        let (mut writer, _) = WalWriter::open(OsDisk::open(&unfinished.path().join("wal"))?, options)?;
-        let first = self.meta(membership.first_state()?)?;
-        first_state::begin(&store, &mut writer, membership, &first, |store, partition| {
-            self.import(store, partition)
-        })?;
-        writer.close()?;
-        drop(store);
+        node: FirstNode<'_>,
+        repartitioning: Option<Repartitioning>,
+    ) -> Result<Option<HistoryDigest>, ClusterError> {
+        let unfinished = Unfinished::begin(node.data_dir)?;
+        let node = FirstNode { data_dir: unfinished.path(), ..node };
+        let history = match repartitioning {
+            None => self.found(node).map(|_| None)?,
+            Some(wanted) => {
+                let dir = node.data_dir.join(REWRITTEN);
+                std::fs::create_dir(&dir).map_err(|error| unwritable(&dir, &error))?;
+                let rewritten = Rewritten::write(self, wanted, &dir)?;
+                let store = Backup::check(&dir, &rewritten.manifest, self.progress)?.found(node)?;
+                std::fs::remove_dir_all(&dir).map_err(|error| unwritable(&dir, &error))?;
+                rewritten.verify(&store, self.progress)?;
+                Some(rewritten.history)
+            }
+        };
         first_state::mark(unfinished.path())?;
         // A log without an identity is refused: nothing can begin on a part of this.
-        unfinished.finish(Some("wal"), identity::FILE)
+        unfinished.finish(Some("wal"), identity::FILE)?;
+        Ok(history)
+    }
+
+    /// Writes the identity, store and log of a cluster's only member.
+    fn found(&self, node: FirstNode<'_>) -> Result<Watched<TablesStore>, ClusterError> {
+        let FirstNode { id, address, data_dir, replication_factor, tuning } = node;
+        let mut identity = Identity::open(data_dir, id)?;
+        let incarnation = identity.incarnation();
+        let member = GenesisMember { node_id: id.clone(), address: address.to_owned(), incarnation };
+        let membership = identity.found(Genesis {
+            members: vec![member],
+            partition_count: self.partition_count(),
+            replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
+        })?;
+        Identity::mark(data_dir, self.level)?;
+        self.ingest(data_dir, &tuning.store)?;
+        // As a node has it: for another type of store the whole graph would be compiled again.
+        let store = Watched::new(graph_dir::open(data_dir, &tuning.store)?);
+        let options =
+            WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
+        let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
+        // Readers would miss what has a larger number than they get.
+        let numbers = self.cuts.iter().map(|cut| cut.clock.0).fold(0, u64::max);
+        let first = MetaGroup::new(membership.first_state()?.into_state(), self.level)
+            .with(numbers, self.registers.clone());
+        first_state::begin(&store, &mut writer, membership, &first, |store, partition| {
+            if !self.is_ingestible(partition) {
+                self.import(store, partition)?;
+                (self.progress)();
+            }
+            Ok(self.positions[partition.0 as usize])
+        })?;
+        writer.close()?;
+        Ok(store)
+    }
+
+    /// Puts a partition's state into an open store.
+    fn import<S: GraphStore>(&self, store: &S, partition: PartitionId) -> Result<(), ClusterError> {
+        let (path, cut) = (self.dir.join(file_name(partition)), &self.cuts[partition.0 as usize]);
+        let imported = File::open(&path)
+            .map_err(ImportError::Read)
+            .and_then(|file| snapshot::import_cut(store, partition.group(), &mut BufReader::new(file), cut));
+        imported.map(drop).map_err(|error| failed(&path, error))
+    }
+
+    fn partition_count(&self) -> u32 {
+        u32::try_from(self.cuts.len()).unwrap_or(u32::MAX)
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.partition_count()).map(PartitionId)
     }
 }
 

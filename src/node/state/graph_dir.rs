@@ -19,7 +19,7 @@ use crate::{
     types::config::StoreTuning,
 };
 
-const TABLES: &str = "tables";
+pub(crate) const TABLES: &str = "tables";
 const OLD: &str = "graph";
 /// How often a conversion says how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);

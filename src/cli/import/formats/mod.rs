@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use self::header::Header;
 use super::{
     args::{Format, Missing, Options},
-    load::{Content, Ends, Load},
+    load::{Content, Ends, Load, Sink},
 };
 use crate::{
     cli::{
@@ -55,8 +55,12 @@ const OTHERS: [(&[&str], &[&str], &str, &str); 6] = [
 ];
 
 /// Reads and checks all files.
-pub(super) fn read_all(paths: &[PathBuf], options: &Options) -> Result<Load, ClusterError> {
-    let (mut load, mut lone) = (Load::new()?, None);
+pub(super) fn read_all<S: Sink + 'static>(
+    paths: &[PathBuf],
+    options: &Options,
+    sink: S,
+) -> Result<Load<S>, ClusterError> {
+    let (mut load, mut lone) = (Load::new(sink), None);
     for path in paths {
         let name = name_of(path);
         load.begin(name.clone());
@@ -67,7 +71,7 @@ pub(super) fn read_all(paths: &[PathBuf], options: &Options) -> Result<Load, Clu
             "no file has the column {name:?} that {flag} names: correct it, or leave it out"
         )));
     }
-    if load.names.count() == 0 {
+    if load.is_empty {
         output::message("the files have no nodes and no edges");
     }
     Ok(load)

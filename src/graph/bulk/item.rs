@@ -1,0 +1,137 @@
+//! The items of a snapshot: making them, and telling what they are.
+
+use crate::{
+    graph::{
+        Cid, EdgeBlock, content,
+        digest::{row_sum, version_sum},
+        guard::Defined,
+        level,
+        rows::{
+            self, CLOCK, COUNTERS, GUARD, HELD, INTENT, KEY_PREFIX, LEVEL, OUTCOME, RECORD, SESSION, When,
+        },
+        session::Counters,
+        transaction::parse_clock,
+    },
+    level::FeatureLevel,
+    raft::{GroupId, Index},
+    storage::graph_store::StoreError,
+    txn::Timestamp,
+};
+
+/// An item for a new snapshot.
+#[derive(Debug)]
+pub(crate) struct Item {
+    /// It begins with the group, so items sort by partition and then in the order of their snapshot.
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Vec<u8>,
+    /// What it adds to the digest.
+    pub(crate) sum: u128,
+}
+
+impl Item {
+    /// A new node, whose identity is the CID of `block`.
+    pub(crate) fn node(group: GroupId, identity: Cid, block: &[u8], index: Index) -> Self {
+        Self::version(&rows::node_key(group, identity), identity, block, When::at(index))
+    }
+
+    /// A new edge, and `block` as its encoding. `group` is that of its source.
+    pub(crate) fn edge(group: GroupId, edge: &EdgeBlock, block: &[u8], index: Index) -> Self {
+        let identity = Cid::of(block);
+        Self::version(
+            &rows::out_key(group, edge.source, &edge.label, identity),
+            identity,
+            block,
+            When::at(index),
+        )
+    }
+
+    /// A version from another snapshot, in the group of its node and with an explicit timestamp. `clock` is that of its old
+    /// partition at its log index.
+    ///
+    /// # Errors
+    /// If the item is no version.
+    pub(crate) fn moved(
+        (key, value): (&[u8], &[u8]),
+        clock: Timestamp,
+        group_of: impl Fn(Cid) -> GroupId,
+    ) -> Result<Self, StoreError> {
+        let (entity, index) = content::split_key(key).ok_or(StoreError::Damaged("a version's key"))?;
+        let (own, block) = rows::split_history_row(value)?;
+        let entity = [&rows::group_prefix(group_of(node_of(entity)?)), &entity[KEY_PREFIX - 1..]].concat();
+        Ok(Self::version(&entity, Cid::of(block), block, When { index, number: Some(own.unwrap_or(clock)) }))
+    }
+
+    /// The feature level of a partition.
+    pub(crate) fn level(group: GroupId, level: FeatureLevel) -> Self {
+        Self::plain(level::key(group), level::row(level).into())
+    }
+
+    /// The clock of a partition from `index` on.
+    pub(crate) fn clock(group: GroupId, index: Index, clock: Timestamp) -> Self {
+        Self::plain(rows::key(group, CLOCK, &[&index.0.to_be_bytes()]), clock.0.to_le_bytes().into())
+    }
+
+    /// The value of a [`Role::Constraints`] item, for another partition.
+    pub(crate) fn constraints(group: GroupId, value: &[u8]) -> Self {
+        Self::plain(rows::key(group, GUARD, &[]), value.into())
+    }
+
+    /// The number of sessions in a partition.
+    pub(crate) fn session_count(group: GroupId, sessions: u64) -> Self {
+        Self::plain(Counters::key(group), Counters::with_sessions(sessions).encode().into())
+    }
+
+    pub(super) fn plain(key: Vec<u8>, value: Vec<u8>) -> Self {
+        Self { sum: row_sum(&key, &value), key, value }
+    }
+
+    fn version(entity: &[u8], version: Cid, block: &[u8], when: When) -> Self {
+        let mut value = Vec::with_capacity(1 + size_of::<Timestamp>() + block.len());
+        rows::put_history_row(&mut value, when.number, block);
+        Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum: version_sum(version, when) }
+    }
+}
+
+/// The node that decides an entity's partition: the node itself, or the edge's source.
+pub(super) fn node_of(entity: &[u8]) -> Result<Cid, StoreError> {
+    let digest = entity.get(KEY_PREFIX..).and_then(<[u8]>::first_chunk);
+    digest.copied().map(Cid::from_digest).ok_or(StoreError::Damaged("an entity's key"))
+}
+
+/// What an item means to repartitioning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// A version, written at this log index.
+    Version(Index),
+    /// The clock from this log index on.
+    Clock(Index, Timestamp),
+    /// A client's session, or one of its outcomes.
+    Session,
+    /// The constraints of this version.
+    Constraints(u64),
+    /// A write of a transaction that was not resolved.
+    Intent,
+    /// It describes the old partition only.
+    Local,
+}
+
+impl Role {
+    /// # Errors
+    /// If the item is damaged or of an unknown table: nothing is dropped unseen.
+    pub(crate) fn of(key: &[u8], value: &[u8]) -> Result<Self, StoreError> {
+        if let Some((_, index)) = content::split_key(key) {
+            return Ok(Self::Version(index));
+        }
+        Ok(match rows::table_of(key) {
+            Some(CLOCK) => {
+                let index = key[KEY_PREFIX..].try_into().map_err(|_| StoreError::Damaged("a clock's key"))?;
+                Self::Clock(Index(u64::from_be_bytes(index)), parse_clock(value)?)
+            }
+            Some(SESSION | OUTCOME) => Self::Session,
+            Some(GUARD) => Self::Constraints(Defined::parse(value)?.guard.version),
+            Some(INTENT) => Self::Intent,
+            Some(COUNTERS | LEVEL | HELD | RECORD) => Self::Local,
+            _ => return Err(StoreError::Damaged("a row that cannot move to another partition")),
+        })
+    }
+}
