@@ -7,6 +7,7 @@
 
 mod block;
 #[cfg(feature = "node")]
+#[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
 pub(crate) mod bulk;
 mod cid;
 mod command;

@@ -8,6 +8,7 @@ pub mod disk;
 #[cfg(feature = "graph")]
 pub mod graph_store;
 #[cfg(feature = "node")]
+#[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
 pub(crate) mod sort;
 #[cfg(feature = "node")]
 pub(crate) mod tables;

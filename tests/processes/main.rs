@@ -12,6 +12,7 @@ mod backup;
 mod backup_formats;
 mod bad_luck;
 mod bolt;
+mod bulk_load;
 mod certificates;
 mod checks;
 mod command;

@@ -78,3 +78,11 @@ async fn a_backup_of_release_0_1_is_restored() {
     check(&cluster, &left).await;
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_release_0_1_is_repartitioned() {
+    let (mut cluster, left) = prepare();
+    cluster.start_from(&left.join("saved"), &["--partitions=3"]).await;
+    check(&cluster, &left).await;
+    cluster.finish();
+}

@@ -1,7 +1,7 @@
 //! Merging the sessions that one client has in several partitions.
 //!
 //! A request that any of them executed must not execute again. So the merged session refuses every id that one of them refuses,
-//! and remembers the outcomes above those. An id with an outcome in two partitions is ambiguous, and expires with all below it.
+//! and remembers the outcomes above those. An id with two different outcomes is ambiguous, and expires with all below it.
 
 use std::collections::VecDeque;
 
@@ -98,9 +98,10 @@ impl MergedSession {
         if id < self.row.open_from {
             return;
         }
-        if self.outcomes.back().is_some_and(|(last, _)| *last == id) {
-            // The largest id cannot expire. Its first outcome stays, and refuses the other request.
-            if let Some(next) = id.checked_add(1) {
+        if let Some((_, first)) = self.outcomes.back().filter(|(last, _)| *last == id) {
+            // Equal outcomes are copies from an earlier repartitioning. The largest id cannot expire: its first outcome stays,
+            // and refuses the other request.
+            if let Some(next) = id.checked_add(1).filter(|_| first != outcome) {
                 self.row.open_from = next;
                 self.outcomes.clear();
             }

@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::repartition::Repartitioning;
 use self::repartition::Rewritten;
-#[cfg_attr(madsim, expect(unused_imports, reason = "the simulator's nodes are given no commands"))]
+#[cfg(not(madsim))]
 pub(crate) use self::writer::{BackupWriter, Shape};
 use super::{
     data_dir::identity::{self, Genesis, Identity},

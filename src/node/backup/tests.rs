@@ -200,11 +200,12 @@ fn every_reader_sees_the_same_in_another_number_of_partitions() {
 }
 
 #[test]
-fn backups_from_before_transactions_are_repartitioned() {
-    for level in [FeatureLevel::FIRST, FeatureLevel::CONTENTS] {
-        let (old, executed) = Graph::with_history(3, level);
-        let (mut new, _dir) = try_restore(old.save(None).path(), keeping_sessions(2)).unwrap();
-        for (node, entry, outcome) in executed {
+fn a_backup_taken_during_the_first_upgrade_is_restored_and_repartitioned() {
+    let (mut old, executed) = Graph::with_history(3, FeatureLevel::FIRST);
+    old.apply(1, &crate::graph::level_entry(FeatureLevel::CONTENTS));
+    for repartitioning in [None, keeping_sessions(2)] {
+        let (mut new, _dir) = try_restore(old.save(None).path(), repartitioning).unwrap();
+        for (node, entry, outcome) in executed.clone() {
             assert_eq!(new.outcome(node, &entry), outcome);
             assert_eq!(new.read(node, outcome.unwrap().cid, 1), old.read(node, outcome.unwrap().cid, 1));
         }
