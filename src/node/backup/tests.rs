@@ -69,7 +69,7 @@ impl Graph<MemoryStore> {
         (graph, executed)
     }
 
-    /// Locks a new node, and commits it at a timestamp below its partition's clock, if there is one.
+    /// Locks a new node, and commits it if a timestamp is given.
     fn transact(&mut self, name: &str, at: Option<Timestamp>) -> Cid {
         let (node, GraphOperation::CreateNode { block }) = (node_cid(name), create_node(name)) else {
             unreachable!("it creates a node")
@@ -173,7 +173,8 @@ fn every_reader_sees_the_same_in_another_number_of_partitions() {
     for (from, to, cut) in [(4, 1, None), (1, 4, None), (6, 4, Some(33)), (4, 7, Some(41))] {
         let (mut old, executed) = Graph::with_history(from, FeatureLevel::RELEASE_0_2);
         let mut entities: BTreeMap<Cid, Cid> = executed.iter().map(|it| (it.2.unwrap().cid, it.0)).collect();
-        for (name, at) in [("early", 15), ("late", 45)] {
+        // Two get timestamps of their own. The last one raises the clock at its own log index.
+        for (name, at) in [("early", 15), ("late", 45), ("latest", 75)] {
             let node = old.transact(name, Some(Timestamp(at)));
             assert!(old.read(node, node, at).is_none() && old.read(node, node, at + 1).is_some());
             entities.insert(node, node);
@@ -192,10 +193,7 @@ fn every_reader_sees_the_same_in_another_number_of_partitions() {
         assert_eq!(digests(&again), digests(&new), "restores are deterministic");
 
         let node = new.execute(node_cid("new"), "new", 1, create_node("new")).0;
-        assert!(
-            new.read(node, node, 10 * ROUNDS + u64::from(from)).is_none(),
-            "new writes follow all history"
-        );
+        assert!(new.read(node, node, 76).is_none(), "new writes follow all history");
     }
 }
 
