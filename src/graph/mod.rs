@@ -6,6 +6,9 @@
 //! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
 
 mod block;
+#[cfg(feature = "node")]
+#[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
+pub(crate) mod bulk;
 mod changes;
 mod cid;
 mod command;
