@@ -15,7 +15,7 @@ use kotoba_db_cluster::{
         decode_read_response, decode_terminations, decode_values, encode_values, recode_read_requests,
     },
     graph::{
-        look::Look,
+        mvcc::ReadRequest,
         transaction::{answer_bytes, parse_answer},
     },
     query::{Context, Fragment, Map, Node, NodeId, Pool, Value},
@@ -149,9 +149,9 @@ fn run_fragment(text: &str, parameters: Map) -> bool {
 
 /// The node's codec caches the previous request's operation; the derived decoder is its reference.
 fn read_requests(bytes: &[u8], situations: &mut Situations) {
-    let second = postcard::take_from_bytes::<Look>(bytes).map_or(bytes, |(_, rest)| rest);
+    let second = postcard::take_from_bytes::<ReadRequest>(bytes).map_or(bytes, |(_, rest)| rest);
     let batch = [bytes, second, bytes];
-    let requests = batch.map(|bytes| postcard::from_bytes::<Look>(bytes).ok());
+    let requests = batch.map(|bytes| postcard::from_bytes::<ReadRequest>(bytes).ok());
     let expected = requests.each_ref().map(|request| postcard::to_allocvec(request.as_ref()?).ok());
     assert_eq!(heap::bounded(HEAP_BYTES_MAX, || recode_read_requests(&batch)), expected);
     if let Some(request) = &requests[0] {

@@ -11,11 +11,14 @@ MODULES = [
     "src/txn",
     "src/graph/guard",
     "src/graph/index",
-    "src/graph/look",
-    "src/graph/moment",
+    "src/graph/mvcc",
+    "src/graph/changes",
+    "src/graph/conflict",
+    "src/graph/read_set",
+    "src/graph/validation",
     "src/graph/transaction",
     "src/graph/watch",
-    "src/node/driver/gates",
+    "src/node/driver/read_admission",
     "src/node/txn",
 ]
 

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::{
     Block, Marks, Properties, Value,
-    look::{Brief, Ends, Filter, Identity, Question, brief},
+    mvcc::{Brief, Ends, Filter, Identity, ReadOp, brief},
     rows,
     stored::Stored,
 };
@@ -79,26 +79,26 @@ fn narrow(kind: u8, parts: &[&[u8]]) -> ConflictKey {
 }
 
 /// Reports the predicates of a read.
-pub(super) fn predicates(question: &Question, add: &mut dyn FnMut(Predicate)) {
+pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
     match question {
-        Question::Nodes(nodes) => nodes.iter().for_each(|node| add(vec![NODE, identity(node)])),
-        Question::Edges(edges) => edges.iter().for_each(|edge| add(vec![EDGE, identity(edge)])),
-        Question::NodesLike(filters) => {
+        ReadOp::Nodes(nodes) => nodes.iter().for_each(|node| add(vec![NODE, identity(node)])),
+        ReadOp::Edges(edges) => edges.iter().for_each(|edge| add(vec![EDGE, identity(edge)])),
+        ReadOp::NodesLike(filters) => {
             for Filter { labels, equal } in filters {
                 let values = equal.iter().map(|(name, hash)| value(name, hash));
                 add([NODE].into_iter().chain(labels.iter().map(|name| label(name))).chain(values).collect());
             }
         }
-        Question::EdgesLike(types) => edge_predicates(types, None, add),
-        Question::Out(Ends { nodes, labels }) => {
+        ReadOp::EdgesLike(types) => edge_predicates(types, None, add),
+        ReadOp::Out(Ends { nodes, labels }) => {
             nodes.iter().for_each(|node| edge_predicates(labels, Some(source(node)), add));
         }
-        Question::In(Ends { nodes, labels }) => {
+        ReadOp::In(Ends { nodes, labels }) => {
             nodes.iter().for_each(|node| edge_predicates(labels, Some(target(node)), add));
         }
-        Question::Names { of_edges: false } => add(vec![NODE]),
-        Question::Names { of_edges: true } => [EDGE, DETACHED].into_iter().for_each(|key| add(vec![key])),
-        Question::Record(_) | Question::Conflicts(_) => {}
+        ReadOp::Names { of_edges: false } => add(vec![NODE]),
+        ReadOp::Names { of_edges: true } => [EDGE, DETACHED].into_iter().for_each(|key| add(vec![key])),
+        ReadOp::Record(_) | ReadOp::Conflicts(_) => {}
     }
 }
 

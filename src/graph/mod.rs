@@ -29,11 +29,9 @@ mod keys;
 mod layout;
 mod level;
 mod living;
-#[doc(hidden)]
-pub mod look;
 mod machine;
 #[doc(hidden)]
-pub mod moment;
+pub mod mvcc;
 mod operate;
 mod operation;
 mod outcome;

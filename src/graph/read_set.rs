@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     conflict,
-    look::{Identity, Looked, Question},
+    mvcc::{Identity, ReadOp, ReadResponse},
     validation::ConflictQuery,
 };
 use crate::{
@@ -48,21 +48,21 @@ impl ReadSet {
     pub const PREDICATE_BYTES: usize = 64;
 
     /// Adds a read that these partitions serve.
-    pub fn add(&mut self, partitions: impl IntoIterator<Item = GroupId>, question: &Question) {
-        self.has_edges |= !matches!(question, Question::Nodes(_) | Question::NodesLike(_));
+    pub fn add(&mut self, partitions: impl IntoIterator<Item = GroupId>, question: &ReadOp) {
+        self.has_edges |= !matches!(question, ReadOp::Nodes(_) | ReadOp::NodesLike(_));
         match question {
-            Question::Nodes(_) | Question::Out(_) => {
+            ReadOp::Nodes(_) | ReadOp::Out(_) => {
                 for partition in partitions {
                     conflict::predicates(question, &mut |predicate| self.insert(Some(partition), predicate));
                 }
                 return;
             }
-            Question::NodesLike(filters) => {
+            ReadOp::NodesLike(filters) => {
                 for (name, _) in filters.iter().flat_map(|filter| &filter.equal) {
                     self.properties.insert(conflict::property(name));
                 }
             }
-            Question::Names { .. } => self.properties = PropertySet::All,
+            ReadOp::Names { .. } => self.properties = PropertySet::All,
             _ => {}
         }
         self.searched.extend(partitions);
@@ -70,7 +70,7 @@ impl ReadSet {
     }
 
     /// Adds what the results of a read depend on: an edge vanishes with its source.
-    pub fn add_results(&mut self, partition: GroupId, page: &Looked) {
+    pub fn add_results(&mut self, partition: GroupId, page: &ReadResponse) {
         let mut last = None;
         for edge in page.found.iter().filter_map(|found| found.edge.as_ref()).filter(|_| !mutant!(M328)) {
             if last.replace(edge.source) != Some(edge.source) {
@@ -201,7 +201,7 @@ pub struct Check {
     /// Where it goes.
     pub partition: GroupId,
     /// What it asks.
-    pub question: Arc<Question>,
+    pub question: Arc<ReadOp>,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,
     scope: Scope,
@@ -217,7 +217,7 @@ enum Scope {
 
 /// A question, and the number of its predicates.
 #[derive(Clone, Debug)]
-struct Query(Arc<Question>, usize);
+struct Query(Arc<ReadOp>, usize);
 
 impl Query {
     fn at(&self, partition: GroupId, scope: Scope) -> Check {
@@ -239,7 +239,7 @@ impl Validation<'_> {
 
     /// Takes a response. Returns false if the transaction has a conflict.
     #[must_use]
-    pub fn on_response(&mut self, check: Check, response: Looked) -> bool {
+    pub fn on_response(&mut self, check: Check, response: ReadResponse) -> bool {
         match check.scope {
             _ if response.found.is_empty() => {
                 self.queue.extend(response.resume.map(|after| Check { after: Some(after), ..check }));
@@ -271,6 +271,6 @@ impl Validation<'_> {
     fn query(&self, predicates: Predicates, is_probe: bool) -> Query {
         let (count, properties) = (predicates.len(), self.properties.clone());
         let query = ConflictQuery { since: self.since, reads: ReadKeys { predicates, properties }, is_probe };
-        Query(Arc::new(Question::Conflicts(query)), count)
+        Query(Arc::new(ReadOp::Conflicts(query)), count)
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     graph::{
         Block, Change, Cid, Generation, GraphOperation, Marks, OperationError, Outcome,
         command::{self, Fingerprint, KIND_EXTRAS, VERSION},
-        moment::Moment,
+        mvcc::reader::MvccReader,
         operation::check_label,
         outcome::{decode_outcome, encode_outcome},
         read::living_generation,
@@ -158,7 +158,7 @@ pub fn target_life(
     if number == Timestamp::ZERO || now == Generation::FIRST {
         return Ok(now);
     }
-    let then = Moment::new(view, group, Timestamp(number.0.saturating_add(1)))?.entity(node)?;
+    let then = MvccReader::new(view, group, Timestamp(number.0.saturating_add(1)))?.entity(node)?;
     Ok(then.map_or(
         Generation::FIRST,
         |then| if then.deleted { then.generation.next() } else { then.generation },

@@ -121,7 +121,7 @@ impl Write {
     /// Whether a node is deleted by it.
     #[must_use]
     pub fn deletes_node(&self) -> bool {
-        !self.place.is_of_edge() && super::look::ends_life(self.then.as_ref().unwrap_or(&self.block))
+        !self.place.is_of_edge() && super::mvcc::ends_life(self.then.as_ref().unwrap_or(&self.block))
     }
 }
 
@@ -384,7 +384,7 @@ pub(super) fn holders_of(
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
     let Some(mut holders) = lock_holders(view, group, concern)? else { return Ok(None) };
     // The primary knows the decision itself. Its intents outlast the commit only if they fill several pages.
-    for holder in Vec::from_iter(holders.iter().copied().filter(|holder| holder.home == group)) {
+    for holder in Vec::from_iter(holders.iter().copied().filter(|holder| holder.primary == group)) {
         if !matches!(record_of(view, group, holder.attempt)?, Some(Record::Committed { .. })) || mutant!(M293)
         {
             holders.remove(&holder);

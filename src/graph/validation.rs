@@ -14,8 +14,8 @@ use super::{
     conflict::Subject,
     cursor::Cursor,
     level,
-    look::{Found, Identity, Look, Looked, Question, Until},
     machine::Applying,
+    mvcc::{Found, Identity, ReadOp, ReadRequest, ReadResponse, Until},
     rows::{self, HELD, INTENT, KEY_PREFIX},
     stored::Stored,
     transaction::{Intent, all_holders, attempt_part, clock_of, split_held_key},
@@ -46,10 +46,10 @@ pub struct ConflictQuery {
 pub(super) fn validate(
     view: &impl ReadView,
     group: GroupId,
-    request: &Look<&Question>,
+    request: &ReadRequest<&ReadOp>,
     query: &ConflictQuery,
     intents: Option<&BTreeSet<Vec<u8>>>,
-) -> Result<Looked, StoreError> {
+) -> Result<ReadResponse, StoreError> {
     let floor = match level::activation_of(view, group)? {
         Some(activation) => activation.floor,
         None => clock_of(view, group)?,
@@ -61,18 +61,18 @@ pub(super) fn validate(
     match met.is_empty() {
         true => scan_changes(view, group, request, query),
         false if query.is_probe => Ok(conflict(Identity::default())),
-        false => Ok(Looked { met, ..Looked::default() }),
+        false => Ok(ReadResponse { met, ..ReadResponse::default() }),
     }
 }
 
 fn scan_changes(
     view: &impl ReadView,
     group: GroupId,
-    request: &Look<&Question>,
+    request: &ReadRequest<&ReadOp>,
     query: &ConflictQuery,
-) -> Result<Looked, StoreError> {
+) -> Result<ReadResponse, StoreError> {
     let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(M329))));
-    let mut range = changes::range(group, since, request.number);
+    let mut range = changes::range(group, since, request.timestamp);
     if let Some(after) = request.after.as_ref().filter(|after| **after >= range.start) {
         range = range.after(after);
     }
@@ -87,17 +87,17 @@ fn scan_changes(
         }
         examined += 1;
         if request.until.is_none() && examined >= bound!(PAGE_ROWS).min(request.limit as usize) {
-            return Ok(Looked { resume: Some(key), ..Looked::default() });
+            return Ok(ReadResponse { resume: Some(key), ..ReadResponse::default() });
         }
     }
-    Ok(Looked::default())
+    Ok(ReadResponse::default())
 }
 
 /// The transactions with an intent that conflicts, and that was locked before the validator's admission.
 fn conflicting_holders(
     view: &impl ReadView,
     group: GroupId,
-    request: &Look<&Question>,
+    request: &ReadRequest<&ReadOp>,
     reads: &ReadKeys,
     intents: Option<&BTreeSet<Vec<u8>>>,
 ) -> Result<Vec<Holder>, StoreError> {
@@ -145,7 +145,7 @@ pub(super) fn intent_keys(
     }
 }
 
-fn conflict(identity: Identity) -> Looked {
+fn conflict(identity: Identity) -> ReadResponse {
     let found = Found {
         of: 0,
         identity,
@@ -155,7 +155,7 @@ fn conflict(identity: Identity) -> Looked {
         edge: None,
         block: Vec::new(),
     };
-    Looked { found: vec![found], ..Looked::default() }
+    ReadResponse { found: vec![found], ..ReadResponse::default() }
 }
 
 impl<S: ReadView> Applying<'_, S> {

@@ -57,7 +57,7 @@ use super::{
         views::KeptViews,
         worker::{Worker, no_thread},
     },
-    txn::{Transactions, budget::Budget},
+    txn::{Transactions, supervision::budget::Budget},
     writes::{ForwardedWrites, OwnSession},
 };
 use crate::{
@@ -525,22 +525,22 @@ impl<S: GraphStore> Loaded<S> {
         let wal = WalHandle::start(writer, spare_disk, wal_hooks(&event_sender, &metrics, &tuning.log))
             .map_err(no_thread)?;
         let wal_metrics = Arc::clone(wal.metrics());
-        let (numbers_wanted, wanted) = mpsc::unbounded_channel();
+        let (timestamps_wanted, wanted) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             meta: RwLock::new(Arc::clone(&meta)),
             absent: RwLock::new(absent),
             level: level.number().into(),
-            numbers: held.numbers.into(),
+            reserved: held.numbers.into(),
             registers: watch::channel(Arc::new(held.registers)).0,
             known: 0.into(),
-            numbers_wanted,
+            timestamps_wanted,
             hints: RwLock::default(),
             log: wal_metrics,
             metrics: metrics.clone(),
             events: broadcast::channel(1024).0,
             changes: watch::channel(0).0,
             stirred: 0.into(),
-            growth: std::sync::Mutex::default(),
+            append_counts: std::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
             flushes: Default::default(),
             health: watch::Sender::default(),

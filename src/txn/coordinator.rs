@@ -23,7 +23,7 @@ pub struct Plan<W, R> {
     /// The start timestamp.
     pub from: Timestamp,
     /// The primary partition: one of those with writes.
-    pub home: GroupId,
+    pub primary: GroupId,
     /// The write set, which is not empty.
     pub writes: BTreeMap<GroupId, Vec<W>>,
     /// The read set, if it lies in the primary partition. With all writes there, one entry is enough.
@@ -66,10 +66,10 @@ pub struct Request<W, R> {
 pub enum Output<W, R> {
     /// Propose this, and tell [`Coordinator::on_outcome`].
     Propose(Request<W, R>),
-    /// Get the commit timestamp, and tell [`Coordinator::on_number`].
-    Draw,
-    /// Validate the read set at this timestamp, and tell [`Coordinator::on_refreshed`].
-    Refresh(Timestamp),
+    /// Get the commit timestamp, and tell [`Coordinator::on_timestamp`].
+    AllocateTimestamp,
+    /// Validate the read set at this timestamp, and tell [`Coordinator::on_validated`].
+    Validate(Timestamp),
     /// The transaction's outcome. Only cleanup follows, which others do as well.
     Answer(Decision),
 }
@@ -80,7 +80,7 @@ pub enum Output<W, R> {
 #[derive(Debug)]
 pub struct Coordinator<W, R> {
     attempt: Attempt,
-    home: GroupId,
+    primary: GroupId,
     parts: BTreeMap<GroupId, Part<W>>,
     phase: Phase,
     is_staged: bool,
@@ -124,8 +124,8 @@ enum Phase {
     Locking,
     /// All chunks are locked, and the primary is told that a commit timestamp follows.
     EndingStaging,
-    Drawing,
-    Refreshing(Timestamp),
+    Allocating,
+    Validating(Timestamp),
     /// The commit waits for a renewal, so that it is the only request whose outcome can be unknown.
     Validated(Timestamp),
     /// The primary was told to commit.
@@ -189,15 +189,15 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// If nothing is written in the primary partition.
     #[must_use]
     pub fn with_staging(plan: Plan<W, R>, staging: &Staging<W>) -> Self {
-        let Plan { attempt, from, home, writes, reads } = plan;
+        let Plan { attempt, from, primary, writes, reads } = plan;
         let parts = writes.into_iter().map(|(partition, writes)| (partition, Part::new(writes, staging)));
         let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).collect();
-        assert!(parts.contains_key(&home), "the primary is a partition with writes");
+        assert!(parts.contains_key(&primary), "the primary is a partition with writes");
         let bytes: usize = parts.values().flat_map(|part| &part.chunks).map(|chunk| chunk.bytes).sum();
         let is_split = parts.values().any(|part| part.chunks.len() > 1);
         let mut coordinator = Self {
             attempt,
-            home,
+            primary,
             parts,
             phase: Phase::Locking,
             is_staged: is_split || bytes > staging.window_bytes,
@@ -210,15 +210,15 @@ impl<W: Clone, R> Coordinator<W, R> {
         };
         match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
             Some(reads) => {
-                let writes = coordinator.part(home).chunks[0].writes.clone();
+                let writes = coordinator.part(primary).chunks[0].writes.clone();
                 let entry = match reads {
                     LocalReads::Versions(reads) => Entry::Transact { from, reads, writes },
                     LocalReads::Keys(reads) => Entry::OnePhase { from, reads, writes },
                 };
                 coordinator.phase = Phase::Committing;
-                coordinator.propose(home, entry, Purpose::OnePhase);
+                coordinator.propose(primary, entry, Purpose::OnePhase);
             }
-            None if mutant!(M183) => coordinator.draw(),
+            None if mutant!(M183) => coordinator.allocate_timestamp(),
             None => coordinator.lock_next(),
         }
         coordinator
@@ -261,28 +261,28 @@ impl<W: Clone, R> Coordinator<W, R> {
 
     /// Renews the transaction's locks, unless it is decided or a renewal is in flight. Only for partitions that can stage.
     pub fn renew(&mut self) {
-        let is_undecided = matches!(self.phase, Phase::Locking | Phase::Drawing | Phase::Refreshing(_));
-        if is_undecided && self.parts[&self.home].locked > 0 && !self.is_renewing() {
+        let is_undecided = matches!(self.phase, Phase::Locking | Phase::Allocating | Phase::Validating(_));
+        if is_undecided && self.parts[&self.primary].locked > 0 && !self.is_renewing() {
             let is_staging = self.is_staged && self.phase == Phase::Locking;
-            self.propose(self.home, Entry::Renew { attempt: self.attempt, is_staging }, Purpose::Renewal);
+            self.propose(self.primary, Entry::Renew { attempt: self.attempt, is_staging }, Purpose::Renewal);
         }
     }
 
     /// The commit timestamp has arrived.
-    pub fn on_number(&mut self, at: Timestamp) {
-        if self.phase != Phase::Drawing {
+    pub fn on_timestamp(&mut self, at: Timestamp) {
+        if self.phase != Phase::Allocating {
             return;
         }
-        self.phase = Phase::Refreshing(at);
+        self.phase = Phase::Validating(at);
         if mutant!(M183) && !self.parts.values().all(Part::is_locked) {
             return self.lock_next();
         }
-        self.refresh(at);
+        self.validate_reads(at);
     }
 
     /// The read set was validated. `is_same`: nothing in it has changed, and no older transaction is changing it.
-    pub fn on_refreshed(&mut self, is_same: bool) {
-        let Phase::Refreshing(at) = self.phase else { return };
+    pub fn on_validated(&mut self, is_same: bool) {
+        let Phase::Validating(at) = self.phase else { return };
         if is_same {
             self.phase = Phase::Validated(at);
             self.commit();
@@ -308,7 +308,11 @@ impl<W: Clone, R> Coordinator<W, R> {
             (Purpose::Lock(chunk), Outcome::Met(holder))
                 if self.is_locking() && holder.attempt >= self.attempt =>
             {
-                self.propose(holder.home, Entry::Abort(holder.attempt), Purpose::AbortOther(chunk, holder));
+                self.propose(
+                    holder.primary,
+                    Entry::Abort(holder.attempt),
+                    Purpose::AbortOther(chunk, holder),
+                );
             }
             (Purpose::AbortOther(chunk, holder), Outcome::Decided(decision)) => {
                 let finish = Entry::Finish { attempt: holder.attempt, decision };
@@ -322,7 +326,9 @@ impl<W: Clone, R> Coordinator<W, R> {
                 }
             }
             (Purpose::Renewal, Outcome::Done) => self.commit(),
-            (Purpose::EndOfStaging, Outcome::Done) if self.phase == Phase::EndingStaging => self.draw(),
+            (Purpose::EndOfStaging, Outcome::Done) if self.phase == Phase::EndingStaging => {
+                self.allocate_timestamp()
+            }
             (Purpose::Renewal | Purpose::EndOfStaging, _) => {
                 if !matches!(self.phase, Phase::Aborting | Phase::Ending(_)) {
                     self.is_preempted = true;
@@ -355,7 +361,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     }
 
     fn is_locking(&self) -> bool {
-        self.phase == Phase::Locking || mutant!(M183) && matches!(self.phase, Phase::Refreshing(_))
+        self.phase == Phase::Locking || mutant!(M183) && matches!(self.phase, Phase::Validating(_))
     }
 
     fn is_renewing(&self) -> bool {
@@ -376,11 +382,11 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// Proposes chunks as far as the window allows. The primary's first one goes alone: it creates the transaction record, without
     /// which readers take an intent for aborted.
     fn lock_next(&mut self) {
-        let has_record = self.parts[&self.home].locked > 0;
+        let has_record = self.parts[&self.primary].locked > 0;
         let others_are_first = mutant!(M184)
-            && self.parts.iter().any(|(partition, part)| *partition != self.home && !part.is_locked());
+            && self.parts.iter().any(|(partition, part)| *partition != self.primary && !part.is_locked());
         for partition in Vec::from_iter(self.parts.keys().copied()) {
-            let chunks = match partition == self.home {
+            let chunks = match partition == self.primary {
                 true if others_are_first => 0,
                 true if !has_record => 1,
                 false if !has_record && !others_are_first => 0,
@@ -398,19 +404,19 @@ impl<W: Clone, R> Coordinator<W, R> {
             return;
         }
         match self.phase {
-            Phase::Refreshing(at) => self.refresh(at),
+            Phase::Validating(at) => self.validate_reads(at),
             // Readers ignore the intents of a staging transaction, because its commit timestamp will be above theirs.
             _ if self.is_staged && !mutant!(M289) => {
                 self.phase = Phase::EndingStaging;
                 let entry = Entry::Renew { attempt: self.attempt, is_staging: false };
-                self.propose(self.home, entry, Purpose::EndOfStaging);
+                self.propose(self.primary, entry, Purpose::EndOfStaging);
             }
-            _ => self.draw(),
+            _ => self.allocate_timestamp(),
         }
     }
 
     fn lock(&mut self, id: ChunkId) {
-        let (holder, next) = (Holder { attempt: self.attempt, home: self.home }, self.next);
+        let (holder, next) = (Holder { attempt: self.attempt, primary: self.primary }, self.next);
         let chunk = &mut self.part(id.partition).chunks[id.index];
         let (number, writes) = (*chunk.request.get_or_insert(next), chunk.writes.clone());
         let entry =
@@ -426,7 +432,7 @@ impl<W: Clone, R> Coordinator<W, R> {
             return;
         }
         self.lock_next();
-        if self.is_staged && chunk.partition == self.home && chunk.index == 0 {
+        if self.is_staged && chunk.partition == self.primary && chunk.index == 0 {
             self.renew();
         }
     }
@@ -439,34 +445,38 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.bytes_in_flight -= part.chunks[id.index].bytes;
     }
 
-    fn draw(&mut self) {
-        self.phase = Phase::Drawing;
-        self.outputs.push_back(Output::Draw);
+    fn allocate_timestamp(&mut self) {
+        self.phase = Phase::Allocating;
+        self.outputs.push_back(Output::AllocateTimestamp);
     }
 
-    fn refresh(&mut self, at: Timestamp) {
+    fn validate_reads(&mut self, at: Timestamp) {
         if mutant!(M182) {
-            return self.on_refreshed(true);
+            return self.on_validated(true);
         }
-        self.outputs.push_back(Output::Refresh(at));
+        self.outputs.push_back(Output::Validate(at));
     }
 
     fn commit(&mut self) {
         if let Phase::Validated(at) = self.phase
             && !self.is_renewing()
         {
-            let others = self.parts.keys().copied().filter(|partition| *partition != self.home).collect();
+            let others = self.parts.keys().copied().filter(|partition| *partition != self.primary).collect();
             self.phase = Phase::Committing;
-            self.propose(self.home, Entry::Commit { attempt: self.attempt, at, others }, Purpose::Decision);
+            self.propose(
+                self.primary,
+                Entry::Commit { attempt: self.attempt, at, others },
+                Purpose::Decision,
+            );
         }
     }
 
     fn abort(&mut self) {
-        if self.parts[&self.home].locked == 0 {
+        if self.parts[&self.primary].locked == 0 {
             return self.end(None);
         }
         self.phase = Phase::Aborting;
-        self.propose(self.home, Entry::Abort(self.attempt), Purpose::Decision);
+        self.propose(self.primary, Entry::Abort(self.attempt), Purpose::Decision);
     }
 
     /// Answers the client, and begins the cleanup.
@@ -474,12 +484,12 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.phase = Phase::Ending(decision);
         self.outputs.push_back(Output::Answer(decision));
         // The deciding entry has resolved one page.
-        let home = self.part(self.home);
-        if home.chunks.len() == 1 {
-            home.locked = 0;
+        let primary = self.part(self.primary);
+        if primary.chunks.len() == 1 {
+            primary.locked = 0;
         }
         if decision.is_some() && mutant!(M191) {
-            self.propose(self.home, Entry::Forget(self.attempt), Purpose::Forget);
+            self.propose(self.primary, Entry::Forget(self.attempt), Purpose::Forget);
         }
         self.resolve_next();
     }
@@ -501,7 +511,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         if self.in_flight.is_empty() {
             self.phase = Phase::Ended;
             if decision.is_some() && (self.parts.len() > 1 || self.is_staged) && !mutant!(M191) {
-                self.propose(self.home, Entry::Forget(self.attempt), Purpose::Forget);
+                self.propose(self.primary, Entry::Forget(self.attempt), Purpose::Forget);
             }
         }
     }

@@ -3,31 +3,31 @@
 //!
 //! A transaction reads the versions below its start timestamp and buffers its writes. To commit, its coordinator locks the
 //! write set, gets a commit timestamp, validates the read set at that timestamp, and records the decision in the primary
-//! partition (`home`).
+//! partition (`primary`).
 //!
 //! | item | role |
 //! |---|---|
 //! | [`Oracle`] | issues increasing timestamps |
 //! | [`Coordinator`] | runs one two-phase commit, in chunks if it is large |
 //! | [`ReadKeys`] | decides whether a write conflicts with a read set |
-//! | [`AtOnce`] | one-phase commit, where one node is the only voter |
+//! | [`SingleNodeCommit`] | one-phase commit, where one node is the only voter |
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
-//! | [`Gate`] | tracks the highest read timestamp on a partition's leader |
-//! | [`Encounter`] | resolves a lock that a reader finds |
+//! | [`ReadTracker`] | tracks the highest read timestamp on a partition's leader |
+//! | [`LockResolver`] | resolves a lock that a reader finds |
 //! | [`LockTable`] | advisory locks, on which contending transactions queue |
 //!
 //! This module does no I/O. The caller fetches timestamps, proposes entries until their outcome is known, and reads rows.
 //! `docs/transactions.md` has the rules and their reasons.
 
-mod at_once;
 mod conflict;
 mod coordinator;
-mod encounter;
 mod footprint;
-mod gate;
+mod lock_resolver;
 mod lock_table;
 mod oracle;
 mod participant;
+mod read_tracker;
+mod single_node;
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -35,15 +35,15 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    at_once::{AtOnce, Growth, Reach},
     conflict::{ConflictKey, Predicate, Predicates, PropertySet, ReadKeys, WriteKeys},
     coordinator::{Coordinator, LocalReads, Output, Plan, Request, Staging},
-    encounter::{Encounter, Reader, Verdict},
     footprint::Footprint,
-    gate::Gate,
+    lock_resolver::{LockAction, LockResolver, Reader},
     lock_table::{HotKeys, LockStatus, LockTable},
-    oracle::{Calm, ClockReading, Oracle},
+    oracle::{ClockReading, LeaderWindow, Oracle},
     participant::{Entry, Outcome, Rows, Validity, apply},
+    read_tracker::ReadTracker,
+    single_node::{AppendCounts, Reach, SingleNodeCommit},
 };
 use crate::raft::GroupId;
 
@@ -79,7 +79,7 @@ pub struct Holder {
     /// The transaction.
     pub attempt: Attempt,
     /// The partition that decides whether it commits.
-    pub home: GroupId,
+    pub primary: GroupId,
 }
 
 /// A transaction's status, stored in its primary partition.

@@ -10,7 +10,7 @@ use crate::raft::Index;
 
 /// Numbers of which none was given to a new leader of a partition. That stays true for ever, wherever it is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Calm {
+pub struct LeaderWindow {
     /// They are above this one …
     pub after: Timestamp,
     /// … and this is the last of them.
@@ -135,12 +135,12 @@ impl<T> Oracle<T> {
     /// A number, and all who get it. They asked before anybody else gave out numbers.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
-        self.answer_telling(|_| true).map(|(calm, askers)| (calm.through, askers))
+        self.answer_telling(|_| true).map(|(window, askers)| (window.through, askers))
     }
 
     /// The same, where it is known who may be a new leader of a partition. The number is the last one of the calm.
     #[must_use]
-    pub fn answer_telling(&mut self, may_lead: impl Fn(&T) -> bool) -> Option<(Calm, Vec<T>)> {
+    pub fn answer_telling(&mut self, may_lead: impl Fn(&T) -> bool) -> Option<(LeaderWindow, Vec<T>)> {
         if mutant!(M197) {
             self.confirmed.append(&mut self.waiting);
         }
@@ -152,7 +152,7 @@ impl<T> Oracle<T> {
         if self.confirmed.iter().any(may_lead) && !mutant!(M204) {
             self.succession = next;
         }
-        Some((Calm { after: self.succession, through: next }, take(&mut self.confirmed)))
+        Some((LeaderWindow { after: self.succession, through: next }, take(&mut self.confirmed)))
     }
 
     /// Those who get no number here any more, and are to ask another one.

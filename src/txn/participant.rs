@@ -220,14 +220,14 @@ pub fn apply<R: Rows>(
         },
         Entry::Lock { holder, writes } => {
             let outcome = lock(rows, holder, writes)?;
-            if outcome == Outcome::Locked && holder.home == here {
+            if outcome == Outcome::Locked && holder.primary == here {
                 rows.set_record(holder.attempt, Some(Record::Undecided))?;
             }
             outcome
         }
         Entry::Stage { holder, writes } => {
             // Atomicity: an abort between two chunks has removed the first, so the rest must not commit.
-            if holder.home == here && !is_undecided(rows, holder.attempt)? {
+            if holder.primary == here && !is_undecided(rows, holder.attempt)? {
                 if !mutant!(M288) {
                     return Ok(Outcome::Refused);
                 }

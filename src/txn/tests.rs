@@ -16,7 +16,7 @@ type Commit = Coordinator<u32, u32>;
 fn commit(places: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
     let writes = places.iter().map(|place| (*place, vec![place.0])).collect::<BTreeMap<_, _>>();
     let reads = reads.map(LocalReads::Versions);
-    Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), home: HOME, writes, reads })
+    Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: HOME, writes, reads })
 }
 
 /// What it proposes now, and where.
@@ -37,17 +37,17 @@ fn only(commit: &mut Commit) -> (u64, GroupId, Entry<u32, u32>) {
 #[test]
 fn two_partitions_commit_at_a_number_drawn_behind_their_locks() {
     let mut commit = commit(&[HOME, OTHER], None);
-    let holder = Holder { attempt: attempt(5), home: HOME };
+    let holder = Holder { attempt: attempt(5), primary: HOME };
     for place in [HOME, OTHER] {
         let (number, to, entry) = only(&mut commit);
         assert_eq!((to, entry), (place, Entry::Lock { holder, writes: vec![place.0] }));
         commit.on_outcome(number, Outcome::Locked);
     }
-    assert!(matches!(commit.poll_output(), Some(Output::Draw)));
+    assert!(matches!(commit.poll_output(), Some(Output::AllocateTimestamp)));
     let at = Timestamp(9);
-    commit.on_number(at);
-    assert!(matches!(commit.poll_output(), Some(Output::Refresh(Timestamp(9)))));
-    commit.on_refreshed(true);
+    commit.on_timestamp(at);
+    assert!(matches!(commit.poll_output(), Some(Output::Validate(Timestamp(9)))));
+    commit.on_validated(true);
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (HOME, Entry::Commit { attempt: attempt(5), at, others: vec![OTHER] }));
     commit.on_outcome(number, Outcome::Decided(Some(at)));
@@ -66,7 +66,7 @@ fn two_partitions_commit_at_a_number_drawn_behind_their_locks() {
 fn a_younger_transaction_is_removed_and_an_older_one_wins() {
     let mut commit = commit(&[HOME], None);
     let (lock, _, first) = only(&mut commit);
-    let younger = Holder { attempt: attempt(7), home: OTHER };
+    let younger = Holder { attempt: attempt(7), primary: OTHER };
     commit.on_outcome(lock, Outcome::Met(younger));
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (OTHER, Entry::Abort(attempt(7))));
@@ -76,7 +76,7 @@ fn a_younger_transaction_is_removed_and_an_older_one_wins() {
     assert_eq!((to, entry), (HOME, Entry::Finish { attempt: attempt(7), decision: None }));
     commit.on_outcome(number, Outcome::Done);
     assert_eq!(only(&mut commit), (lock, HOME, first), "the same request again");
-    let older = Holder { attempt: attempt(3), home: OTHER };
+    let older = Holder { attempt: attempt(3), primary: OTHER };
     commit.on_outcome(lock, Outcome::Met(older));
     assert!(!commit.may_repeat(lock));
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
@@ -90,10 +90,10 @@ fn reads_that_have_changed_abort_it_everywhere() {
         let (number, ..) = only(&mut commit);
         commit.on_outcome(number, Outcome::Locked);
     }
-    assert!(matches!(commit.poll_output(), Some(Output::Draw)));
-    commit.on_number(Timestamp(9));
-    assert!(matches!(commit.poll_output(), Some(Output::Refresh(_))));
-    commit.on_refreshed(false);
+    assert!(matches!(commit.poll_output(), Some(Output::AllocateTimestamp)));
+    commit.on_timestamp(Timestamp(9));
+    assert!(matches!(commit.poll_output(), Some(Output::Validate(_))));
+    commit.on_validated(false);
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (HOME, Entry::Abort(attempt(5))));
     commit.on_outcome(number, Outcome::Decided(None));
@@ -117,29 +117,39 @@ fn one_entry_is_enough_within_a_partition() {
 #[test]
 fn a_leader_writes_above_the_readers_it_let_in() {
     use crate::raft::Index;
-    let mut gate = Gate::new(Index(4));
-    assert!(!gate.takes_writes(), "what came before is not known yet");
-    gate.on_applied(Index(4), Timestamp(7));
-    assert!(!gate.takes_writes() && gate.needs_number(), "somebody may have let readers in");
-    gate.on_number(Timestamp(9));
-    assert!(gate.takes_writes() && !gate.takes_readers(Index(6)), "its number is not in the log yet");
-    assert_eq!(gate.before_write(), Some(Timestamp(9)));
-    gate.on_logged(Timestamp(9), Index(6));
-    assert!(!gate.takes_readers(Index(5)) && gate.takes_readers(Index(6)));
-    assert_eq!(gate.before_write(), None);
-    gate.admit(Timestamp(12));
-    assert_eq!([gate.before_write(), gate.before_write()], [Some(Timestamp(12)); 2], "until it is logged");
-    gate.on_logged(Timestamp(12), Index(7));
-    assert_eq!(gate.before_write(), None);
+    let mut read_tracker = ReadTracker::new(Index(4));
+    assert!(!read_tracker.takes_writes(), "what came before is not known yet");
+    read_tracker.on_applied(Index(4), Timestamp(7));
+    assert!(
+        !read_tracker.takes_writes() && read_tracker.needs_timestamp(),
+        "somebody may have let readers in"
+    );
+    read_tracker.on_timestamp(Timestamp(9));
+    assert!(
+        read_tracker.takes_writes() && !read_tracker.takes_readers(Index(6)),
+        "its number is not in the log yet"
+    );
+    assert_eq!(read_tracker.before_write(), Some(Timestamp(9)));
+    read_tracker.on_logged(Timestamp(9), Index(6));
+    assert!(!read_tracker.takes_readers(Index(5)) && read_tracker.takes_readers(Index(6)));
+    assert_eq!(read_tracker.before_write(), None);
+    read_tracker.admit(Timestamp(12));
+    assert_eq!(
+        [read_tracker.before_write(), read_tracker.before_write()],
+        [Some(Timestamp(12)); 2],
+        "until it is logged"
+    );
+    read_tracker.on_logged(Timestamp(12), Index(7));
+    assert_eq!(read_tracker.before_write(), None);
 }
 
 /// Writes are their own sizes: two fit in a chunk, and two chunks in the window.
-fn staged(home: usize, other: usize) -> Commit {
-    let writes = [(HOME, vec![5; home]), (OTHER, vec![5; other])].into();
+fn staged(primary: usize, other: usize) -> Commit {
+    let writes = [(HOME, vec![5; primary]), (OTHER, vec![5; other])].into();
     let plan = Plan {
         attempt: attempt(5),
         from: Timestamp(5),
-        home: HOME,
+        primary: HOME,
         writes,
         reads: Some(LocalReads::Versions(Vec::new())),
     };
@@ -152,7 +162,7 @@ fn staged(home: usize, other: usize) -> Commit {
 #[test]
 fn a_large_write_set_is_locked_within_a_window_and_resolved_in_pages() {
     let mut commit = staged(7, 0);
-    let (holder, at) = (Holder { attempt: attempt(5), home: HOME }, Timestamp(9));
+    let (holder, at) = (Holder { attempt: attempt(5), primary: HOME }, Timestamp(9));
     let stage = |count| Entry::Stage { holder, writes: vec![5; count] };
     let renew = |is_staging| Entry::Renew { attempt: attempt(5), is_staging };
     let mut step = |answers: &[(u64, Outcome)], expected: &[Entry<u32, u32>]| {
@@ -164,10 +174,10 @@ fn a_large_write_set_is_locked_within_a_window_and_resolved_in_pages() {
     step(&[(2, Outcome::Locked)], &[stage(1)]);
     step(&[(1, Outcome::Locked), (4, Outcome::Locked)], &[renew(false)]);
     commit.on_outcome(5, Outcome::Done);
-    assert!(matches!(commit.poll_output(), Some(Output::Draw)));
-    commit.on_number(at);
-    assert!(matches!(commit.poll_output(), Some(Output::Refresh(_))));
-    commit.on_refreshed(true);
+    assert!(matches!(commit.poll_output(), Some(Output::AllocateTimestamp)));
+    commit.on_timestamp(at);
+    assert!(matches!(commit.poll_output(), Some(Output::Validate(_))));
+    commit.on_validated(true);
     assert!(commit.poll_output().is_none(), "a renewal is in flight");
     commit.on_outcome(3, Outcome::Done);
     let (number, _, entry) = only(&mut commit);
@@ -206,12 +216,13 @@ fn a_staged_commit_that_is_aborted_stops_locking_and_awaits_its_chunks() {
 fn an_inconclusive_one_phase_commit_goes_on_as_a_two_phase_commit() {
     let reads = ReadKeys { predicates: Predicates::default(), properties: PropertySet::All };
     let (writes, reads) = ([(HOME, vec![1])].into(), Some(LocalReads::Keys(reads)));
-    let mut commit = Commit::new(Plan { attempt: attempt(5), from: Timestamp(5), home: HOME, writes, reads });
+    let mut commit =
+        Commit::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: HOME, writes, reads });
     let (number, _, entry) = only(&mut commit);
     assert!(matches!(entry, Entry::OnePhase { .. }) && commit.may_be_committed());
     commit.on_outcome(number, Outcome::Inconclusive);
     let (next, _, entry) = only(&mut commit);
-    assert_eq!(entry, Entry::Lock { holder: Holder { attempt: attempt(5), home: HOME }, writes: vec![1] });
+    assert_eq!(entry, Entry::Lock { holder: Holder { attempt: attempt(5), primary: HOME }, writes: vec![1] });
     assert!(next != number && !commit.may_be_committed());
 }
 

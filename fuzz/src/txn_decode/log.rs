@@ -4,7 +4,7 @@ use kotoba_db_cluster::{
     graph::{
         Cid, Generation, Marks, Properties, VersionBlock,
         guard::{Guard, Terms},
-        look::{Found, Look, Question},
+        mvcc::{Found, ReadOp, ReadRequest},
         transaction::{Entry, Seen, Write},
     },
     raft::{GroupId, Index},
@@ -45,8 +45,8 @@ pub(super) fn run(choices: &mut Choices<'_>, situations: &mut Situations) {
             5..8 => {
                 let mut questions = samples::questions();
                 let request = latest(questions.swap_remove(choices.place(questions.len())));
-                let request = Look {
-                    number: timestamp(choices),
+                let request = ReadRequest {
+                    timestamp: timestamp(choices),
                     admitted: Index(choices.below(32)),
                     limit: 1,
                     ..request
@@ -81,8 +81,8 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
             Entry::Transact { from: at, reads: read.into_iter().collect(), writes: writes(choices) }
         }
         3 => {
-            let home = if choices.once_in(3) { GroupId(4) } else { GROUP };
-            let (holder, writes) = (Holder { attempt, home }, writes(choices));
+            let primary = if choices.once_in(3) { GroupId(4) } else { GROUP };
+            let (holder, writes) = (Holder { attempt, primary }, writes(choices));
             if at.0 % 3 == 2 { Entry::Stage { holder, writes } } else { Entry::Lock { holder, writes } }
         }
         4 => Entry::Commit { attempt, at, others: vec![GroupId(4); choices.place(2)] },
@@ -94,7 +94,7 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
 }
 
 fn current(partition: &Partition, first: &Write) -> Option<Found> {
-    let question = if first.place.is_of_edge() { Question::Edges } else { Question::Nodes };
+    let question = if first.place.is_of_edge() { ReadOp::Edges } else { ReadOp::Nodes };
     partition.read(&latest(question(vec![*Cid::of(&first.block).digest()]))).found.pop()
 }
 

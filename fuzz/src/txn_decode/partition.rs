@@ -8,7 +8,7 @@ use kotoba_db_cluster::{
     graph::{
         Effect, GraphError, GraphMachine, RequestId,
         digest::full_digest,
-        look::{Filter, Found, Look, Looked, Question, Until, look},
+        mvcc::{Filter, Found, ReadOp, ReadRequest, ReadResponse, Until, look},
         snapshot::{export, import},
         transaction::{Entry, entry_bytes},
     },
@@ -33,9 +33,17 @@ pub(super) struct Partition {
 }
 
 /// A request for all of the latest committed state, regardless of locks.
-pub(super) fn latest(question: Question) -> Look {
+pub(super) fn latest(question: ReadOp) -> ReadRequest {
     let (number, admitted) = (Timestamp(u64::MAX), Index::ZERO);
-    Look { number, admitted, question, after: None, until: None, limit: u32::MAX, ignored: Vec::new() }
+    ReadRequest {
+        timestamp: number,
+        admitted,
+        question,
+        after: None,
+        until: None,
+        limit: u32::MAX,
+        ignored: Vec::new(),
+    }
 }
 
 impl Partition {
@@ -84,16 +92,16 @@ impl Partition {
     }
 
     fn contents(&self) -> [Vec<Found>; 2] {
-        [Question::NodesLike(vec![Filter::default()]), Question::EdgesLike(Vec::new())]
+        [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())]
             .map(|question| self.read(&latest(question)).found)
     }
 
-    pub(super) fn read(&self, request: &Look) -> Looked {
+    pub(super) fn read(&self, request: &ReadRequest) -> ReadResponse {
         look(&self.store, GROUP, request).expect("no request makes the store look damaged")
     }
 
     /// The response is readable, independent of the page size, and repeated when the read set is validated.
-    pub(super) fn check_read(&self, request: &Look, situations: &mut Situations) {
+    pub(super) fn check_read(&self, request: &ReadRequest, situations: &mut Situations) {
         let response = self.read(request);
         let bytes = postcard::to_allocvec(&(1_u64, &response)).expect("plain data always encodes");
         assert_eq!(decode_read_response(&bytes).expect("the response decodes").bytes, bytes);
@@ -101,8 +109,8 @@ impl Partition {
             assert_eq!(response.found, [], "a blocked read returns nothing");
             return situations.reach("a read blocked by a lock");
         }
-        let mut request = Look { after: None, until: None, ..request.clone() };
-        let whole = self.read(&Look { until: Some(Until::End), ..request.clone() }).found;
+        let mut request = ReadRequest { after: None, until: None, ..request.clone() };
+        let whole = self.read(&ReadRequest { until: Some(Until::End), ..request.clone() }).found;
         // The number of pages stays small.
         request.limit = request.limit.max(whole.len() as u32 / 8);
         let mut paged = Vec::new();
@@ -110,7 +118,7 @@ impl Partition {
             let page = self.read(&request);
             let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
             assert_eq!(
-                self.read(&Look { until, ..request.clone() }).found,
+                self.read(&ReadRequest { until, ..request.clone() }).found,
                 page.found,
                 "validation repeats a page"
             );

@@ -7,7 +7,7 @@ use kotoba_db_cluster::{
     graph::{
         self, Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties,
         guard::Terms,
-        look::{Ends, Filter, Look, Question, brief},
+        mvcc::{Ends, Filter, ReadOp, ReadRequest, brief},
         transaction::{Entry, Place, Write, answer_bytes},
     },
     query::{Context, Map, Node, NodeId, Point, Value, temporal},
@@ -62,24 +62,27 @@ pub(super) fn history() -> [Entry; 3] {
     [
         Entry::Transact { from: Timestamp(2), reads: Vec::new(), writes: ENTITIES[..3].to_vec() },
         Entry::Transact { from: Timestamp(4), reads: Vec::new(), writes: ENTITIES[3..6].to_vec() },
-        Entry::Lock { holder: Holder { attempt: attempt(0), home: GROUP }, writes: ENTITIES[6..].to_vec() },
+        Entry::Lock {
+            holder: Holder { attempt: attempt(0), primary: GROUP },
+            writes: ENTITIES[6..].to_vec(),
+        },
     ]
 }
 
-pub(super) fn questions() -> Vec<Question> {
+pub(super) fn questions() -> Vec<ReadOp> {
     let ids = |writes: &[Write]| writes.iter().map(|write| *Cid::of(&write.block).digest()).collect();
     let by_label = Filter { labels: vec!["A".into()], equal: Vec::new() };
     let equal = vec![("x".into(), brief(&graph::Value::Int(0), None).expect("integers are indexed")); 2];
     vec![
-        Question::Nodes(ids(&ENTITIES[..2])),
-        Question::Edges(ids(&ENTITIES[5..])),
-        Question::NodesLike(vec![Filter { equal, ..by_label.clone() }, by_label, Filter::default()]),
-        Question::EdgesLike(vec!["R".into()]),
-        Question::Out(Ends { nodes: ids(&ENTITIES[..2]), labels: vec!["S".into(), "R".into()] }),
-        Question::In(Ends { nodes: ids(&ENTITIES[..2]), labels: Vec::new() }),
-        Question::Record(attempt(0)),
-        Question::Names { of_edges: false },
-        Question::Names { of_edges: true },
+        ReadOp::Nodes(ids(&ENTITIES[..2])),
+        ReadOp::Edges(ids(&ENTITIES[5..])),
+        ReadOp::NodesLike(vec![Filter { equal, ..by_label.clone() }, by_label, Filter::default()]),
+        ReadOp::EdgesLike(vec!["R".into()]),
+        ReadOp::Out(Ends { nodes: ids(&ENTITIES[..2]), labels: vec!["S".into(), "R".into()] }),
+        ReadOp::In(Ends { nodes: ids(&ENTITIES[..2]), labels: Vec::new() }),
+        ReadOp::Record(attempt(0)),
+        ReadOp::Names { of_edges: false },
+        ReadOp::Names { of_edges: true },
     ]
 }
 
@@ -106,7 +109,8 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
         add(Kind::Values, &encode(value.and_then(Result::ok).expect("the text is valid")));
     }
     for question in questions() {
-        let request = Look { number: Timestamp(9), admitted: Index(9), limit: 1, ..latest(question) };
+        let request =
+            ReadRequest { timestamp: Timestamp(9), admitted: Index(9), limit: 1, ..latest(question) };
         add(Kind::ReadRequests, &postcard::to_allocvec(&request).expect("plain data always encodes"));
     }
     for question in questions().into_iter().take(2) {

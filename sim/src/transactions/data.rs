@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use kotoba_db_cluster::graph::{
     Block, Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties, Value, VersionBlock,
-    look::{Brief, brief},
+    mvcc::{Brief, brief},
     read::EdgeEnds,
 };
 

@@ -199,7 +199,7 @@ fn elect(world: &mut World, partition: usize, replica: usize, lost: usize) -> us
     let moves_away = world.profile.topology == Topology::Rebalancing && world.remote.is_none();
     world.remote = moves_away.then_some(partition);
     if !moves_away {
-        world.growth.on_elected();
+        world.append_counts.on_elected();
     }
     world.log(Kind::Role, Some(partition), |_| {
         format!("replica {replica} leads, and {lost} entries are lost")

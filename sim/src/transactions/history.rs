@@ -8,7 +8,7 @@ use std::{
 use kotoba_db_cluster::{
     graph::{
         self, Change, Cid, Generation, GraphError,
-        look::{Found, Names, Question},
+        mvcc::{Found, Names, ReadOp},
     },
     txn::{Decision, Outcome, Timestamp},
 };
@@ -88,7 +88,7 @@ pub(crate) enum Rank {
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) partition: usize,
-    pub(crate) question: Question,
+    pub(crate) question: ReadOp,
     pub(crate) found: Vec<Found>,
     pub(crate) names: Names,
     /// Otherwise the reader stopped early, and has a prefix of the result.
@@ -158,11 +158,11 @@ pub(crate) struct Admission {
 }
 
 impl Read {
-    pub(crate) fn new(partition: usize, question: Question) -> Self {
+    pub(crate) fn new(partition: usize, question: ReadOp) -> Self {
         Self { partition, question, found: Vec::new(), names: Names::default(), is_complete: false }
     }
 
-    pub(crate) fn push(&mut self, page: graph::look::Looked) {
+    pub(crate) fn push(&mut self, page: graph::mvcc::ReadResponse) {
         self.found.extend(page.found);
         self.names.labels.extend(page.names.labels);
         self.names.properties.extend(page.names.properties);

@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn the_calmest_run_passes() {
-        let calm = run(crate::choice::Recorded::new(&crate::choice::Schedule::default()), Trace::hashing());
-        assert_eq!(calm.outcome.violation, None);
+        let window = run(crate::choice::Recorded::new(&crate::choice::Schedule::default()), Trace::hashing());
+        assert_eq!(window.outcome.violation, None);
     }
 }

@@ -2,7 +2,7 @@
 
 use kotoba_db_cluster::{
     graph::guard::Deferred,
-    txn::{Attempt, Growth},
+    txn::{AppendCounts, Attempt},
 };
 
 use super::{
@@ -43,7 +43,7 @@ pub(crate) struct World {
     /// A stalled operation wants an idle client to race with it.
     pub(crate) wants_rival: bool,
     /// The append counters of the node that commits without locks.
-    pub(crate) growth: Growth,
+    pub(crate) append_counts: AppendCounts,
     /// The partition that another node leads, whose appends are not counted.
     pub(crate) remote: Option<usize>,
     /// Whether the cluster has the feature level of change rows. Its partitions get there later.
@@ -71,7 +71,7 @@ impl World {
             deferred: Vec::new(),
             in_flight: 0,
             wants_rival: false,
-            growth: Growth::default(),
+            append_counts: AppendCounts::default(),
             remote: None,
             has_change_rows: profile.upgrade.is_none(),
             proposals: 0,
@@ -114,7 +114,7 @@ impl World {
         let slot = self.partitions[proposal.partition].propose(proposal, self.proposals)?;
         self.proposals += 1;
         if self.remote != Some(proposal.partition) {
-            self.growth.on_appended(proposal.reach);
+            self.append_counts.on_appended(proposal.reach);
         }
         Some(slot)
     }

@@ -14,7 +14,7 @@ use crate::{
         content,
         digest::row_sum,
         layout::State,
-        moment::Moment,
+        mvcc::reader::MvccReader,
         outcome::encode_outcome,
         rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, When},
         single::Report,
@@ -77,7 +77,7 @@ impl<V: ReadView + Clone> Downgrade<V> {
             bytes += key.len() + value.len();
             if bytes < STEP_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        let moment = Moment::new(&self.view.0, self.group, Timestamp(self.latest.0.saturating_add(1)))?;
+        let moment = MvccReader::new(&self.view.0, self.group, Timestamp(self.latest.0.saturating_add(1)))?;
         for (key, value) in &items {
             let Some((entity, index)) = content::split_key(key) else {
                 self.builder.sums.add(row_sum(key, value));

@@ -76,7 +76,7 @@ fn what_a_cut_could_remove_is_refused() {
     let block = NodeBlock { key: None, properties: Properties::new() }.encode().unwrap();
     let writes = vec![Write { place: Place::node(Cid::of(&block)), block: block.to_vec(), then: None }];
     let attempt = Attempt { age: Timestamp(5), coordinator: 1, number: 1 };
-    let lock = Entry::Lock { holder: Holder { attempt, home: GROUP }, writes };
+    let lock = Entry::Lock { holder: Holder { attempt, primary: GROUP }, writes };
     apply(&mut bench, &entry_bytes("c", RequestId(1), RequestId(0), &lock));
     assert_eq!(downgraded(&bench, 6), Err(DowngradeError::Concurrent));
     let commit = Entry::Commit { attempt, at: Timestamp(6), others: Vec::new() };

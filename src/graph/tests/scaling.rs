@@ -8,7 +8,7 @@ use std::sync::{
 use super::*;
 use crate::{
     graph::{
-        look::{Filter, Look, Question, Quota, Until, brief, look},
+        mvcc::{Filter, Quota, ReadOp, ReadRequest, Until, brief, look},
         transaction::{Entry, Place, Write, entry_bytes},
     },
     storage::graph_store::{Batch, KeyRange, Order, ReadView, StoreError, Visitor},
@@ -91,7 +91,7 @@ fn a_page_of_history_decodes_only_its_versions() {
 }
 
 const WRITER: Holder =
-    Holder { attempt: Attempt { age: Timestamp(1), coordinator: 1, number: 1 }, home: GROUP };
+    Holder { attempt: Attempt { age: Timestamp(1), coordinator: 1, number: 1 }, primary: GROUP };
 
 fn enter(bench: &mut Bench, entry: &Entry) {
     let index = bench.machine.applied().index.next();
@@ -109,12 +109,20 @@ fn lock(bench: &mut Bench, holder: Holder, nodes: std::ops::Range<i64>) {
     enter(bench, &Entry::Lock { holder, writes: nodes.map(write).collect() });
 }
 
-fn seek(equal: &[(&str, i64)]) -> Look {
+fn seek(equal: &[(&str, i64)]) -> ReadRequest {
     let equal =
         equal.iter().map(|&(name, value)| (name.to_owned(), brief(&Value::Int(value), None).unwrap()));
-    let question = Question::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal: equal.collect() }]);
+    let question = ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal: equal.collect() }]);
     let (number, admitted) = (Timestamp(9), Index(u64::MAX));
-    Look { number, admitted, question, after: None, until: None, limit: 100, ignored: Vec::new() }
+    ReadRequest {
+        timestamp: number,
+        admitted,
+        question,
+        after: None,
+        until: None,
+        limit: 100,
+        ignored: Vec::new(),
+    }
 }
 
 #[test]
@@ -124,12 +132,12 @@ fn a_seek_by_several_values_reads_the_rarest() {
         lock(&mut bench, WRITER, 0..nodes);
         enter(&mut bench, &Entry::Commit { attempt: WRITER.attempt, at: Timestamp(2), others: Vec::new() });
         let (store, both) = (Counting(bench.store, Arc::default()), seek(&[("all", 0), ("few", 3)]));
-        let answer = |request: Look| look(&store, GROUP, &request).unwrap();
+        let answer = |request: ReadRequest| look(&store, GROUP, &request).unwrap();
         let expected = answer(seek(&[("few", 3)])).found;
-        let resume = answer(Look { limit: 2, ..both.clone() }).resume;
+        let resume = answer(ReadRequest { limit: 2, ..both.clone() }).resume;
         assert!(resume.as_ref().unwrap().windows(3).any(|name| name == b"all"), "as released nodes resume");
-        assert_eq!(answer(Look { after: resume.clone(), ..both.clone() }).found, expected[2..5]);
-        assert_eq!(answer(Look { until: resume.map(Until::Place), ..both }).found, expected[..2]);
+        assert_eq!(answer(ReadRequest { after: resume.clone(), ..both.clone() }).found, expected[2..5]);
+        assert_eq!(answer(ReadRequest { until: resume.map(Until::Place), ..both }).found, expected[..2]);
         store.take_count()
     });
     assert_eq!(small, large);
@@ -147,7 +155,7 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         let watched = crate::graph::watch::Watched::new(store.clone());
         assert_eq!(watched.look(GROUP, &seek(&[]).borrowed(), Quota::UNLIMITED).unwrap().met.len(), 2);
         store.take_count();
-        let validation = Look { ignored: vec![WRITER.attempt], ..seek(&[]) };
+        let validation = ReadRequest { ignored: vec![WRITER.attempt], ..seek(&[]) };
         assert_eq!(watched.look(GROUP, &validation.borrowed(), Quota::UNLIMITED).unwrap().met, [other]);
         store.take_count()
     });

@@ -9,7 +9,7 @@ use std::io::Cursor;
 use super::*;
 use crate::{
     graph::{
-        moment::Moment,
+        mvcc::reader::MvccReader,
         read::entity,
         snapshot::{export, import},
         transaction::{Answer, Entry, Place, Seen, Write, entry_bytes},
@@ -48,7 +48,7 @@ impl Partition {
 
     /// The property `x` of a node at a number.
     fn seen(&self, node: Cid, number: u64) -> Option<Value> {
-        let moment = Moment::new(&self.bench.store, GROUP, Timestamp(number)).unwrap();
+        let moment = MvccReader::new(&self.bench.store, GROUP, Timestamp(number)).unwrap();
         let entity = moment.entity(node).unwrap().filter(|entity| !entity.deleted)?;
         Some(entity.properties.get("x").cloned().unwrap_or(Value::Null))
     }
@@ -58,8 +58,8 @@ fn attempt(age: u64) -> Attempt {
     Attempt { age: Timestamp(age), coordinator: 1, number: age }
 }
 
-fn holder(age: u64, home: GroupId) -> Holder {
-    Holder { attempt: attempt(age), home }
+fn holder(age: u64, primary: GroupId) -> Holder {
+    Holder { attempt: attempt(age), primary }
 }
 
 /// The next version of a node, with this `x`.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     graph::{
-        look::{Ends, Filter, Found, Look, Looked, Question, Quota, brief, look},
+        mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
         transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
         watch::{Topic, Watched},
     },
@@ -26,27 +26,27 @@ fn first(node: u8) -> Bytes {
     NodeBlock { key: Some(node.to_string()), properties: Properties::new() }.encode_with(&marks(0)).unwrap()
 }
 
-fn having(x: u8) -> Question {
+fn having(x: u8) -> ReadOp {
     let equal = vec![("x".to_owned(), brief(&Value::Int(x.into()), None).unwrap())];
-    Question::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal }])
+    ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal }])
 }
 
 /// Questions, and the topics that their answers depend on.
-fn questions() -> Vec<(Question, Vec<Topic>)> {
+fn questions() -> Vec<(ReadOp, Vec<Topic>)> {
     let nodes: Vec<_> = (0..NODES).map(|node| *Cid::of(&first(node)).digest()).collect();
     let lives: Vec<_> = nodes.iter().map(Topic::life).collect();
     let edges = nodes.iter().map(Topic::leaving).chain(lives.clone()).collect();
     let mut all = vec![
-        (Question::Names { of_edges: false }, vec![Topic::nodes(GROUP)]),
-        (Question::Names { of_edges: true }, edges),
+        (ReadOp::Names { of_edges: false }, vec![Topic::nodes(GROUP)]),
+        (ReadOp::Names { of_edges: true }, edges),
     ];
     for (x, node) in (0..).zip(&nodes) {
         let ends = Ends { nodes: vec![*node], labels: Vec::new() };
         all.extend([
             (having(x), vec![Topic::nodes(GROUP)]),
-            (Question::Nodes(vec![*node]), vec![Topic::node(node)]),
-            (Question::Out(ends.clone()), vec![Topic::leaving(node), Topic::life(node)]),
-            (Question::In(ends), [&lives[..], &[Topic::entering(node)]].concat()),
+            (ReadOp::Nodes(vec![*node]), vec![Topic::node(node)]),
+            (ReadOp::Out(ends.clone()), vec![Topic::leaving(node), Topic::life(node)]),
+            (ReadOp::In(ends), [&lives[..], &[Topic::entering(node)]].concat()),
         ]);
     }
     all
@@ -58,10 +58,10 @@ impl History {
         Self { store: Watched::new(store), machine, locked: Vec::new() }
     }
 
-    fn asking(&self, question: &Question, number: u64) -> Look {
+    fn asking(&self, question: &ReadOp, number: u64) -> ReadRequest {
         let (number, admitted) = (Timestamp(number), self.machine.applied().index);
-        Look {
-            number,
+        ReadRequest {
+            timestamp: number,
             admitted,
             question: question.clone(),
             after: None,
@@ -71,7 +71,7 @@ impl History {
         }
     }
 
-    fn plain(&self, question: &Question, number: u64) -> Looked {
+    fn plain(&self, question: &ReadOp, number: u64) -> ReadResponse {
         look(&self.store.view(), GROUP, &self.asking(question, number)).unwrap()
     }
 
@@ -91,8 +91,8 @@ impl History {
         let block = if is_edge { edge.encode().unwrap() } else { first(a) };
         let identity = Cid::of(&block);
         let (place, question) = match is_edge {
-            true => (Place::edge(source, &edge.label, identity), Question::Edges(vec![*identity.digest()])),
-            false => (Place::node(identity), Question::Nodes(vec![*identity.digest()])),
+            true => (Place::edge(source, &edge.label, identity), ReadOp::Edges(vec![*identity.digest()])),
+            false => (Place::node(identity), ReadOp::Nodes(vec![*identity.digest()])),
         };
         let next = |now: Found| {
             let deleted = x == NODES;
@@ -115,7 +115,7 @@ impl History {
             (0, _) => {
                 let attempt = Attempt { age: at, coordinator: 1, number };
                 self.locked.push(attempt);
-                Entry::Lock { holder: Holder { attempt, home: GroupId(8) }, writes: vec![write] }
+                Entry::Lock { holder: Holder { attempt, primary: GroupId(8) }, writes: vec![write] }
             }
             (1 | 2, Some(attempt)) => {
                 Entry::Finish { attempt: self.locked.remove(0), decision: (what == 1).then_some(attempt.age) }
@@ -151,8 +151,8 @@ proptest! {
             for ((question, topics), before) in questions.iter().zip(before) {
                 for reader in [number + 1, number / 2] {
                     let plain = history.plain(question, reader);
-                    prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == Looked::default());
-                    if let Question::NodesLike(filters) = question
+                    prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == ReadResponse::default());
+                    if let ReadOp::NodesLike(filters) = question
                         && let Some(nodes) = history.store.candidates([GROUP].into_iter(), &filters[0])
                     {
                         prop_assert!(plain.met.is_empty() && plain.found.iter().all(|found| nodes.contains(&found.identity)));
@@ -190,7 +190,7 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
 fn a_value_names_its_node_until_another_one_has_it_or_a_row_is_locked() {
     let mut history = History::new();
     let named = |history: &History, x| {
-        let Question::NodesLike(filters) = having(x) else { unreachable!("it asks for nodes like these") };
+        let ReadOp::NodesLike(filters) = having(x) else { unreachable!("it asks for nodes like these") };
         history.store.candidates([GROUP].into_iter(), &filters[0])
     };
     (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
@@ -214,7 +214,7 @@ fn a_tidy_partition_is_not_read_again_until_a_transaction_leaves_something() {
     // A record, and no locked row.
     let begin = |number| {
         let entry =
-            Entry::Lock { holder: Holder { attempt: attempt(number), home: GROUP }, writes: Vec::new() };
+            Entry::Lock { holder: Holder { attempt: attempt(number), primary: GROUP }, writes: Vec::new() };
         entry_bytes("coordinator", RequestId(number), RequestId(0), &entry)
     };
     assert_eq!(watched.left(GROUP), Ok(Left::default()));

@@ -9,8 +9,7 @@ use super::{read_some, shorter};
 use crate::{
     graph::{
         Block, Cid,
-        look::Names,
-        moment::Moment,
+        mvcc::{Names, reader::MvccReader},
         rows::{self, HISTORY, Head, KEY_PREFIX, NODE, OUT},
         stored::Stored,
     },
@@ -146,7 +145,7 @@ impl Census {
         number: Timestamp,
         of_edges: bool,
     ) -> Result<Option<Names>, StoreError> {
-        let moment = Moment::new(view, group, number)?;
+        let moment = MvccReader::new(view, group, number)?;
         let bears = |key: &Vec<u8>, name: &Name| -> Result<bool, StoreError> {
             let identity = key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?;
             let now = Stored::edge_at(Cid::from_digest(*identity), key.clone(), |key| view.get(key))?;

@@ -28,7 +28,7 @@ pub use self::{
 };
 use super::{
     Applied, applied,
-    look::{Filter, Hints, Identity, Look, Looked, Question, Quota, Until, look_with},
+    mvcc::{Filter, Hints, Identity, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
     rows::{self, APPLIED, CLOCK, HELD, IMPORTING, INTENT, RECORD},
     transaction::{Concern, Left, clock_of, holders_of, left_of, split_held_key},
 };
@@ -90,11 +90,11 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
-    pub fn finds_nothing(&self, group: GroupId, question: &Question) -> bool {
+    pub fn finds_nothing(&self, group: GroupId, question: &ReadOp) -> bool {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(M265))
                 && match question {
-                    Question::Conflicts(query) => watch.clock < query.since,
+                    ReadOp::Conflicts(query) => watch.clock < query.since,
                     _ => watch.sieves.lack_all(question),
                 }
         };
@@ -129,9 +129,9 @@ impl<S: GraphStore> Watched<S> {
     pub fn look(
         &self,
         group: GroupId,
-        look: &Look<&Question>,
+        look: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
-    ) -> Result<Looked, StoreError> {
+    ) -> Result<ReadResponse, StoreError> {
         let post = self.post(group);
         let mut held = lock(&post);
         let view = self.store.group_view(group);
@@ -140,9 +140,9 @@ impl<S: GraphStore> Watched<S> {
         let Some(watch) = &mut held.watch else {
             drop(held);
             applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
-            return look_with(&view, group, look, &Hints::default(), quota);
+            return read_with(&view, group, look, &Hints::default(), quota);
         };
-        let wants_names = matches!(look.question, Question::Names { .. });
+        let wants_names = matches!(look.question, ReadOp::Names { .. });
         if is_still {
             watch.sieves.begin_for(group, look.question);
             if wants_names {
@@ -150,11 +150,11 @@ impl<S: GraphStore> Watched<S> {
             }
         }
         let mut hints = Hints {
-            sees_all: watch.clock < look.number,
+            sees_all: watch.clock < look.timestamp,
             locked: watch.intents(group, &look.ignored),
             lacking: watch.sieves.lacking(look.question),
             only: match look.question {
-                Question::NodesLike(filters) => {
+                ReadOp::NodesLike(filters) => {
                     filters.iter().map(|filter| watch.sieves.only(filter)).collect()
                 }
                 _ => Vec::new(),
@@ -174,13 +174,13 @@ impl<S: GraphStore> Watched<S> {
             let sifted = unsifted.read(&view)?;
             learn(&|watch| watch.sieves.take(&sifted));
         }
-        if let (Some(mut census), Question::Names { of_edges }) = (census, look.question) {
+        if let (Some(mut census), ReadOp::Names { of_edges }) = (census, look.question) {
             if census.read_on(&view, group, clock)? {
                 learn(&|watch| watch.census.iter_mut().for_each(|known| known.take(&census)));
             }
             let wants_all = look.after.is_none() && !matches!(look.until, Some(Until::Place(_)));
-            if wants_all && census.covers(look.number) {
-                hints.names = census.names(&view, group, look.number, *of_edges)?;
+            if wants_all && census.covers(look.timestamp) {
+                hints.names = census.names(&view, group, look.timestamp, *of_edges)?;
                 if hints.names.is_none() && hints.sees_all {
                     // A name may be gone. Readers who are still counting must not add to the next census.
                     let mut post = lock(&post);
@@ -189,7 +189,7 @@ impl<S: GraphStore> Watched<S> {
                 }
             }
         }
-        look_with(&view, group, look, &hints, quota)
+        read_with(&view, group, look, &hints, quota)
     }
 
     /// What has changed behind an entry, or is about to, for a reader who was let in. `None`: that cannot be told now.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     graph::{
         Block,
-        look::Identity,
+        mvcc::Identity,
         rows::{self, ENDED, Head, KEY_PREFIX, NODE, OUT},
         transaction::Intent,
     },

@@ -7,7 +7,7 @@
 use super::{read_some, shorter};
 use crate::{
     graph::{
-        look::{Filter, Identity, Question},
+        mvcc::{Filter, Identity, ReadOp},
         rows::{self, IN, KEY_PREFIX, VALUED, label_part},
     },
     hashed::{HashMap, HashSet},
@@ -75,10 +75,10 @@ fn values(filter: &Filter) -> impl Iterator<Item = (Subject<'_>, u32)> {
 }
 
 /// The sieves that would help with a question. Its filters are alike, nearly always.
-fn subjects(question: &Question) -> Vec<Subject<'_>> {
+fn subjects(question: &ReadOp) -> Vec<Subject<'_>> {
     match question {
-        Question::In(_) => vec![Subject::Targets],
-        Question::NodesLike(filters) => filters
+        ReadOp::In(_) => vec![Subject::Targets],
+        ReadOp::NodesLike(filters) => filters
             .first()
             .into_iter()
             .chain(filters.last())
@@ -91,7 +91,7 @@ fn subjects(question: &Question) -> Vec<Subject<'_>> {
 
 impl Sieves {
     /// Begins those that would help. No batch may be under way.
-    pub(super) fn begin_for(&mut self, group: GroupId, question: &Question) {
+    pub(super) fn begin_for(&mut self, group: GroupId, question: &ReadOp) {
         for subject in subjects(question) {
             if self.place(subject).is_none() && self.0.len() < bound!(SIEVES_MAX) {
                 let prefix = match subject {
@@ -106,21 +106,21 @@ impl Sieves {
     }
 
     /// For each filter or node of a question, whether there is nothing for sure.
-    pub(super) fn lacking(&self, question: &Question) -> Vec<bool> {
+    pub(super) fn lacking(&self, question: &ReadOp) -> Vec<bool> {
         match question {
-            Question::In(ends) => {
+            ReadOp::In(ends) => {
                 ends.nodes.iter().map(|node| self.lack(Subject::Targets, print(node))).collect()
             }
-            Question::NodesLike(filters) => filters.iter().map(|filter| self.lack_like(filter)).collect(),
+            ReadOp::NodesLike(filters) => filters.iter().map(|filter| self.lack_like(filter)).collect(),
             _ => Vec::new(),
         }
     }
 
     /// Whether that is so for all.
-    pub(super) fn lack_all(&self, question: &Question) -> bool {
+    pub(super) fn lack_all(&self, question: &ReadOp) -> bool {
         match question {
-            Question::In(ends) => ends.nodes.iter().all(|node| self.lack(Subject::Targets, print(node))),
-            Question::NodesLike(filters) => filters.iter().all(|filter| self.lack_like(filter)),
+            ReadOp::In(ends) => ends.nodes.iter().all(|node| self.lack(Subject::Targets, print(node))),
+            ReadOp::NodesLike(filters) => filters.iter().all(|filter| self.lack_like(filter)),
             _ => false,
         }
     }
@@ -131,7 +131,7 @@ impl Sieves {
     }
 
     /// What to read next, so that questions like this one are helped.
-    pub(super) fn unread_for(&self, question: &Question) -> Option<Unsifted> {
+    pub(super) fn unread_for(&self, question: &ReadOp) -> Option<Unsifted> {
         subjects(question).into_iter().find_map(|subject| {
             let sieve = self.place(subject)?;
             let Sieve { prefix, unread, .. } = &self.0[sieve];

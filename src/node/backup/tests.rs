@@ -11,7 +11,7 @@ use crate::{
         Cid, Effect, GraphError, GraphMachine, GraphOperation, Outcome, RequestId,
         bulk::Item,
         digest::full_digest,
-        moment::Moment,
+        mvcc::reader::MvccReader,
         read::Entity,
         tests::{create_edge, create_node, node_cid, request, rows_of, update_edge, update_node},
         transaction::{Entry, Place, Write, advance_bytes, entry_bytes},
@@ -77,7 +77,7 @@ impl Graph<MemoryStore> {
         let partition = self.partition_of(node);
         let attempt = Attempt { age: Timestamp(1), coordinator: 1, number: 1 };
         let writes = vec![Write { place: Place::node(node), block: block.into(), then: None }];
-        let lock = Entry::Lock { holder: Holder { attempt, home: GroupId(99) }, writes };
+        let lock = Entry::Lock { holder: Holder { attempt, primary: GroupId(99) }, writes };
         let finish = at.map(|at| Entry::Finish { attempt, decision: Some(at) });
         for (id, entry) in (1..).zip([lock].into_iter().chain(finish)) {
             self.apply(partition.0, &entry_bytes(name, RequestId(id), RequestId(0), &entry));
@@ -125,7 +125,7 @@ impl<S: GraphStore> Graph<S> {
 
     /// An entity of this node's partition, as a reader at a timestamp sees it.
     fn read(&self, node: Cid, entity: Cid, at: u64) -> Option<Entity> {
-        Moment::new(&self.store, self.partition_of(node).group(), Timestamp(at))
+        MvccReader::new(&self.store, self.partition_of(node).group(), Timestamp(at))
             .unwrap()
             .entity(entity)
             .unwrap()

@@ -173,8 +173,8 @@ impl<V: Send + 'static> Driver<V> {
                         state.set_applied(index, digest);
                         state.clock = clock;
                     }
-                    self.shared.learn_number(clock);
-                    self.look_at_gate(group);
+                    self.shared.learn_timestamp(clock);
+                    self.poll_read_tracker(group);
                     self.log.applied(group, index);
                     self.step_group(group, Input::Applied(index));
                 }

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{HeldGroup, gates::Led};
+use super::{HeldGroup, read_admission::Led};
 use crate::{
     level::FeatureLevel,
     node::handle::{GroupHint, ProposalResult, RequestError, Responder, status::GroupFault},

@@ -51,7 +51,7 @@ impl<V: Send + 'static> Driver<V> {
         self.evacuate_if_unfit();
         self.spread_leaderships();
         self.raise_partitions();
-        self.look_after_gates();
+        self.retry_read_trackers();
         self.persist_when_due();
         self.record_commits();
     }

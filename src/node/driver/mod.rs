@@ -10,7 +10,6 @@ mod apply;
 mod clock;
 mod commits;
 mod evacuation;
-mod gates;
 mod groups;
 pub(crate) mod held;
 mod housekeeping;
@@ -21,6 +20,7 @@ mod levels;
 mod members;
 mod outputs;
 mod payloads;
+mod read_admission;
 mod replicas;
 mod requests;
 mod settings;
@@ -435,16 +435,18 @@ impl<V: Send + 'static> Driver<V> {
             Command::Propose { group, entry, responder } => {
                 self.gather_proposal(group, entry, Reach::All, responder);
             }
-            Command::Enter { group, entry, changes, at_once, reply } => match at_once.as_deref() {
-                Some((at_once, read)) => self.propose_at_once(group, entry, changes, *at_once, read, reply),
+            Command::Enter { group, entry, changes, single_node, reply } => match single_node.as_deref() {
+                Some((single_node, read)) => {
+                    self.propose_single_node(group, entry, changes, *single_node, read, reply)
+                }
                 None => self.gather_proposal(group, entry, changes, Responder::One(reply)),
             },
             Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
-            Command::Admit { groups, number, calm, reply } => {
-                drop(reply.send(self.admit_all(&groups, number, calm)));
+            Command::Admit { groups, timestamp, window, reply } => {
+                drop(reply.send(self.admit_all(&groups, timestamp, window)));
             }
-            Command::Number { group, term, number } => self.on_number(group, term, number),
+            Command::LeaderTimestamp { group, term, timestamp } => self.on_timestamp(group, term, timestamp),
             Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),
             Command::Frame { peer, frame } => self.on_frame(peer, frame),
             Command::Members(reports) => self.on_members(reports),

@@ -16,7 +16,7 @@ use crate::{
         Body, BusyReason, GroupId, Index, Input, PayloadId, PeerId, Position, Proposal, ReadId, ReadMode,
         Refusal, Term,
     },
-    txn::{Gate, Reach, Timestamp},
+    txn::{Reach, ReadTracker, Timestamp},
     wire::{InboundFrame, InboundPayload},
 };
 
@@ -40,7 +40,7 @@ struct Proposed {
     payload: PayloadId,
     responders: Vec<Responder>,
     /// The number that the entry writes down.
-    number: Option<Timestamp>,
+    timestamp: Option<Timestamp>,
 }
 
 #[derive(Debug, Default)]
@@ -128,23 +128,27 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     pub(super) fn propose_for(&mut self, group: GroupId) {
-        if self.gate(group).is_some_and(|gate| !gate.takes_writes()) {
+        if self.read_tracker(group).is_some_and(|read_tracker| !read_tracker.takes_writes()) {
             return;
         }
         let Some(mut gathered) = self.proposals.gathered.remove(&group) else { return };
         let has_prefix =
             self.groups.get(&group).is_some_and(|state| state.level >= FeatureLevel::CHANGE_ROWS);
-        let advance = self.gate(group).and_then(Gate::before_write);
-        let prefixed = advance.filter(|number| has_prefix && gathered.advance_first(*number));
-        if let Some(number) = advance.filter(|_| prefixed.is_none()) {
+        let advance = self.read_tracker(group).and_then(ReadTracker::before_write);
+        let prefixed = advance.filter(|timestamp| has_prefix && gathered.advance_first(*timestamp));
+        if let Some(timestamp) = advance.filter(|_| prefixed.is_none()) {
             assert!(
                 self.groups.get(&group).is_some_and(GroupState::has_clock),
-                "{group} would pass over its gate's number"
+                "{group} would pass over its gate's timestamp"
             );
-            let (entries, responders) = (vec![advance_bytes(number)], vec![Responder::Nobody]);
+            let (entries, responders) = (vec![advance_bytes(timestamp)], vec![Responder::Nobody]);
             let bytes = entries[0].len() as u64;
-            self.propose(group, Gathered { entries, responders, bytes, changes: Reach::All }, Some(number));
-            if self.gate(group).is_some_and(|gate| gate.before_write().is_some()) {
+            self.propose(
+                group,
+                Gathered { entries, responders, bytes, changes: Reach::All },
+                Some(timestamp),
+            );
+            if self.read_tracker(group).is_some_and(|read_tracker| read_tracker.before_write().is_some()) {
                 for responder in gathered.responders {
                     let busy = Refusal::Busy(BusyReason::UncommittedBytes);
                     responder.answer(Err(RequestError::Refused(busy)));
@@ -154,22 +158,22 @@ impl<V: Send + 'static> Driver<V> {
         }
         if !gathered.entries.is_empty() {
             if group != GroupId::META {
-                self.shared.growth().on_appended(gathered.changes);
+                self.shared.append_counts().on_appended(gathered.changes);
             }
             self.propose(group, gathered, prefixed);
         }
     }
 
-    pub(super) fn gate(&self, group: GroupId) -> Option<&Gate> {
-        Some(&self.groups.get(&group)?.led.as_ref()?.gate)
+    pub(super) fn read_tracker(&self, group: GroupId) -> Option<&ReadTracker> {
+        Some(&self.groups.get(&group)?.led.as_ref()?.read_tracker)
     }
 
     /// `number` is what the first entry raises the clock to.
-    fn propose(&mut self, group: GroupId, gathered: Gathered, number: Option<Timestamp>) {
+    fn propose(&mut self, group: GroupId, gathered: Gathered, timestamp: Option<Timestamp>) {
         let count = u32::try_from(gathered.entries.len()).expect("bounded by one message");
         let bytes = gathered.bytes;
         let payload = self.payloads.keep(Payload::Proposal(gathered.entries));
-        self.proposals.proposed = Some(Proposed { payload, responders: gathered.responders, number });
+        self.proposals.proposed = Some(Proposed { payload, responders: gathered.responders, timestamp });
         self.step_group(group, Input::Propose(Proposal { count, bytes, payload }));
         self.payloads.forget(payload);
         // A group that was quarantined by this very step answers nobody.
@@ -181,11 +185,11 @@ impl<V: Send + 'static> Driver<V> {
 
     /// The core appended a proposal.
     pub(super) fn on_proposed(&mut self, group: GroupId, payload: PayloadId, first: Index, last: Position) {
-        let Some(Proposed { responders, number, .. }) = self.proposals.take(payload) else { return };
+        let Some(Proposed { responders, timestamp, .. }) = self.proposals.take(payload) else { return };
         self.shared.metrics.proposals.inc_by(responders.len() as u64);
         if let Some(state) = self.groups.get_mut(&group) {
-            if let (Some(number), Some(led)) = (number, &mut state.led) {
-                led.gate.on_logged(number, first);
+            if let (Some(timestamp), Some(led)) = (timestamp, &mut state.led) {
+                led.read_tracker.on_logged(timestamp, first);
             }
             state.await_commit(first, last.term, responders);
         }
@@ -234,8 +238,8 @@ impl<V: Send + 'static> Driver<V> {
         if let Some(state) = self.groups.get(&group) {
             state.hint.confirmed(asked, index);
         }
-        if let Some((term, number)) = admits {
-            self.on_confirmed(group, term, number);
+        if let Some((term, timestamp)) = admits {
+            self.on_confirmed(group, term, timestamp);
         }
         match until {
             ReadUntil::Applied => self.await_applied(group, index, reply),

@@ -42,7 +42,7 @@ use crate::{
     },
     runtime::clock,
     storage::wal::WalMetrics,
-    txn::{AtOnce, Calm, Growth, Reach, Timestamp},
+    txn::{AppendCounts, LeaderWindow, Reach, SingleNodeCommit, Timestamp},
     types::{ClusterEvent, HealthProblem, Staleness},
     wire::{GroupMembers, InboundFrame},
 };
@@ -55,13 +55,13 @@ pub(crate) use crate::limits::COMMANDS_WAITING_MAX;
 pub(crate) enum Command {
     /// Append an entry to a group's log; answered when it is applied here, or cannot be.
     Propose { group: GroupId, entry: Bytes, responder: Responder },
-    /// The same for an entry of a transaction of this node. With `at_once` it is refused unless that holds, and this node is
+    /// The same for an entry of a transaction of this node. With `single_node` it is refused unless that holds, and this node is
     /// the only voter of all partitions. Those that the transaction has read are named with it.
     Enter {
         group: GroupId,
         entry: Bytes,
         changes: Reach,
-        at_once: Option<Box<(AtOnce, Vec<GroupId>)>>,
+        single_node: Option<Box<(SingleNodeCommit, Vec<GroupId>)>>,
         reply: oneshot::Sender<ProposalResult>,
     },
     /// Find an index for a linearizable read; answered with it, at once or when the local state includes it.
@@ -77,12 +77,12 @@ pub(crate) enum Command {
     /// Without a calm the reader finds all that was acknowledged until now.
     Admit {
         groups: Vec<GroupId>,
-        number: Timestamp,
-        calm: Option<Calm>,
+        timestamp: Timestamp,
+        window: Option<LeaderWindow>,
         reply: oneshot::Sender<Vec<Admission>>,
     },
     /// The number that the leader of a partition wanted in this term; `None`: there was none to be had.
-    Number { group: GroupId, term: Term, number: Option<Timestamp> },
+    LeaderTimestamp { group: GroupId, term: Term, timestamp: Option<Timestamp> },
     /// Hand leadership of a group over, to this replica or to the best one; answered when that has
     /// ended, within an election time-out and a heartbeat.
     Transfer { group: GroupId, to: Option<ReplicaId>, reply: oneshot::Sender<TransferResult> },
@@ -201,13 +201,13 @@ pub(crate) struct Shared {
     /// The cluster's feature level, as far as it is known here. It only rises.
     pub(crate) level: AtomicU32,
     /// Up to where numbers for transactions are reserved. It only rises.
-    pub(crate) numbers: AtomicU64,
+    pub(crate) reserved: AtomicU64,
     /// The largest number of which this node knows that it was given out.
     pub(crate) known: AtomicU64,
     /// The meta group's registers, as far as they are known here. Their version only rises.
     pub(crate) registers: watch::Sender<Arc<Registers>>,
     /// Partitions whose leader, which is this node in that term, wants a number.
-    pub(crate) numbers_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
+    pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
     /// Per group: who leads, as far as this node knows.
     pub(crate) hints: RwLock<GroupMap<Arc<GroupHint>>>,
     /// Figures of the log's writer.
@@ -221,7 +221,7 @@ pub(crate) struct Shared {
     /// Rises before a log of this node grows, and when a replica fails.
     pub(crate) stirred: AtomicU64,
     /// What the driver has appended to partitions.
-    pub(crate) growth: Mutex<Growth>,
+    pub(crate) append_counts: Mutex<AppendCounts>,
     /// There is no room on the disk.
     pub(crate) disk_full: AtomicBool,
     /// How long the log takes to flush.
@@ -325,8 +325,8 @@ impl Shared {
         self.stirred.fetch_add(1, Ordering::Release);
     }
 
-    pub(crate) fn growth(&self) -> MutexGuard<'_, Growth> {
-        self.growth.lock().expect("no holder of this lock panics")
+    pub(crate) fn append_counts(&self) -> MutexGuard<'_, AppendCounts> {
+        self.append_counts.lock().expect("no holder of this lock panics")
     }
 
     /// The cluster's feature level.
@@ -340,9 +340,9 @@ impl Shared {
     }
 
     /// The oracle or a partition has named a number. What a client says is no such thing.
-    pub(crate) fn learn_number(&self, number: Timestamp) {
-        if number > self.known() {
-            self.known.fetch_max(number.0, Ordering::AcqRel);
+    pub(crate) fn learn_timestamp(&self, timestamp: Timestamp) {
+        if timestamp > self.known() {
+            self.known.fetch_max(timestamp.0, Ordering::AcqRel);
         }
     }
 
@@ -370,7 +370,7 @@ impl Shared {
     /// Remembers what the meta group decided, and returns it, unless something later is known.
     pub(crate) fn learn_meta(&self, meta: MetaGroup) -> Option<Arc<MetaState>> {
         self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
-        self.numbers.fetch_max(meta.numbers(), Ordering::AcqRel);
+        self.reserved.fetch_max(meta.numbers(), Ordering::AcqRel);
         self.learn_registers(meta.registers());
         let (absent, meta) = (meta.absent().clone(), meta.into_state());
         let mut known = self.meta.write().expect("no holder of this lock panics");
@@ -421,11 +421,11 @@ impl NodeHandle {
     pub(crate) async fn admit(
         &self,
         groups: Vec<GroupId>,
-        number: Timestamp,
-        calm: Option<Calm>,
+        timestamp: Timestamp,
+        window: Option<LeaderWindow>,
     ) -> Result<Vec<Admission>, RequestError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Command::Admit { groups, number, calm, reply }).await?;
+        self.send(Command::Admit { groups, timestamp, window, reply }).await?;
         answer.await.map_err(|_| RequestError::Stopping)
     }
 
@@ -442,10 +442,11 @@ impl NodeHandle {
         group: GroupId,
         entry: Bytes,
         changes: Reach,
-        at_once: Option<(AtOnce, Vec<GroupId>)>,
+        single_node: Option<(SingleNodeCommit, Vec<GroupId>)>,
     ) -> ProposalResult {
         let (reply, answer) = oneshot::channel();
-        self.send(Command::Enter { group, entry, changes, at_once: at_once.map(Box::new), reply }).await?;
+        self.send(Command::Enter { group, entry, changes, single_node: single_node.map(Box::new), reply })
+            .await?;
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 

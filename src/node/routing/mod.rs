@@ -4,8 +4,8 @@
 //! depends on; what it remembers are hints ([`hints`]) and facts that never change ([`locations`]).
 
 pub(crate) mod barrier;
-pub(crate) mod errands;
 mod hints;
+pub(crate) mod hooks;
 pub(crate) mod locations;
 
 use std::{
@@ -48,7 +48,7 @@ pub(crate) struct Coordinator {
     pub(crate) locations: Locations,
     pub(crate) targets: Targets,
     pub(crate) deadline: Duration,
-    pub(crate) errands: OnceLock<tokio::sync::mpsc::UnboundedSender<(errands::Errand, errands::Reply)>>,
+    pub(crate) hooks: OnceLock<tokio::sync::mpsc::UnboundedSender<(hooks::TransactionHook, hooks::Reply)>>,
 }
 
 impl Coordinator {
@@ -79,7 +79,7 @@ impl Coordinator {
             locations: Locations::default(),
             targets: Targets::default(),
             deadline,
-            errands: OnceLock::new(),
+            hooks: OnceLock::new(),
         })
     }
 
@@ -123,7 +123,7 @@ impl Coordinator {
     /// Adds to an answer what helps the client to route the next request.
     pub(crate) fn sign(&self, response: &mut ClientResponse) {
         let meta = self.routing.meta();
-        self.handle.shared.learn_number(crate::txn::Timestamp(response.number));
+        self.handle.shared.learn_timestamp(crate::txn::Timestamp(response.number));
         response.map_epoch = meta.map.epoch;
         if response.leader_address.is_empty() {
             let leader = self.routing.leader(PartitionId(response.partition).group());

@@ -11,7 +11,7 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid, Kind, Marks, Properties, Value,
-        look::{Filter, Identity, Look, Looked, Question, Quota},
+        mvcc::{Filter, Identity, Quota, ReadOp, ReadRequest, ReadResponse},
         read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
         watch::News,
@@ -73,11 +73,11 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn look(
         &self,
         partition: PartitionId,
-        look: &Look<&Question>,
+        look: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
-    ) -> Result<Looked, ClusterError>;
+    ) -> Result<ReadResponse, ClusterError>;
     /// Whether it is known from memory that a look would find nothing, and meet nobody.
-    fn finds_nothing(&self, _partition: PartitionId, _question: &Question) -> bool {
+    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp) -> bool {
         false
     }
     /// Whether a large commit has locked rows, as far as that is known from memory.

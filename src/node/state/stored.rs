@@ -11,7 +11,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         self, Cid, Downgrade, DowngradeError, Kind,
-        look::{Filter, Identity, Look, Looked, Question, Quota},
+        mvcc::{Filter, Identity, Quota, ReadOp, ReadRequest, ReadResponse},
         read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left},
@@ -167,13 +167,13 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn look(
         &self,
         partition: PartitionId,
-        look: &Look<&Question>,
+        look: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
-    ) -> Result<Looked, ClusterError> {
+    ) -> Result<ReadResponse, ClusterError> {
         self.0.look(partition.group(), look, quota).map_err(failed(partition))
     }
 
-    fn finds_nothing(&self, partition: PartitionId, question: &Question) -> bool {
+    fn finds_nothing(&self, partition: PartitionId, question: &ReadOp) -> bool {
         self.0.finds_nothing(partition.group(), question)
     }
 

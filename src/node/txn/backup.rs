@@ -5,10 +5,10 @@ use std::sync::{Arc, atomic::Ordering};
 use kotoba_db_cluster_proto::v1;
 use tokio::time::{sleep, timeout};
 
-use super::{PAUSE, Transactions, enter::ANSWER, reads::Ask};
+use super::{PAUSE, Transactions, commit::proposal::ANSWER, read::requests::PartitionRead};
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::look::{Filter, Question},
+    graph::mvcc::{Filter, ReadOp},
     level::FeatureLevel,
     node::handle::ReadUntil,
     raft::{GroupId, ReadMode},
@@ -21,21 +21,22 @@ impl Transactions {
         let shared = &self.coordinator.handle.shared;
         let is_latest = self.hears_meta_group().await?;
         // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
-        let is_unused = shared.numbers.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
+        let is_unused = shared.reserved.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
         if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
             return Ok(v1::BeginBackupResponse::default());
         }
         // Before the number: a constraint that is ready by now holds below it.
-        self.draw(self.deadline()).await?;
+        self.allocate_timestamp(self.deadline()).await?;
         let registers = shared.registers().encode().into();
         let mut reader = self.begin().await?;
         reader.only_reads();
         // Every locked row is in the way of one of these.
-        for question in [Question::NodesLike(vec![Filter::default()]), Question::EdgesLike(Vec::new())] {
-            let ask = |partition| Ask { limit: 1, ..Ask::new(partition, question.clone()) };
+        for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+            let ask =
+                |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
             reader.ask(self.partitions().map(ask).collect()).await?;
         }
-        Ok(v1::BeginBackupResponse { number: reader.number.0, registers })
+        Ok(v1::BeginBackupResponse { number: reader.timestamp.0, registers })
     }
 
     /// Whether this node knows all that the meta group has decided. One that may have missed transactions must.

@@ -12,13 +12,13 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{Transactions, looks::AnswerMemory, numbers::Grant};
+use super::{Transactions, read::transport::ResponseMemory, timestamp::oracle::Grant};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     node::peers::{CallHandler, CallReplier, ForwardError},
     raft::PeerId,
-    txn::Calm,
+    txn::LeaderWindow,
     wire::errors,
 };
 
@@ -35,7 +35,7 @@ pub(super) enum Call {
     },
     /// An encoded `LookRequest`.
     Read {
-        window: Option<Calm>,
+        window: Option<LeaderWindow>,
         request: Vec<u8>,
     },
 }
@@ -110,7 +110,7 @@ impl Transactions {
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let memory =
-                    AnswerMemory::up_to(&self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
+                    ResponseMemory::up_to(&self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
                 let response = Box::pin(self.answer_within(request, window, &memory)).await?;
                 let too_large = ErrorCode::TooLarge.to_string();
                 if response.answers.iter().any(|answer| answer.error_code == too_large) {

@@ -4,11 +4,13 @@ use kotoba_db_cluster_proto::v1;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    errands::{Applied, Errand, Told},
-    looks::{Codec, read_answer, write_answer},
-    registry::{Listing, Terminations},
-    sent::Sent,
-    values,
+    read::{
+        pushdown::{Applied, RemoteRequest, Told},
+        transport::{Codec, read_answer, write_answer},
+        value_codec::WireValues,
+    },
+    statement::values,
+    supervision::registry::{Listing, Terminations},
 };
 use crate::{placement::PartitionId, query::Value};
 
@@ -26,13 +28,13 @@ pub struct DecodedMessage {
 /// Encodes a row of values.
 #[must_use]
 pub fn encode_values(values: &[Value]) -> Option<Vec<u8>> {
-    Sent::of(values).as_ref().map(encode)
+    WireValues::of(values).as_ref().map(encode)
 }
 
 /// Decodes a row of values.
 #[must_use]
 pub fn decode_values(bytes: &[u8]) -> Option<DecodedMessage> {
-    let (sent, message) = decode::<Sent>(bytes)?;
+    let (sent, message) = decode::<WireValues>(bytes)?;
     Some(DecodedMessage { values: sent.into_values()?, ..message })
 }
 
@@ -64,7 +66,7 @@ pub fn decode_read_response(bytes: &[u8]) -> Option<DecodedMessage> {
 #[must_use]
 pub fn decode_errand(bytes: &[u8]) -> Option<DecodedMessage> {
     let (errand, message) = decode(bytes)?;
-    let Errand::Apply(apply) = errand else { return Some(message) };
+    let RemoteRequest::Apply(apply) = errand else { return Some(message) };
     Some(DecodedMessage { values: apply.parameters.into_values()?, fragment: Some(apply.text), ..message })
 }
 
@@ -72,7 +74,7 @@ pub fn decode_errand(bytes: &[u8]) -> Option<DecodedMessage> {
 #[must_use]
 pub fn decode_fragment_rows(bytes: &[u8]) -> Option<DecodedMessage> {
     let (applied, message) = decode::<Applied>(bytes)?;
-    let rows = applied.rows.into_iter().map(Sent::into_values).collect::<Option<Vec<_>>>()?;
+    let rows = applied.rows.into_iter().map(WireValues::into_values).collect::<Option<Vec<_>>>()?;
     Some(DecodedMessage { values: rows.concat(), ..message })
 }
 

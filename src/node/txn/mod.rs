@@ -4,52 +4,20 @@
 //! a transaction changes until the commit, and enters the commit's steps into the partitions' logs. `docs/transactions.md` has
 //! the protocol.
 
-pub(crate) mod activity;
-mod at_once;
 mod backoff;
 mod backup;
-mod blocks;
-pub(crate) mod budget;
+mod cache;
 mod calls;
-mod calm;
-mod catalogue;
-mod changes;
-mod clocks;
 mod commit;
-mod constraints;
 mod contention;
-pub(crate) mod drain;
-mod embedded;
-mod encounters;
-mod enter;
-mod errands;
-mod finding;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
-pub(crate) mod graph;
-mod hops;
-mod looks;
-mod numbers;
-mod planning;
-mod read_set;
-mod reads;
-mod registers;
-mod registry;
-mod remembered;
-mod repeated_reads;
-pub(crate) mod reservation;
-pub(crate) mod results;
-mod scans;
-mod sent;
-pub(crate) mod session;
-mod singles;
-mod sought;
-mod standing;
-pub(crate) mod statements;
-pub(crate) mod terms;
-mod tidy;
-mod two_phase;
-mod values;
+mod locks;
+mod read;
+mod schema;
+pub(crate) mod statement;
+pub(crate) mod supervision;
+mod timestamp;
 
 use std::{
     sync::{
@@ -65,18 +33,18 @@ use tokio::{
 };
 
 use self::{
-    activity::{Activity, Client},
-    budget::Budget,
-    changes::Changes,
+    cache::{entities::ReadCache, shared_snapshot::SharedSnapshot},
+    commit::write_set::WriteSet,
     contention::LockService,
-    embedded::LongStatements,
-    numbers::Asker,
-    planning::Planning,
-    read_set::Reads,
-    registry::Registry,
-    remembered::Remembered,
-    reservation::{Purpose, Reservation},
-    standing::Standing,
+    read::read_set::Reads,
+    statement::{embedded::LongStatements, planning::Planning},
+    supervision::{
+        activity::{Activity, Client},
+        budget::Budget,
+        registry::Registry,
+        reservation::{Purpose, Reservation},
+    },
+    timestamp::oracle::Waiter,
 };
 use super::{
     probe::{self, Event},
@@ -89,7 +57,7 @@ use crate::{
     query::{Map, Pool},
     raft::{GroupId, GroupMap, Index, Term},
     runtime::{random, scheduler::Scheduler},
-    txn::{Attempt, Growth, Timestamp},
+    txn::{AppendCounts, Attempt, Timestamp},
 };
 
 /// The lock timeout: others abort a transaction whose row locks were not renewed for this long.
@@ -106,22 +74,22 @@ pub(crate) struct Transactions {
     /// Of the entries of all transactions that are coordinated here.
     session: OwnSession,
     /// Asks this node for a number, which it has while it leads the meta group.
-    numbers: mpsc::UnboundedSender<Asker>,
+    oracle: mpsc::UnboundedSender<Waiter>,
     /// Tells this node's attempts from those of others, and of its earlier lives.
     own: u64,
     next: AtomicU64,
     page_permits: Semaphore,
-    calm: calm::Latest,
+    window: timestamp::leader_window::Latest,
     locks: LockService,
     planning: Planning,
-    remembered: Remembered,
-    standing: Standing,
+    cache: ReadCache,
+    shared_snapshot: SharedSnapshot,
     /// The memory of all statements and transactions.
     pool: Pool,
     budget: Budget,
     pub(crate) scheduler: Arc<Scheduler>,
     registry: Registry,
-    pub(crate) drain: drain::Drain,
+    pub(crate) drain: supervision::drain::Drain,
     /// The client of embedded and internal transactions.
     application: Arc<Client>,
     long_statements: LongStatements,
@@ -134,46 +102,48 @@ impl Transactions {
     /// Where the system gives no random bytes.
     pub(crate) fn start(
         coordinator: Arc<Coordinator>,
-        numbers_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
+        timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
         budget: Budget,
         scheduler: Arc<Scheduler>,
     ) -> Result<Arc<Self>, ClusterError> {
-        let (numbers, asked) = mpsc::unbounded_channel();
-        tokio::spawn(numbers::give_out(coordinator.handle.clone(), asked));
-        let own =
-            encounters::coordinator_id(coordinator.handle.shared.peer, u64::from_le_bytes(random_bytes()?));
+        let (oracle, asked) = mpsc::unbounded_channel();
+        tokio::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
+        let own = locks::resolver::coordinator_id(
+            coordinator.handle.shared.peer,
+            u64::from_le_bytes(random_bytes()?),
+        );
         let transactions = Arc::new(Self {
             registry: Registry::new(coordinator.handle.shared.peer, own),
             coordinator,
             session: OwnSession::default(),
-            numbers,
+            oracle,
             own,
             next: AtomicU64::new(0),
             page_permits: Semaphore::new(PAGES_IN_FLIGHT),
-            calm: calm::Latest::default(),
+            window: timestamp::leader_window::Latest::default(),
             locks: LockService::default(),
             planning: Planning::default(),
-            remembered: Remembered::new(bound!(budget.cache_bytes, 8 << 10)),
-            standing: Standing::default(),
+            cache: ReadCache::new(bound!(budget.cache_bytes, 8 << 10)),
+            shared_snapshot: SharedSnapshot::default(),
             pool: Pool::new(budget.query_bytes),
             budget,
             scheduler,
-            drain: drain::Drain::default(),
+            drain: supervision::drain::Drain::default(),
             application: Arc::default(),
             long_statements: LongStatements::default(),
         });
-        tokio::spawn(numbers::provide(Arc::downgrade(&transactions), numbers_wanted));
+        tokio::spawn(timestamp::oracle::provide(Arc::downgrade(&transactions), timestamps_wanted));
         transactions
             .coordinator
             .peers
             .set_call_handler(Arc::new(calls::Server(Arc::downgrade(&transactions))));
-        let (errands, asked) = mpsc::unbounded_channel();
-        transactions.coordinator.errands.get_or_init(|| errands);
-        tokio::spawn(singles::run(Arc::downgrade(&transactions), asked));
-        tokio::spawn(catalogue::keep(Arc::downgrade(&transactions)));
-        tokio::spawn(clocks::keep_level(Arc::downgrade(&transactions)));
-        tokio::spawn(tidy::keep(Arc::downgrade(&transactions)));
-        tokio::spawn(registry::watch_users(Arc::downgrade(&transactions)));
+        let (hooks, asked) = mpsc::unbounded_channel();
+        transactions.coordinator.hooks.get_or_init(|| hooks);
+        tokio::spawn(commit::single_writes::run(Arc::downgrade(&transactions), asked));
+        tokio::spawn(schema::catalogue::keep(Arc::downgrade(&transactions)));
+        tokio::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
+        tokio::spawn(locks::cleanup::run(Arc::downgrade(&transactions)));
+        tokio::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
         Ok(transactions)
     }
 
@@ -208,17 +178,17 @@ impl Transactions {
         }
         let until = Instant::now() + self.coordinator.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
-        let since = Some(*self.coordinator.handle.shared.growth());
-        Ok(Transaction { since, ..self.at(activity, self.draw(until).await?, age) })
+        let since = Some(*self.coordinator.handle.shared.append_counts());
+        Ok(Transaction { since, ..self.at(activity, self.allocate_timestamp(until).await?, age) })
     }
 
     fn at(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        number: Timestamp,
+        timestamp: Timestamp,
         age: Option<Timestamp>,
     ) -> Transaction {
-        let (age, coordinator) = (age.unwrap_or(number), self.own);
+        let (age, coordinator) = (age.unwrap_or(timestamp), self.own);
         let attempt = Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) };
         Transaction {
             shell: Arc::clone(self),
@@ -227,7 +197,7 @@ impl Transactions {
             attempt,
             began: Instant::now(),
             statements: 0,
-            number,
+            timestamp,
             since: None,
             admitted: GroupMap::default(),
             reads: Reads::new(
@@ -236,13 +206,11 @@ impl Transactions {
                 self.coordinator.handle.shared.level(),
             ),
             input: None,
-            changes: Changes::new(activity.pool.clone(), self.budget.transaction_bytes),
-            is_read_only: false,
-            expects_changes: false,
-            is_of_one_statement: false,
-            is_informed: None,
-            is_alone: false,
-            is_in_all: false,
+            write_set: WriteSet::new(activity.pool.clone(), self.budget.transaction_bytes),
+            access: Access::Reading,
+            scope: Scope::Explicit,
+            cache_use: CacheUse::Untried,
+            locality: Locality::Distributed,
         }
     }
 
@@ -303,38 +271,74 @@ pub(crate) struct Transaction {
     /// Statements that its client has run in it, if it is explicit.
     statements: u32,
     /// The start timestamp: reads see the versions below it.
-    number: Timestamp,
+    timestamp: Timestamp,
     /// What this node had appended before that was drawn.
-    since: Option<Growth>,
+    since: Option<AppendCounts>,
     /// From which index on the partitions' states answer.
     admitted: GroupMap<Index>,
     reads: Reads,
     /// In a statement with `IN TRANSACTIONS`: the snapshot that its input comes from, or the next batch while that is read.
     input: Option<Box<Self>>,
-    changes: Changes,
-    /// It will change nothing: what it reads need not be remembered.
-    is_read_only: bool,
-    /// One of its statements may write.
-    expects_changes: bool,
-    /// Nobody has asked for it: its statement may commit in batches.
-    is_of_one_statement: bool,
-    /// Whether it has the news of all partitions, where it has asked for them.
-    is_informed: Option<bool>,
-    /// It only reads, and this node has let it into all partitions.
-    is_alone: bool,
-    /// This node's replicas of all partitions hold what it is to see.
-    is_in_all: bool,
+    write_set: WriteSet,
+    access: Access,
+    scope: Scope,
+    cache_use: CacheUse,
+    locality: Locality,
+}
+
+/// Whether a transaction writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// It never will, so its reads are not recorded.
+    ReadOnly,
+    /// None of its statements so far can write.
+    Reading,
+    Writing,
+}
+
+/// Who has begun a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// A client, or the node for its own work.
+    Explicit,
+    /// One statement, which the server can repeat and which may commit in batches.
+    Autocommit,
+}
+
+/// Whether a reader has the invalidations that the read cache needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CacheUse {
+    Untried,
+    Unavailable,
+    Enabled,
+}
+
+/// What a transaction can read from this node alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Locality {
+    /// Nothing is known: it asks the partitions' leaders.
+    Distributed,
+    /// This node has admitted it to all partitions.
+    Admitted,
+    /// The same as the only voter, for a snapshot that read-only transactions share.
+    SharedSnapshot,
+}
+
+impl From<bool> for CacheUse {
+    fn from(has_invalidations: bool) -> Self {
+        if has_invalidations { Self::Enabled } else { Self::Unavailable }
+    }
 }
 
 impl Transaction {
     /// Moves the transaction out, and leaves an empty one with the same snapshot and activity.
     fn take(&mut self) -> Self {
-        let empty = self.shell.at(&self.activity, self.number, None);
+        let empty = self.shell.at(&self.activity, self.timestamp, None);
         std::mem::replace(self, empty)
     }
 
     fn trace_statement(&self, parameters: &Map) {
-        probe::trace(Event::Statement { attempt: self.attempt, start_ts: self.number, parameters });
+        probe::trace(Event::Statement { attempt: self.attempt, start_ts: self.timestamp, parameters });
     }
 
     fn page_memory(&self) -> Reservation {
@@ -343,7 +347,25 @@ impl Transaction {
 
     /// Says that nothing will be changed.
     pub(crate) fn only_reads(&mut self) {
-        self.is_read_only = true;
+        self.access = Access::ReadOnly;
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.access == Access::ReadOnly
+    }
+
+    fn expect_writes(&mut self) {
+        if self.access == Access::Reading {
+            self.access = Access::Writing;
+        }
+    }
+
+    fn is_autocommit(&self) -> bool {
+        self.scope == Scope::Autocommit
+    }
+
+    fn is_shared_snapshot(&self) -> bool {
+        self.locality == Locality::SharedSnapshot
     }
 
     /// The number it began with, when it was begun first.

@@ -39,7 +39,7 @@ use crate::{
             calls::{Call, Ending},
         },
         peers::{ForwardResponder, ForwardResult},
-        routing::{Coordinator, EdgePlace, Route, errands::Errand},
+        routing::{Coordinator, EdgePlace, Route, hooks::TransactionHook},
     },
     placement::PartitionId,
     raft::PeerId,
@@ -60,7 +60,7 @@ type Channel<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 /// Something a write had to know first.
 enum Event {
     /// What the node's transactions were asked for.
-    Errand(u64, Result<(), ClusterError>),
+    TransactionHook(u64, Result<(), ClusterError>),
     /// Generations of edge targets in one partition; 0 for a node that is not alive.
     Targets(PartitionId, TargetAnswer),
     /// Where an edge is and the node it enters; `None` where no partition has it.
@@ -263,7 +263,7 @@ impl Pipeline {
                 in_flight.partition = Some(partition);
                 self.look_at_target(token, target, target_partition);
             }
-            Need::Number => self.ask_for(token, Errand::Draw),
+            Need::Number => self.ask_for(token, TransactionHook::LearnTimestamp),
             Need::Level => {
                 let what = "the write needs feature level 4: a member runs an earlier version, is away, or holds the level down";
                 self.again(token, Attempt::not_done(ErrorCode::Unavailable, what));
@@ -289,10 +289,10 @@ impl Pipeline {
     }
 
     /// Asks the node's transactions.
-    fn ask_for(&self, token: u64, errand: Errand) {
+    fn ask_for(&self, token: u64, hook: TransactionHook) {
         let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
         tokio::spawn(async move {
-            let _ = events.send(Event::Errand(token, coordinator.errand(errand).await));
+            let _ = events.send(Event::TransactionHook(token, coordinator.hook(hook).await));
         });
     }
 
@@ -347,7 +347,7 @@ impl Pipeline {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Targets(partition, answer) => self.on_targets(partition, answer),
-            Event::Errand(token, done) => self.on_errand(token, done),
+            Event::TransactionHook(token, done) => self.on_errand(token, done),
             Event::Edge(token, found) => self.on_edge(token, found),
             Event::Kind(token, why) => self.on_kind(token, why),
         }
@@ -434,8 +434,10 @@ impl Pipeline {
         }
         if !response.transaction.is_empty() {
             in_flight.was_uncertain = std::mem::replace(&mut in_flight.uncertain, true);
-            return self
-                .ask_for(token, Errand::CarryOut(PartitionId(response.partition), response.transaction));
+            return self.ask_for(
+                token,
+                TransactionHook::Commit(PartitionId(response.partition), response.transaction),
+            );
         }
         if let Some(cid) = in_flight.write.node_missing(&response) {
             in_flight.refused = Some(response);

@@ -18,7 +18,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         Cid, Command as GraphCommand, Generation, GraphOperation, Receipt,
-        look::{Look, Looked, Question, Quota},
+        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
         read::{Page, PageOf},
         transaction::Left,
     },
@@ -113,8 +113,13 @@ impl LocalReads for Living {
     ) -> Result<LocalPage, ClusterError> {
         Ok(LocalPage { entities: Vec::new(), marks: BTreeMap::new(), resume: None })
     }
-    fn look(&self, _: PartitionId, _: &Look<&Question>, _: Quota<'_>) -> Result<Looked, ClusterError> {
-        Ok(Looked::default())
+    fn look(
+        &self,
+        _: PartitionId,
+        _: &ReadRequest<&ReadOp>,
+        _: Quota<'_>,
+    ) -> Result<ReadResponse, ClusterError> {
+        Ok(ReadResponse::default())
     }
 
     fn left_of_transactions(&self, _: PartitionId) -> Result<Left, ClusterError> {
@@ -154,10 +159,10 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
     Arc::new(Shared {
         meta: RwLock::new(Arc::new(meta)),
         level: FeatureLevel::FIRST.number().into(),
-        numbers: 0.into(),
+        reserved: 0.into(),
         known: 0.into(),
         registers: tokio::sync::watch::channel(Arc::default()).0,
-        numbers_wanted: mpsc::unbounded_channel().0,
+        timestamps_wanted: mpsc::unbounded_channel().0,
         hints: RwLock::new(hints),
         metrics: Metrics::default(),
         log: Arc::default(),
@@ -165,7 +170,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         changes: watch::channel(0).0,
         absent: std::sync::RwLock::default(),
         stirred: 0.into(),
-        growth: std::sync::Mutex::default(),
+        append_counts: std::sync::Mutex::default(),
         disk_full: AtomicBool::new(false),
         flushes: Default::default(),
         health: watch::Sender::default(),
@@ -442,7 +447,7 @@ async fn an_edge_with_a_new_number_looks_at_its_target_again() {
 async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
     let (coordinator, proposals) = numbered(5, 0, Arc::default());
     let ((errands, mut asked), shared) = (mpsc::unbounded_channel(), Arc::clone(&coordinator.handle.shared));
-    coordinator.errands.set(errands).expect("the first");
+    coordinator.hooks.set(errands).expect("the first");
     tokio::spawn(async move {
         while let Some((_, reply)) = asked.recv().await {
             shared.known.fetch_add(10, Ordering::Relaxed);

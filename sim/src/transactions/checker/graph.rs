@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kotoba_db_cluster::graph::{
     Change, Cid, Generation, GraphError,
-    look::{Edge, Ends, Filter, Found, Names, Question},
+    mvcc::{Edge, Ends, Filter, Found, Names, ReadOp},
     read::EdgeEnds,
 };
 
@@ -61,7 +61,7 @@ impl Graph {
     }
 
     /// The complete result of a read, in the order of the store.
-    pub(super) fn read(&self, partition: usize, question: &Question) -> (Vec<Found>, Names) {
+    pub(super) fn read(&self, partition: usize, question: &ReadOp) -> (Vec<Found>, Names) {
         let here = || self.entities.values().filter(|entity| entity.partition == partition);
         let living = || here().filter_map(|entity| Some((entity, self.content(entity.identity)?)));
         let edges = |types: &[String], near: fn(&EdgeEnds) -> Cid| {
@@ -74,40 +74,40 @@ impl Graph {
         let (mut found, mut names) = (Vec::new(), Names::default());
         let mut add = |of, entity| found.push(self.found(of, entity));
         match question {
-            Question::Nodes(named) | Question::Edges(named) => {
+            ReadOp::Nodes(named) | ReadOp::Edges(named) => {
                 for (of, identity) in (0..).zip(named) {
                     here()
                         .filter(|entity| entity.identity.digest() == identity)
                         .for_each(|entity| add(of, entity));
                 }
             }
-            Question::NodesLike(filters) => {
+            ReadOp::NodesLike(filters) => {
                 for (of, filter) in (0..).zip(filters) {
                     let nodes =
                         living().filter(|(node, content)| node.ends.is_none() && matches(filter, content));
                     nodes.for_each(|(node, _)| add(of, node));
                 }
             }
-            Question::EdgesLike(types) => {
+            ReadOp::EdgesLike(types) => {
                 edges(types, |ends| ends.source).into_iter().for_each(|(_, edge)| add(0, edge));
             }
-            Question::Out(Ends { nodes, labels }) | Question::In(Ends { nodes, labels }) => {
+            ReadOp::Out(Ends { nodes, labels }) | ReadOp::In(Ends { nodes, labels }) => {
                 let edges = edges(
                     labels,
-                    if let Question::Out(_) = question { |ends| ends.source } else { |ends| ends.target },
+                    if let ReadOp::Out(_) = question { |ends| ends.source } else { |ends| ends.target },
                 );
                 for (of, node) in (0..).zip(nodes) {
                     edges.iter().filter(|(near, _)| near == node).for_each(|&(_, edge)| add(of, edge));
                 }
             }
-            Question::Names { of_edges } => {
+            ReadOp::Names { of_edges } => {
                 for (entity, content) in living().filter(|(entity, _)| entity.ends.is_some() == *of_edges) {
                     names.labels.extend(entity.ends.iter().map(|ends| ends.label.clone()));
                     names.labels.extend(content.labels.iter().map(|&label| label.to_owned()));
                     names.properties.extend(content.properties.keys().map(|&name| name.to_owned()));
                 }
             }
-            Question::Record(_) | Question::Conflicts(_) => unreachable!("only coordinators ask this"),
+            ReadOp::Record(_) | ReadOp::Conflicts(_) => unreachable!("only coordinators ask this"),
         }
         (found, names)
     }

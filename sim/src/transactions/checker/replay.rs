@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Arguments};
 
-use kotoba_db_cluster::graph::{Change, Cid, GraphError, look::Found};
+use kotoba_db_cluster::graph::{Change, Cid, GraphError, mvcc::Found};
 
 use super::graph::Graph;
 use crate::{

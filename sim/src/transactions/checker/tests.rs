@@ -1,5 +1,5 @@
 use kotoba_db_cluster::{
-    graph::look::{Filter, Question},
+    graph::mvcc::{Filter, ReadOp},
     txn::Timestamp,
 };
 
@@ -28,7 +28,7 @@ fn creation(key: u8) -> Mutation {
 
 /// A scan that returned these nodes.
 fn scan(keys: &[u8]) -> Read {
-    let (mut graph, question) = (Graph::default(), Question::NodesLike(vec![Filter::default()]));
+    let (mut graph, question) = (Graph::default(), ReadOp::NodesLike(vec![Filter::default()]));
     keys.iter().for_each(|key| graph.mutate(0, &creation(*key)));
     Read { found: graph.read(0, &question).0, is_complete: true, ..Read::new(0, question) }
 }

@@ -4,12 +4,12 @@ use std::{cell::Cell, rc::Rc};
 
 use kotoba_db_cluster::{
     raft::Index,
-    txn::{Calm, Oracle, Timestamp},
+    txn::{LeaderWindow, Oracle, Timestamp},
 };
 
 /// A request for a timestamp.
 pub(crate) struct Waiter {
-    pub(crate) answer: Rc<Cell<Option<Calm>>>,
+    pub(crate) answer: Rc<Cell<Option<LeaderWindow>>>,
     /// It comes from a newly elected partition leader.
     pub(crate) is_leader: bool,
 }

@@ -6,12 +6,12 @@ use kotoba_db_cluster::{
     graph::{
         Cid,
         digest::full_digest,
-        look::Look,
+        mvcc::ReadRequest,
         read::{self, Detail, EdgeEnds},
         transaction::{Left, advance_bytes, left_of, with_advance},
     },
     raft::{GroupId, Index, Term},
-    txn::{Gate, Reach, Timestamp},
+    txn::{Reach, ReadTracker, Timestamp},
 };
 
 use super::{Replica, Response, intact};
@@ -64,7 +64,7 @@ pub(crate) enum Fate {
 pub(crate) struct Leader {
     pub(crate) term: u64,
     pub(crate) replica: usize,
-    pub(crate) gate: Gate,
+    pub(crate) read_tracker: ReadTracker,
     /// The index of its empty first entry.
     pub(crate) first: usize,
     pub(crate) last: usize,
@@ -81,7 +81,7 @@ pub(crate) struct Partition {
     pub(crate) leader: Leader,
     /// The previous leader, which may still believe that it leads.
     pub(crate) deposed: Option<Leader>,
-    pub(crate) last_read: Option<Look>,
+    pub(crate) last_read: Option<ReadRequest>,
     pub(crate) unavailable_until: u64,
     pub(crate) apply_paused_until: u64,
 }
@@ -89,11 +89,11 @@ pub(crate) struct Partition {
 impl Leader {
     fn new(term: u64, replica: usize, inherited: Index) -> Self {
         let last = inherited.0 as usize;
-        Self { term, replica, gate: Gate::new(inherited), first: last + 1, last, applied: 0 }
+        Self { term, replica, read_tracker: ReadTracker::new(inherited), first: last + 1, last, applied: 0 }
     }
 
     pub(crate) fn takes_readers(&mut self) -> bool {
-        self.gate.takes_readers(Index(self.applied as u64))
+        self.read_tracker.takes_readers(Index(self.applied as u64))
     }
 }
 
@@ -143,13 +143,13 @@ impl Partition {
     }
 
     pub(crate) fn propose(&mut self, proposal: &Proposal, sequence: u64) -> Option<Slot> {
-        self.leader.gate.takes_writes().then(|| {
+        self.leader.read_tracker.takes_writes().then(|| {
             let Proposal { mut payload, purpose, name, .. } = proposal.clone();
             let has_prefix = self.replicas[self.leader.replica].machine.level() == FeatureLevel::CURRENT;
-            match self.leader.gate.before_write().filter(|_| has_prefix) {
+            match self.leader.read_tracker.before_write().filter(|_| has_prefix) {
                 Some(floor) => {
                     payload = with_advance(floor, &payload);
-                    self.leader.gate.on_logged(floor, Index(self.log.len() as u64 + 1));
+                    self.leader.read_tracker.on_logged(floor, Index(self.log.len() as u64 + 1));
                 }
                 None => self.advance_clock(),
             }
@@ -159,9 +159,9 @@ impl Partition {
 
     /// Logs the timestamp that the gate wants before the next write, if any.
     pub(crate) fn advance_clock(&mut self) {
-        if let Some(floor) = self.leader.gate.before_write() {
+        if let Some(floor) = self.leader.read_tracker.before_write() {
             let slot = self.append_own("Advance", advance_bytes(floor));
-            self.leader.gate.on_logged(floor, Index(slot.index as u64));
+            self.leader.read_tracker.on_logged(floor, Index(slot.index as u64));
         }
     }
 
@@ -235,7 +235,7 @@ impl Partition {
     fn on_applied(&mut self) {
         let replica = &self.replicas[self.leader.replica];
         self.leader.applied = replica.applied();
-        self.leader.gate.on_applied(replica.machine.applied().index, replica.machine.clock());
+        self.leader.read_tracker.on_applied(replica.machine.applied().index, replica.machine.clock());
     }
 
     fn append_own(&mut self, name: &'static str, payload: Bytes) -> Slot {

@@ -6,7 +6,7 @@ use kotoba_db_cluster::{
     FeatureLevel,
     graph::{
         self, Effect, GraphMachine,
-        look::{Look, Looked, Quota, Until, look},
+        mvcc::{Quota, ReadRequest, ReadResponse, Until, look},
         single::Report,
         snapshot,
         transaction::{Answer, Concern, left_of},
@@ -77,15 +77,16 @@ impl Replica {
     }
 
     /// Serves one page, as a node does.
-    pub(crate) fn read(&self, request: &Look, quota: Quota<'_>) -> Looked {
+    pub(crate) fn read(&self, request: &ReadRequest, quota: Quota<'_>) -> ReadResponse {
         serve(&self.store, self.group, request, quota)
     }
 
     /// Checks a page against a read of the same range without hints or limits, which is what validation relies on.
-    pub(crate) fn verify(&self, request: &Look, page: &Looked) -> Verdict {
+    pub(crate) fn verify(&self, request: &ReadRequest, page: &ReadResponse) -> Verdict {
         let until =
             request.until.clone().unwrap_or_else(|| page.resume.clone().map_or(Until::End, Until::Place));
-        let plain = intact(look(&self.durable, self.group, &Look { until: Some(until), ..request.clone() }));
+        let plain =
+            intact(look(&self.durable, self.group, &ReadRequest { until: Some(until), ..request.clone() }));
         ensure!(
             plain.met == page.met && plain.digest() == page.digest(),
             Invariant,
@@ -96,16 +97,17 @@ impl Replica {
     }
 
     /// Reads as another thread would while the next batch is being committed. The watch must not change any result.
-    pub(crate) fn race_next_batch(&self, request: Look) {
+    pub(crate) fn race_next_batch(&self, request: ReadRequest) {
         let (store, group, request) =
-            (self.store.clone(), self.group, Look { until: Some(Until::End), ..request });
+            (self.store.clone(), self.group, ReadRequest { until: Some(Until::End), ..request });
         around_next_commit(move || {
             let (page, left) = (intact(look(&store, group, &request)), intact(left_of(&store, group)));
             assert_eq!(serve(&store, group, &request, Quota::UNLIMITED), page, "a read during a commit");
             let is_committed = |attempt| {
                 left.0.iter().any(|(of, record)| *of == attempt && matches!(record, Record::Committed { .. }))
             };
-            let holders = left.1.iter().filter(|holder| holder.home != group || is_committed(holder.attempt));
+            let holders =
+                left.1.iter().filter(|holder| holder.primary != group || is_committed(holder.attempt));
             assert!(
                 intact(store.holders(group, Concern::Everything)).iter().eq(holders),
                 "the locks during a commit"
@@ -115,9 +117,9 @@ impl Replica {
     }
 }
 
-fn serve(store: &Watched<Store>, group: GroupId, request: &Look, quota: Quota<'_>) -> Looked {
+fn serve(store: &Watched<Store>, group: GroupId, request: &ReadRequest, quota: Quota<'_>) -> ReadResponse {
     if store.finds_nothing(group, &request.question) {
-        return Looked::default();
+        return ReadResponse::default();
     }
     intact(store.look(group, &request.borrowed(), quota))
 }

@@ -1,6 +1,6 @@
 //! Finds the log index from which a partition's replicas may serve a read.
 
-use kotoba_db_cluster::txn::{Calm, Timestamp};
+use kotoba_db_cluster::txn::{LeaderWindow, Timestamp};
 
 use crate::{
     choice::Topic,
@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Admits a reader, without a heartbeat round if the oracle vouches for the leader, which may be a deposed one.
-pub(super) async fn admit(sim: &Sim, partition: usize, window: Calm) -> usize {
+pub(super) async fn admit(sim: &Sim, partition: usize, window: LeaderWindow) -> usize {
     let timestamp = window.through;
     let vouched = sim.with(|world| {
         let is_route_stale = world.fault(Topic::Stale, 300);
@@ -17,8 +17,8 @@ pub(super) async fn admit(sim: &Sim, partition: usize, window: Calm) -> usize {
         if !leader.takes_readers() {
             return None;
         }
-        let is_vouched_for = leader.gate.is_vouched_for(timestamp, window) || mutant!(M200);
-        leader.gate.admit(timestamp);
+        let is_vouched_for = leader.read_tracker.is_vouched_for(timestamp, window) || mutant!(M200);
+        leader.read_tracker.admit(timestamp);
         is_vouched_for.then_some((leader.last, leader.term))
     });
     match vouched {
@@ -33,13 +33,13 @@ pub(super) async fn admit_confirmed(sim: &Sim, partition: usize, timestamp: Time
         let admitting = sim.until(|world| {
             let leader = &mut world.partitions[partition].leader;
             leader.takes_readers().then(|| {
-                leader.gate.admit(timestamp);
+                leader.read_tracker.admit(timestamp);
                 (leader.last, leader.term)
             })
         });
         let (index, term) = admitting.await;
         if heartbeat_round(sim, partition, term).await {
-            sim.with(|world| world.partitions[partition].leader.gate.on_confirmed(timestamp));
+            sim.with(|world| world.partitions[partition].leader.read_tracker.on_confirmed(timestamp));
             return complete(sim, Admission { partition, timestamp, index }, term).await;
         }
     }

@@ -13,7 +13,8 @@ use kotoba_db_cluster::{
     },
     raft::GroupId,
     txn::{
-        AtOnce, Attempt, Coordinator, Decision, Growth, LocalReads, Outcome, Output, Plan, Reach, Timestamp,
+        AppendCounts, Attempt, Coordinator, Decision, LocalReads, Outcome, Output, Plan, Reach,
+        SingleNodeCommit, Timestamp,
     },
 };
 
@@ -42,7 +43,7 @@ pub(crate) struct Commit {
     pub(crate) attempt: Attempt,
     pub(crate) start: Timestamp,
     /// The append counters from before the start timestamp.
-    pub(crate) growth: Growth,
+    pub(crate) append_counts: AppendCounts,
     pub(crate) primary: GroupId,
     pub(crate) reads: Reads,
     pub(crate) writes: BTreeMap<GroupId, Vec<Write>>,
@@ -81,7 +82,7 @@ impl Commit {
         let plan = Plan {
             attempt: self.attempt,
             from: self.start,
-            home: self.primary,
+            primary: self.primary,
             writes: self.writes.clone(),
             reads,
         };
@@ -114,17 +115,17 @@ impl Commit {
                         }
                     });
                 }
-                Some(Output::Draw) => {
+                Some(Output::AllocateTimestamp) => {
                     faults::stall(sim).await;
-                    coordinator.on_number(window.insert(timestamps::allocate(sim).await).through);
+                    coordinator.on_timestamp(window.insert(timestamps::allocate(sim).await).through);
                     faults::aim(sim, partition_of(self.primary));
                 }
-                Some(Output::Refresh(at)) => {
+                Some(Output::Validate(at)) => {
                     let window = window
                         .filter(|window| window.through == at)
                         .expect("validation uses the commit timestamp");
                     let snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
-                    coordinator.on_refreshed(self.reads.validate(self.start, snapshot).await);
+                    coordinator.on_validated(self.reads.validate(self.start, snapshot).await);
                     faults::aim(sim, partition_of(self.primary));
                 }
                 Some(Output::Answer(decision)) => {
@@ -146,8 +147,8 @@ impl Commit {
         sim.with(|world| faults::aim_at_single_node_commit(world, self.reads.partitions()));
         faults::delay(sim).await;
         let (primary, writes) = (partition_of(self.primary), self.writes[&self.primary].clone());
-        let rule = AtOnce {
-            since: self.growth,
+        let rule = SingleNodeCommit {
+            since: self.append_counts,
             reads: self.reads.reach(),
             deletes_node: writes.iter().any(Write::deletes_node),
         };
@@ -155,13 +156,15 @@ impl Commit {
             (self.session.ticket(), Entry::Transact { from: self.start, reads: Vec::new(), writes });
         let slot = sim.with(|world| {
             let is_used = |remote| remote == primary || self.reads.partitions().any(|read| read == remote);
-            let gate = &world.partitions[primary].leader.gate;
-            if world.remote.is_some_and(|remote| !mutant!(M212) || is_used(remote)) || !gate.takes_writes() {
+            let read_tracker = &world.partitions[primary].leader.read_tracker;
+            if world.remote.is_some_and(|remote| !mutant!(M212) || is_used(remote))
+                || !read_tracker.takes_writes()
+            {
                 return None;
             }
-            let timestamp = rule.number(world.growth, world.oracle.highest, gate)?;
+            let timestamp = rule.timestamp(world.append_counts, world.oracle.highest, read_tracker)?;
             for partition in self.reads.partitions().filter(|_| !mutant!(M210)).chain([primary]) {
-                world.partitions[partition].leader.gate.admit(timestamp);
+                world.partitions[partition].leader.read_tracker.admit(timestamp);
             }
             for partition in self.reads.partitions() {
                 let index = world.partitions[partition].leader.last;

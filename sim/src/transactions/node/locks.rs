@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kotoba_db_cluster::{
     graph::{
-        look::{Question, Quota},
+        mvcc::{Quota, ReadOp},
         transaction::Entry,
     },
     txn::{Attempt, Decision, Holder, Outcome, Record, Timestamp},
@@ -23,16 +23,16 @@ use crate::{
 /// Reads a transaction's record from its primary partition, linearizably.
 pub(super) async fn record(sim: &Sim, holder: Holder) -> Option<Record> {
     faults::delay(sim).await;
-    let primary = partition_of(holder.home);
+    let primary = partition_of(holder.primary);
     let index = admission::read_index(sim, primary).await;
     let index = if mutant!(M202) { index.saturating_sub(3) } else { index };
-    let request = reader::request(Question::Record(holder.attempt), Timestamp::ZERO);
+    let request = reader::request(ReadOp::Record(holder.attempt), Timestamp::ZERO);
     sim.with(|world| replica_at(world, primary, index).read(&request, Quota::UNLIMITED).record)
 }
 
 /// Asks the primary to abort a transaction, and applies its decision to `partition`.
 pub(super) async fn abort(sim: &Sim, session: &Session, partition: usize, holder: Holder) {
-    let primary = partition_of(holder.home);
+    let primary = partition_of(holder.primary);
     let outcome = propose::once(sim, session, primary, &Entry::Abort(holder.attempt)).await;
     sim.with(|world| world.situations.count(Situation::LocksRemoved));
     if let Outcome::Decided(decision) = outcome {

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use kotoba_db_cluster::{
     graph::{
         Cid,
-        look::{Look, Looked, Question, Quota, Until},
+        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until},
         read_set::ReadSet,
         transaction::{Place, Seen},
     },
     raft::Index,
-    txn::{Attempt, Calm, Encounter, LocalReads, PropertySet, Reach, Reader, Timestamp, Verdict},
+    txn::{
+        Attempt, LeaderWindow, LocalReads, LockAction, LockResolver, PropertySet, Reach, Reader, Timestamp,
+    },
 };
 
 use super::{admission, locks, replication::replica_at, session::Session};
@@ -26,9 +28,9 @@ use crate::{
 };
 
 /// A request for the first page, without a limit.
-pub(crate) fn request(question: Question, timestamp: Timestamp) -> Look {
-    Look {
-        number: timestamp,
+pub(crate) fn request(question: ReadOp, timestamp: Timestamp) -> ReadRequest {
+    ReadRequest {
+        timestamp: timestamp,
         admitted: Index::ZERO,
         question,
         after: None,
@@ -42,7 +44,7 @@ pub(crate) fn request(question: Question, timestamp: Timestamp) -> Look {
 pub(crate) struct Snapshot {
     sim: Sim,
     session: Session,
-    window: Calm,
+    window: LeaderWindow,
     /// The transaction that validates its read set here.
     validator: Option<Attempt>,
     admitted: BTreeMap<usize, usize>,
@@ -51,7 +53,12 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(crate) fn new(sim: &Sim, session: &Session, window: Calm, validator: Option<Attempt>) -> Self {
+    pub(crate) fn new(
+        sim: &Sim,
+        session: &Session,
+        window: LeaderWindow,
+        validator: Option<Attempt>,
+    ) -> Self {
         Self {
             sim: sim.clone(),
             session: session.clone(),
@@ -88,7 +95,7 @@ impl Snapshot {
     }
 
     /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction.
-    pub(crate) async fn page(&mut self, partition: usize, request: &Look) -> Option<Looked> {
+    pub(crate) async fn page(&mut self, partition: usize, request: &ReadRequest) -> Option<ReadResponse> {
         let (sim, session, timestamp) = (&self.sim, &self.session, self.timestamp());
         if let Some(page) =
             sim.with(|world| world.cache.get(partition, request, timestamp)).filter(|_| self.uses_cache)
@@ -101,13 +108,13 @@ impl Snapshot {
             None => admission::admit(sim, partition, self.window).await,
         };
         let mut request =
-            Look { number: timestamp, ignored: Vec::from_iter(self.validator), ..request.clone() };
-        let mut encounters = BTreeMap::new();
+            ReadRequest { timestamp: timestamp, ignored: Vec::from_iter(self.validator), ..request.clone() };
+        let mut resolutions = BTreeMap::new();
         loop {
             request.admitted = Index(index as u64);
             let mut page = sim.with(|world| self.serve(world, partition, &request));
             // The changes seem to have been scanned before the intent was resolved.
-            if mutant!(M337) && !encounters.is_empty() && matches!(request.question, Question::Conflicts(_)) {
+            if mutant!(M337) && !resolutions.is_empty() && matches!(request.question, ReadOp::Conflicts(_)) {
                 page.found.clear();
             }
             if page.met.is_empty() {
@@ -120,35 +127,35 @@ impl Snapshot {
             sim.with(|world| world.situations.count(Situation::LockedRowRead));
             for holder in page.met {
                 let record = locks::record(sim, holder).await;
-                let (encounter, since) =
-                    encounters.entry(holder.attempt).or_insert((Encounter::default(), sim.now()));
-                if encounter.is_renewed(record.as_ref()) {
+                let (resolver, since) =
+                    resolutions.entry(holder.attempt).or_insert((LockResolver::default(), sim.now()));
+                if resolver.is_renewed(record.as_ref()) {
                     *since = sim.now();
                 }
                 let query = Reader::Query {
                     is_impatient: sim.with(|world| world.has_expired(holder.attempt, *since)),
                 };
-                match encounter.judge(
+                match resolver.judge(
                     holder,
                     record.as_ref(),
                     self.validator.map_or(query, Reader::Committing),
                 ) {
-                    Verdict::Committed(at) if at < timestamp => {
+                    LockAction::Committed(at) if at < timestamp => {
                         locks::resolve(sim, session, partition, holder.attempt, Some(at)).await;
                     }
-                    Verdict::Ignore | Verdict::Committed(_) => request.ignored.push(holder.attempt),
-                    Verdict::LookAgain => {
+                    LockAction::Ignore | LockAction::Committed(_) => request.ignored.push(holder.attempt),
+                    LockAction::LookAgain => {
                         index = index.max(admission::admit_confirmed(sim, partition, timestamp).await);
                     }
-                    Verdict::Wait => sim.sleep(30).await,
-                    Verdict::Remove => locks::abort(sim, session, partition, holder).await,
-                    Verdict::GiveUp => return None,
+                    LockAction::Wait => sim.sleep(30).await,
+                    LockAction::Remove => locks::abort(sim, session, partition, holder).await,
+                    LockAction::GiveUp => return None,
                 }
             }
         }
     }
 
-    fn serve(&self, world: &mut World, partition: usize, request: &Look) -> Looked {
+    fn serve(&self, world: &mut World, partition: usize, request: &ReadRequest) -> ReadResponse {
         let full = Quota::UNLIMITED.page_bytes;
         let page_bytes = world.choices.one_of(Topic::ReadMode, 3, &[full, full, 500, 100]);
         let is_verified = !world.choices.chance(Topic::ReadMode, 4, 600);
@@ -180,7 +187,7 @@ impl Reads {
         Self { keys: ReadSet::default(), properties: PropertySet::All, repeated, partitions: BTreeSet::new() }
     }
 
-    pub(crate) fn insert(&mut self, partition: usize, request: &Look, page: &Looked) {
+    pub(crate) fn insert(&mut self, partition: usize, request: &ReadRequest, page: &ReadResponse) {
         self.partitions.insert(partition);
         self.keys.add([group_of(partition)], &request.question);
         self.keys.add_results(group_of(partition), page);
@@ -218,7 +225,7 @@ impl Reads {
             }
             for check in checks {
                 let request =
-                    Look { after: check.after.clone(), ..request((*check.question).clone(), start) };
+                    ReadRequest { after: check.after.clone(), ..request((*check.question).clone(), start) };
                 let response = snapshot.page(partition_of(check.partition), &request).await;
                 if !response.is_some_and(|response| validation.on_response(check, response)) {
                     return false;
@@ -232,21 +239,21 @@ impl Reads {
 #[derive(Default)]
 struct RepeatedReads {
     /// Each page's partition, range and digest.
-    pages: Vec<(usize, Look, [u8; 16])>,
+    pages: Vec<(usize, ReadRequest, [u8; 16])>,
     /// The nodes that were read by identity.
     nodes: Vec<Seen>,
 }
 
 impl RepeatedReads {
-    fn insert(&mut self, partition: usize, request: &Look, page: &Looked) {
-        if let Question::Nodes(nodes) = &request.question {
+    fn insert(&mut self, partition: usize, request: &ReadRequest, page: &ReadResponse) {
+        if let ReadOp::Nodes(nodes) = &request.question {
             self.nodes.extend(nodes.iter().map(|node| Seen {
                 place: Place::node(Cid::from_digest(*node)),
                 version: page.found.iter().find(|found| found.identity == *node).map(|found| found.version),
             }));
         }
         let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
-        self.pages.push((partition, Look { until, ..request.clone() }, page.digest()));
+        self.pages.push((partition, ReadRequest { until, ..request.clone() }, page.digest()));
     }
 
     fn partitions(&self) -> impl Iterator<Item = usize> {
@@ -255,7 +262,7 @@ impl RepeatedReads {
 
     /// The reads for a one-phase commit, if all are of nodes by identity in this partition.
     fn within(&self, partition: usize) -> Option<Vec<Seen>> {
-        let by_identity = self.questions().all(|question| matches!(question, Question::Nodes(_)));
+        let by_identity = self.questions().all(|question| matches!(question, ReadOp::Nodes(_)));
         (by_identity && self.partitions().all(|read| read == partition)).then(|| self.nodes.clone())
     }
 
@@ -269,7 +276,7 @@ impl RepeatedReads {
         true
     }
 
-    fn questions(&self) -> impl Iterator<Item = &Question> {
+    fn questions(&self) -> impl Iterator<Item = &ReadOp> {
         self.pages.iter().map(|(_, request, _)| &request.question)
     }
 }

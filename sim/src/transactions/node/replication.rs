@@ -1,7 +1,7 @@
 //! Commits a partition's entries, and applies them on its replicas in batches of varying size.
 
 use kotoba_db_cluster::{
-    graph::{Cid, GraphError, look::Look},
+    graph::{Cid, GraphError, mvcc::ReadRequest},
     raft::Index,
     txn::{Outcome, Timestamp},
 };
@@ -28,7 +28,7 @@ pub(super) async fn run(sim: Sim, partition: usize) {
             let verdict = commit(world, partition).and_then(|()| apply_on_leader(world, partition));
             world.require(verdict);
             let leader = &world.partitions[partition].leader;
-            if leader.gate.needs_number() && initialized_term < leader.term {
+            if leader.read_tracker.needs_timestamp() && initialized_term < leader.term {
                 initialized_term = leader.term;
                 sim.spawn(|sim| timestamps::initialize_leader(sim, partition, initialized_term));
             }
@@ -105,10 +105,13 @@ fn apply(world: &mut World, partition: usize, replica: usize, index: usize) -> V
         && let Some(read) = &state.last_read
         && world.choices.chance(Topic::ReadMode, 1, 150)
     {
-        let number =
-            world.choices.one_of(Topic::ReadMode, 2, &[read.number, Timestamp(world.oracle.highest.0 + 1)]);
-        state.replicas[replica].race_next_batch(Look {
-            number,
+        let number = world.choices.one_of(
+            Topic::ReadMode,
+            2,
+            &[read.timestamp, Timestamp(world.oracle.highest.0 + 1)],
+        );
+        state.replicas[replica].race_next_batch(ReadRequest {
+            timestamp: number,
             admitted: Index(index as u64),
             ..read.clone()
         });

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use kotoba_db_cluster::txn::{Calm, Timestamp};
+use kotoba_db_cluster::txn::{LeaderWindow, Timestamp};
 
 use crate::{
     check::Verdict,
@@ -21,7 +21,7 @@ pub(super) async fn run_oracle(sim: Sim) {
 }
 
 /// Returns a stable-leader window, which ends with the new timestamp.
-pub(crate) async fn allocate(sim: &Sim) -> Calm {
+pub(crate) async fn allocate(sim: &Sim) -> LeaderWindow {
     request(sim, false).await
 }
 
@@ -31,14 +31,14 @@ pub(super) async fn initialize_leader(sim: Sim, partition: usize, term: u64) {
     sim.with(|world| {
         let partition = &mut world.partitions[partition];
         if partition.leader.term == term {
-            partition.leader.gate.on_number(timestamp);
+            partition.leader.read_tracker.on_timestamp(timestamp);
             partition.advance_clock();
         }
     });
     faults::aim(&sim, partition);
 }
 
-async fn request(sim: &Sim, is_leader: bool) -> Calm {
+async fn request(sim: &Sim, is_leader: bool) -> LeaderWindow {
     faults::delay(sim).await;
     let answer = Rc::new(Cell::new(None));
     let issued = sim.with(|world| {
@@ -52,7 +52,7 @@ async fn request(sim: &Sim, is_leader: bool) -> Calm {
     window
 }
 
-fn check_increase(issued: Timestamp, Calm { through, .. }: Calm) -> Verdict {
+fn check_increase(issued: Timestamp, LeaderWindow { through, .. }: LeaderWindow) -> Verdict {
     ensure!(through > issued, RealTime, "a request made after timestamp {issued} was issued got {through}");
     Ok(())
 }

@@ -3,8 +3,7 @@
 use kotoba_db_cluster::{
     graph::{
         Cid,
-        look::{Ends, Filter, Look, Question, Quota},
-        moment::Moment,
+        mvcc::{Ends, Filter, Quota, ReadOp, ReadRequest, reader::MvccReader},
     },
     txn::Timestamp,
 };
@@ -35,7 +34,8 @@ pub(super) async fn run(client: &Client) {
             });
             questions.extend((0..4).map(|_| client.question()));
             for question in questions {
-                let request = Look { limit: client.page_limit(), ..reader::request(question, timestamp) };
+                let request =
+                    ReadRequest { limit: client.page_limit(), ..reader::request(question, timestamp) };
                 sim.with(|world| {
                     let replica = &world.partitions[partition].replicas[replica];
                     let read = read_pages(replica, partition, request);
@@ -48,24 +48,24 @@ pub(super) async fn run(client: &Client) {
     }
 }
 
-fn access_paths(directory: &Directory) -> Vec<Question> {
+fn access_paths(directory: &Directory) -> Vec<ReadOp> {
     let [nodes, edges] = [&directory.nodes, &directory.edges]
         .map(|all| all.iter().map(|cid| *cid.digest()).collect::<Vec<_>>());
     let ends = Ends { nodes: nodes.clone(), labels: Vec::new() };
     let labelled = LABELS.map(|label| Filter { labels: vec![label.to_owned()], equal: Vec::new() });
     vec![
-        Question::Nodes(nodes),
-        Question::NodesLike(labelled.into_iter().chain([Filter::default()]).collect()),
-        Question::Edges(edges),
-        Question::EdgesLike(Vec::new()),
-        Question::Out(ends.clone()),
-        Question::In(ends),
-        Question::Names { of_edges: false },
-        Question::Names { of_edges: true },
+        ReadOp::Nodes(nodes),
+        ReadOp::NodesLike(labelled.into_iter().chain([Filter::default()]).collect()),
+        ReadOp::Edges(edges),
+        ReadOp::EdgesLike(Vec::new()),
+        ReadOp::Out(ends.clone()),
+        ReadOp::In(ends),
+        ReadOp::Names { of_edges: false },
+        ReadOp::Names { of_edges: true },
     ]
 }
 
-fn read_pages(replica: &Replica, partition: usize, mut request: Look) -> Read {
+fn read_pages(replica: &Replica, partition: usize, mut request: ReadRequest) -> Read {
     let mut read = Read::new(partition, request.question.clone());
     while !read.is_complete {
         let page = replica.read(&request, Quota::UNLIMITED);
@@ -76,8 +76,8 @@ fn read_pages(replica: &Replica, partition: usize, mut request: Look) -> Read {
 }
 
 fn check_point_reads(replica: &Replica, timestamp: Timestamp, read: &Read) -> Verdict {
-    let (Question::Nodes(_) | Question::Edges(_)) = read.question else { return Ok(()) };
-    let moment = intact(Moment::new(&replica.store, replica.group, timestamp));
+    let (ReadOp::Nodes(_) | ReadOp::Edges(_)) = read.question else { return Ok(()) };
+    let moment = intact(MvccReader::new(&replica.store, replica.group, timestamp));
     for found in &read.found {
         let identity = Cid::from_digest(found.identity);
         let point = intact(moment.entity(identity)).map(|entity| (entity.version, entity.deleted));

@@ -6,7 +6,7 @@ use kotoba_db_cluster::{
     graph::{
         Cid,
         guard::{Deferred, Guard},
-        look::{Filter, Question},
+        mvcc::{Filter, ReadOp},
     },
     txn::{Outcome, Reach},
 };
@@ -109,7 +109,7 @@ async fn publish(client: &Client) {
     }
 }
 
-fn lookup(Constraint { label, property }: Constraint, value: Option<Scalar>) -> Question {
+fn lookup(Constraint { label, property }: Constraint, value: Option<Scalar>) -> ReadOp {
     let equal = Vec::from_iter(value.map(|value| (property.to_owned(), value.hash())));
-    Question::NodesLike(vec![Filter { labels: vec![label.to_owned()], equal }])
+    ReadOp::NodesLike(vec![Filter { labels: vec![label.to_owned()], equal }])
 }

@@ -2,7 +2,7 @@
 
 use kotoba_db_cluster::graph::{
     Cid, Generation,
-    look::{Ends, Filter, Identity, Question},
+    mvcc::{Ends, Filter, Identity, ReadOp},
     read::EdgeEnds,
 };
 
@@ -99,20 +99,20 @@ impl Client {
         content
     }
 
-    pub(super) fn question(&self) -> Question {
+    pub(super) fn question(&self) -> ReadOp {
         let nodes = || self.several(&[1, 1, 2, 4], || *self.node().digest());
         let types = || self.several(&[0, 0, 1, 2, 3], || self.one_of(&EDGE_TYPES).to_owned());
         match self.below(12) {
-            0 => Question::Nodes(nodes()),
-            1..5 => Question::NodesLike(self.several(&[1, 1, 2, 3], || self.filter())),
+            0 => ReadOp::Nodes(nodes()),
+            1..5 => ReadOp::NodesLike(self.several(&[1, 1, 2, 3], || self.filter())),
             5 => {
                 let edges: Option<Vec<Identity>> = self.several(&[1, 2, 3], || Some(*self.edge()?.digest()));
-                Question::Edges(edges.unwrap_or_default())
+                ReadOp::Edges(edges.unwrap_or_default())
             }
-            6 => Question::EdgesLike(types()),
-            7 | 8 => Question::Out(Ends { nodes: nodes(), labels: types() }),
-            9 | 10 => Question::In(Ends { nodes: nodes(), labels: types() }),
-            _ => Question::Names { of_edges: self.chance(500) },
+            6 => ReadOp::EdgesLike(types()),
+            7 | 8 => ReadOp::Out(Ends { nodes: nodes(), labels: types() }),
+            9 | 10 => ReadOp::In(Ends { nodes: nodes(), labels: types() }),
+            _ => ReadOp::Names { of_edges: self.chance(500) },
         }
     }
 

@@ -2,7 +2,7 @@
 
 use kotoba_db_cluster::graph::{
     Cid,
-    look::{Ends, Question},
+    mvcc::{Ends, ReadOp},
 };
 
 use super::{
@@ -82,7 +82,7 @@ async fn read(transaction: &mut Transaction<'_>) {
     }
     let question = client.question();
     let partition = match &question {
-        Question::Nodes(named) | Question::Edges(named) | Question::Out(Ends { nodes: named, .. }) => {
+        ReadOp::Nodes(named) | ReadOp::Edges(named) | ReadOp::Out(Ends { nodes: named, .. }) => {
             named.first().map(|entity| client.partition_of(Cid::from_digest(*entity)))
         }
         _ => client.chance(600).then(|| client.below(client.partitions().len())),
@@ -166,9 +166,8 @@ async fn delete_node(transaction: &mut Transaction<'_>) {
     }
     client.sim.with(|world| world.directory.last_deleted = Some(node));
     let ends = Ends { nodes: vec![*node.digest()], labels: Vec::new() };
-    let mut edges =
-        transaction.read(client.partition_of(node), &Question::Out(ends.clone()), usize::MAX).await;
-    edges.extend(transaction.read_all(&Question::In(ends)).await);
+    let mut edges = transaction.read(client.partition_of(node), &ReadOp::Out(ends.clone()), usize::MAX).await;
+    edges.extend(transaction.read_all(&ReadOp::In(ends)).await);
     let is_attached = |edge: &&Cid| {
         client.origin(**edge).ends.is_some_and(|ends| ends.source == node || ends.target == node)
     };

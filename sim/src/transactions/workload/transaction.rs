@@ -6,11 +6,11 @@ use kotoba_db_cluster::{
     graph::{
         Cid, Generation, conflict,
         guard::{Deferred, Terms},
-        look::{Found, Look, Question},
+        mvcc::{Found, ReadOp, ReadRequest},
         transaction::{Place, Write},
     },
     raft::GroupId,
-    txn::{Attempt, Growth, PropertySet, Timestamp},
+    txn::{AppendCounts, Attempt, PropertySet, Timestamp},
 };
 
 use super::client::Client;
@@ -48,7 +48,7 @@ pub(super) struct Transaction<'c> {
     pub(super) id: OperationId,
     pub(super) catalogue: Catalogue,
     pub(super) snapshot: Snapshot,
-    growth: Growth,
+    append_counts: AppendCounts,
     reads: Reads,
     /// The entities that reads have returned, or proved absent.
     pub(super) known: BTreeMap<Cid, Option<State>>,
@@ -59,7 +59,7 @@ pub(super) struct Transaction<'c> {
 impl<'c> Transaction<'c> {
     pub(super) async fn begin(client: &'c Client, kind: Kind) -> Self {
         let sim = &client.sim;
-        let (id, growth) = (client.begin(kind), sim.with(|world| world.growth));
+        let (id, append_counts) = (client.begin(kind), sim.with(|world| world.append_counts));
         let snapshot = Snapshot::new(sim, &client.session, timestamps::allocate(sim).await, None);
         let catalogue = sim.with(|world| world.catalogue.clone());
         client.record(id, |operation| operation.snapshot = Some(snapshot.timestamp()));
@@ -68,7 +68,7 @@ impl<'c> Transaction<'c> {
             id,
             catalogue,
             snapshot,
-            growth,
+            append_counts,
             reads: sim.with(|world| Reads::new(world)),
             known: BTreeMap::new(),
             writes: BTreeMap::new(),
@@ -83,9 +83,9 @@ impl<'c> Transaction<'c> {
     }
 
     /// Reads up to `pages` pages of the snapshot. Returns the entities found.
-    pub(super) async fn read(&mut self, partition: usize, question: &Question, pages: usize) -> Vec<Cid> {
+    pub(super) async fn read(&mut self, partition: usize, question: &ReadOp, pages: usize) -> Vec<Cid> {
         let mut read = Read::new(partition, question.clone());
-        let mut request = Look {
+        let mut request = ReadRequest {
             limit: self.client.page_limit(),
             ..reader::request(question.clone(), self.snapshot.timestamp())
         };
@@ -104,7 +104,7 @@ impl<'c> Transaction<'c> {
     }
 
     /// Reads all pages from all partitions.
-    pub(super) async fn read_all(&mut self, question: &Question) -> Vec<Cid> {
+    pub(super) async fn read_all(&mut self, question: &ReadOp) -> Vec<Cid> {
         let mut found = Vec::new();
         for partition in self.client.partitions() {
             found.extend(self.read(partition, question, usize::MAX).await);
@@ -116,7 +116,7 @@ impl<'c> Transaction<'c> {
     pub(super) async fn get(&mut self, entity: Cid) -> Option<Content> {
         if !self.known.contains_key(&entity) {
             let by_identity =
-                if self.client.origin(entity).ends.is_some() { Question::Edges } else { Question::Nodes };
+                if self.client.origin(entity).ends.is_some() { ReadOp::Edges } else { ReadOp::Nodes };
             self.read(self.client.partition_of(entity), &by_identity(vec![*entity.digest()]), 1).await;
             self.known.entry(entity).or_default();
         }
@@ -173,13 +173,13 @@ impl<'c> Transaction<'c> {
 
     async fn submit(self, writes: BTreeMap<GroupId, Vec<Write>>, terms: Terms) -> End {
         let Some(&primary) = writes.keys().nth(self.client.below(writes.len())) else { return self.close() };
-        let Self { client, id, catalogue, snapshot, growth, reads, .. } = self;
+        let Self { client, id, catalogue, snapshot, append_counts, reads, .. } = self;
         client.record(id, |operation| operation.checked = catalogue.constraints);
         let (start, session) = (snapshot.timestamp(), client.session.clone());
         // A retried transaction keeps the age of its first attempt.
         let age = Timestamp(start.0.saturating_sub(client.one_of(&[0, 0, 0, 5])));
         let attempt = Attempt { age, coordinator: client.id.into(), number: id as u64 };
-        let commit = Commit { id, session, attempt, start, growth, primary, reads, writes, terms };
+        let commit = Commit { id, session, attempt, start, append_counts, primary, reads, writes, terms };
         let Some(decision) = commit.run(&client.sim).await else { return End::Unknown };
         client.reply(id, decision);
         decision.map_or(End::Conflict, |_| End::Committed)

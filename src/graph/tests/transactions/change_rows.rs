@@ -5,7 +5,7 @@ use crate::{
     graph::{
         cut::complete_below,
         level_entry,
-        look::{Filter, Look, Question, look},
+        mvcc::{Filter, ReadOp, ReadRequest, look},
         read_set::ReadSet,
         rows::{CHANGE, CLOCK, table_of},
     },
@@ -24,7 +24,7 @@ fn write(partition: &mut Partition, name: &str, at: u64) {
 
 fn scan_of_all_nodes() -> ReadSet {
     let mut reads = ReadSet::default();
-    reads.add([GROUP], &Question::NodesLike(vec![Filter::default()]));
+    reads.add([GROUP], &ReadOp::NodesLike(vec![Filter::default()]));
     reads
 }
 
@@ -34,8 +34,15 @@ fn holds(store: &MemoryStore, since: u64, at: u64) -> bool {
     let mut validation = reads.validation(Timestamp(since), &PropertySet::All);
     let [check] = validation.next_round().try_into().expect("one request");
     let (number, admitted, question) = (Timestamp(at), Index(u64::MAX), (*check.question).clone());
-    let request =
-        Look { number, admitted, question, after: None, until: None, limit: u32::MAX, ignored: Vec::new() };
+    let request = ReadRequest {
+        timestamp: number,
+        admitted,
+        question,
+        after: None,
+        until: None,
+        limit: u32::MAX,
+        ignored: Vec::new(),
+    };
     validation.on_response(check, look(store, GROUP, &request).unwrap())
 }
 

@@ -22,11 +22,13 @@ use crate::{
             users::Pass,
         },
         txn::{
-            activity::{Client, Protocol},
-            graph::failure,
-            results::Batch,
-            session::Session,
-            terms::{INVALID_BOOKMARK, Terms},
+            statement::{
+                graph::failure,
+                options::{BeginOptions, INVALID_BOOKMARK},
+                results::Batch,
+                session::Session,
+            },
+            supervision::activity::{Client, Protocol},
         },
     },
     query::{Error, Failure, Summary},
@@ -216,7 +218,7 @@ impl Requests {
         Rest::None { summary: Box::new(summary), took, database: self.database, bookmark }
     }
 
-    fn terms(&mut self, serving: &Serving, options: &TransactionOptions) -> Result<Terms, Error> {
+    fn terms(&mut self, serving: &Serving, options: &TransactionOptions) -> Result<BeginOptions, Error> {
         refuse_impersonation(options.impersonated_user.as_deref())?;
         self.database = database(options.database.as_deref())?;
         let mut after = None;
@@ -227,7 +229,7 @@ impl Requests {
                 || format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it.");
             after = after.max(Some(Timestamp(number.ok_or_else(|| refusal(INVALID_BOOKMARK, foreign()))?)));
         }
-        Ok(Terms {
+        Ok(BeginOptions {
             timeout: options.timeout,
             only_reads: options.access == Access::Read || self.database == SYSTEM,
             after,
@@ -238,7 +240,7 @@ impl Requests {
 
     /// Names the cluster and the transaction, once that has ended.
     fn bookmark(&self, serving: &Serving) -> Option<String> {
-        let Timestamp(number) = self.session.number.filter(|_| !self.session.is_in_transaction())?;
+        let Timestamp(number) = self.session.timestamp.filter(|_| !self.session.is_in_transaction())?;
         Some(format!("{}{number}", self.bookmark_prefix(serving)))
     }
 

@@ -38,10 +38,11 @@ use crate::{
     node::{
         service::users::Pass,
         txn::{
-            drain::stopping,
-            graph::failure,
-            reservation::{LARGE_ENCODED_BYTES, Reservation},
-            results::Batch,
+            statement::{graph::failure, results::Batch},
+            supervision::{
+                drain::stopping,
+                reservation::{LARGE_ENCODED_BYTES, Reservation},
+            },
         },
     },
     query::Error,

@@ -21,7 +21,10 @@ use crate::{
     node::{
         handle::calls::{Call, Ending},
         service::{timing::StatementClock, transact, users::nameless},
-        txn::{activity::Protocol, session::Session, terms::Terms},
+        txn::{
+            statement::{options::BeginOptions, session::Session},
+            supervision::activity::Protocol,
+        },
     },
     query::{Error, Map},
 };
@@ -78,7 +81,8 @@ async fn read(body: Body) -> Result<Question, Refusal> {
 
 async fn run(mut session: Session, question: Question, limit: Duration) -> Result<Json, Error> {
     let (began, mut sheet) = (Instant::now(), Sheet::default());
-    let terms = Terms { timeout: Some(limit), only_reads: !question.writes, ..Terms::default() };
+    let terms =
+        BeginOptions { timeout: Some(limit), only_reads: !question.writes, ..BeginOptions::default() };
     let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, Map::new()).await?;
     let (summary, is_cut) = loop {
         let (batch, end) = session.next(RESULT, ROWS).await?;

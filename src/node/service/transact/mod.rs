@@ -28,8 +28,9 @@ use crate::{
             calls::{Call, Ending},
         },
         txn::{
-            Transactions, activity::Protocol, drain::stopping, graph::failure,
-            reservation::LARGE_ENCODED_BYTES, results::Batch, session::Session, terms::Terms,
+            Transactions,
+            statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
+            supervision::{activity::Protocol, drain::stopping, reservation::LARGE_ENCODED_BYTES},
         },
     },
     query::{Description, Error, Failure, Map, Share, Summary, Value},
@@ -162,7 +163,7 @@ impl Dialogue {
 
     async fn answer(&mut self, command: Command) -> Result<v1::Summary, Error> {
         match command {
-            Command::Begin => self.session.begin(Terms::default(), Map::new()).await?,
+            Command::Begin => self.session.begin(BeginOptions::default(), Map::new()).await?,
             Command::Commit => {
                 Stopwatch::start(&self.shared, Call::TransactCommit)
                     .stop_with(Box::pin(self.session.commit()).await)?;
@@ -180,7 +181,7 @@ impl Dialogue {
         let columns = if self.session.is_in_transaction() {
             self.session.run(RESULT, text, parameters).await?
         } else {
-            self.session.run_alone(Terms::default(), Map::new(), RESULT, text, parameters).await?
+            self.session.run_alone(BeginOptions::default(), Map::new(), RESULT, text, parameters).await?
         };
         let names = columns.iter().map(ToString::to_string).collect();
         self.send(encode(Answer::Columns(v1::Columns { names })), None).await;

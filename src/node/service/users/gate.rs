@@ -26,7 +26,7 @@ use crate::{
     },
     node::{
         service::{Answers, Services},
-        txn::activity::{Client, Protocol},
+        txn::supervision::activity::{Client, Protocol},
     },
     placement::Incarnation,
     wire::errors,

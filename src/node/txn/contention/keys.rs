@@ -3,14 +3,14 @@
 //! A write has the keys of the entity's new version. Its old labels and values are not kept, so a reader by those is left to
 //! validation, unless it writes the entity too.
 
-use super::super::{changes::Changes, values};
 use crate::{
     graph::conflict::{EDGE, NODE, identity, label, source, target, value},
+    node::txn::{commit::write_set::WriteSet, statement::values},
     txn::{ConflictKey, Predicate},
 };
 
 /// The keys of each written entity. One that exists already is also a read: its next version names its predecessor.
-pub(super) fn writes(changes: &Changes) -> impl Iterator<Item = (Vec<ConflictKey>, Option<Predicate>)> {
+pub(super) fn writes(changes: &WriteSet) -> impl Iterator<Item = (Vec<ConflictKey>, Option<Predicate>)> {
     let nodes = changes.nodes.iter().map(|(id, changed)| {
         let labels = changed.now.iter().flat_map(|node| &node.labels).map(|name| label(name));
         let mut keys: Vec<_> = [NODE].into_iter().chain(labels).chain([identity(id)]).collect();

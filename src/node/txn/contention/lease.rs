@@ -10,11 +10,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{
-    super::{Transactions, activity::Activity, encounters::lock_timeout},
-    LockRequest,
+use super::LockRequest;
+use crate::{
+    node::txn::{Transactions, locks::resolver::lock_timeout, supervision::activity::Activity},
+    txn::{Attempt, Footprint, LockStatus},
 };
-use crate::txn::{Attempt, Footprint, LockStatus};
 
 /// After this long a waiter goes on without its lock, so that a holder which never ends blocks nobody for ever.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -19,7 +19,7 @@ use std::sync::{
 
 use self::lease::Lease;
 pub(super) use self::service::{LockRequest, LockService, read_hot_keys, write_hot_keys};
-use super::{Transaction, Transactions, activity::Activity, conflict, read_set::Reads};
+use super::{Transaction, Transactions, conflict, read::read_set::Reads, supervision::activity::Activity};
 use crate::{
     error::ClusterError,
     txn::{Attempt, Footprint},
@@ -27,7 +27,7 @@ use crate::{
 
 /// What a client's transaction knows of contention, across its retries.
 #[derive(Debug, Default)]
-pub(super) struct Contention {
+pub(crate) struct Contention {
     state: Mutex<State>,
     /// Rises whenever the server begins or ends work for the client. A lock is renewed only while it is in use.
     work_begun: AtomicU32,
@@ -42,7 +42,7 @@ struct State {
 }
 
 /// Marks a client's transaction as working until it is dropped.
-pub(super) struct Work<'a>(&'a Contention);
+pub(crate) struct Work<'a>(&'a Contention);
 
 impl Drop for Work<'_> {
     fn drop(&mut self) {
@@ -88,7 +88,7 @@ impl Transaction {
     pub(super) async fn lock_for_commit(&mut self) -> Result<(), ClusterError> {
         let Some(footprint) = self.hot_footprint() else { return Ok(()) };
         let is_stale = Box::pin(self.shell.lock(&self.activity, self.attempt, footprint, false)).await;
-        if is_stale && self.is_of_one_statement { Err(conflict()) } else { Ok(()) }
+        if is_stale && self.is_autocommit() { Err(conflict()) } else { Ok(()) }
     }
 
     /// Makes the keys of a transaction hot that has lost a conflict.
@@ -99,7 +99,7 @@ impl Transaction {
         }
         let footprint = self.footprint(reads);
         self.activity.contention.state().lost = Some((self.attempt, footprint.clone()));
-        let has_several_statements = !self.is_of_one_statement && self.statements > 1;
+        let has_several_statements = !self.is_autocommit() && self.statements > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
         let shell = Arc::clone(&self.shell);
         tokio::spawn(async move { shell.send_lock_request(report).await });
@@ -109,9 +109,9 @@ impl Transaction {
     fn hot_footprint(&self) -> Option<Footprint> {
         let hot = self.shell.locks.hot_keys().filter(|_| !self.activity.contention.has_lock())?;
         let writes_hot_key =
-            keys::writes(&self.changes).any(|(keys, _)| keys.iter().any(|key| hot.0.contains_key(key)));
+            keys::writes(&self.write_set).any(|(keys, _)| keys.iter().any(|key| hot.0.contains_key(key)));
         if !writes_hot_key
-            && (self.is_of_one_statement || !hot.0.values().any(|is_read_for_update| *is_read_for_update))
+            && (self.is_autocommit() || !hot.0.values().any(|is_read_for_update| *is_read_for_update))
         {
             return None;
         }
@@ -124,7 +124,7 @@ impl Transaction {
     fn footprint(&self, reads: &Reads) -> Footprint {
         let mut footprint = Footprint::default();
         reads.keys.predicates().for_each(|predicate| footprint.read(predicate.to_vec()));
-        for (keys, predecessor) in keys::writes(&self.changes) {
+        for (keys, predecessor) in keys::writes(&self.write_set) {
             footprint.write(&keys);
             predecessor.into_iter().for_each(|predicate| footprint.read(predicate));
         }

@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
-use super::super::{
-    Transaction, conflict,
-    graph::failure,
-    read_set::{ReadSavepoint, ReadValidation},
-    results::Buffer,
-    statements::context,
-};
 use crate::{
     error::ClusterError,
-    node::probe::{self, Event},
+    node::{
+        probe::{self, Event},
+        txn::{
+            CacheUse, Locality, Transaction, conflict,
+            read::read_set::{ReadSavepoint, ReadValidation},
+            statement::{autocommit::context, graph::failure, results::Buffer},
+        },
+    },
     query::{Error, Map, Statement},
     raft::GroupMap,
     txn::PropertySet,
@@ -25,7 +25,7 @@ const READ_ROWS_MAX: usize = 1024;
 
 impl Transaction {
     /// Runs a statement to its end if it may have to queue for a hot key. `None`: it has had no effect, and is still to be run.
-    pub(in crate::node::txn) async fn run_contended(
+    pub(crate) async fn run_contended(
         &mut self,
         statement: &Statement,
         parameters: &Map,
@@ -34,16 +34,17 @@ impl Transaction {
         let Some(hot) = self.shell.locks.hot_keys() else { return Ok(None) };
         let may_queue =
             !statement.is_read_only() || hot.0.values().any(|is_read_for_update| *is_read_for_update);
-        if !may_queue || self.is_read_only || statement.terminates() || self.activity.contention.has_lock() {
+        if !may_queue || self.is_read_only() || statement.terminates() || self.activity.contention.has_lock()
+        {
             return Ok(None);
         }
         let Some(reads) = self.reads.savepoint() else { return Ok(None) };
         // An inline attempt of an embedded statement has the same savepoint, and still needs it afterwards.
-        let is_nested = self.changes.has_savepoint();
-        self.changes.set_savepoint();
+        let is_nested = self.write_set.has_savepoint();
+        self.write_set.set_savepoint();
         let result = Box::pin(self.run_or_queue(statement, parameters, reads)).await;
         if !is_nested {
-            self.changes.release_savepoint();
+            self.write_set.release_savepoint();
         }
         result
     }
@@ -64,9 +65,9 @@ impl Transaction {
         let Some(footprint) = self.hot_footprint() else { return Ok(Some(buffer)) };
         drop(buffer);
         if !mutant!(M295) {
-            self.changes.roll_back_to_savepoint();
+            self.write_set.roll_back_to_savepoint();
         }
-        self.changes.set_savepoint();
+        self.write_set.set_savepoint();
         self.reads.roll_back_to(reads);
         self.shell.lock(&activity, self.attempt, footprint, false).await;
         self.refresh_snapshot().await.map_err(failure)?;
@@ -80,21 +81,21 @@ impl Transaction {
     async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
         self.make_deferred_seeks().await?;
         let shell = Arc::clone(&self.shell);
-        let since = Some(*shell.coordinator.handle.shared.growth());
-        let number = shell.draw(shell.deadline()).await?;
+        let since = Some(*shell.coordinator.handle.shared.append_counts());
+        let timestamp = shell.allocate_timestamp(shell.deadline()).await?;
         // All properties count: earlier writes are whole versions, which will follow those of the new snapshot.
         let properties = &if mutant!(M335) { self.activity.properties_read() } else { PropertySet::All };
         let validation =
-            ReadValidation { reads: &self.reads, start_ts: self.number, properties, committing: None };
-        if !mutant!(M296) && !validation.holds_at(&shell, number).await? {
+            ReadValidation { reads: &self.reads, start_ts: self.timestamp, properties, committing: None };
+        if !mutant!(M296) && !validation.holds_at(&shell, timestamp).await? {
             shell.coordinator.handle.shared.metrics.conflicts.inc();
             self.report_conflict(&self.reads);
             return Err(conflict());
         }
-        probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: number });
-        (self.number, self.since, self.admitted) = (number, since, GroupMap::default());
-        (self.is_informed, self.is_in_all) = (None, false);
-        self.changes.forget_bases();
+        probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: timestamp });
+        (self.timestamp, self.since, self.admitted) = (timestamp, since, GroupMap::default());
+        (self.cache_use, self.locality) = (CacheUse::Untried, Locality::Distributed);
+        self.write_set.forget_bases();
         Ok(())
     }
 }

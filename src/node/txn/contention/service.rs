@@ -13,9 +13,14 @@ use tokio::{
 };
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use super::super::{Transactions, encounters::lock_timeout, enter::ANSWER, errands::Errand};
 use crate::{
-    node::routing::Route,
+    node::{
+        routing::Route,
+        txn::{
+            Transactions, commit::proposal::ANSWER, locks::resolver::lock_timeout,
+            read::pushdown::RemoteRequest,
+        },
+    },
     raft::GroupId,
     txn::{Attempt, Footprint, HotKeys, LockStatus, LockTable},
 };
@@ -27,7 +32,7 @@ const POLL_MAX: Duration = Duration::from_millis(100);
 
 /// A request to the lock table.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::node::txn) enum LockRequest {
+pub(crate) enum LockRequest {
     Report { footprint: Footprint, elapsed: Duration, has_several_statements: bool },
     Acquire { owner: Attempt, footprint: Footprint, is_retry: bool },
     Renew(Attempt),
@@ -36,7 +41,7 @@ pub(in crate::node::txn) enum LockRequest {
 
 /// A node's part in advisory locking.
 #[derive(Debug)]
-pub(in crate::node::txn) struct LockService {
+pub(crate) struct LockService {
     /// In use while this node leads the meta group.
     table: Mutex<LockTable>,
     epoch: Instant,
@@ -57,31 +62,31 @@ impl Default for LockService {
 }
 
 /// Adds the hot keys to a timestamp's gRPC response.
-pub(in crate::node::txn) fn write_hot_keys(hot: &HotKeys, metadata: &mut MetadataMap) {
+pub(crate) fn write_hot_keys(hot: &HotKeys, metadata: &mut MetadataMap) {
     if !hot.0.is_empty() {
         let bytes = postcard::to_allocvec(hot).expect("plain data always encodes");
         metadata.insert_bin(HOT_KEYS, MetadataValue::from_bytes(&bytes));
     }
 }
 
-pub(in crate::node::txn) fn read_hot_keys(metadata: &MetadataMap) -> HotKeys {
+pub(crate) fn read_hot_keys(metadata: &MetadataMap) -> HotKeys {
     let bytes = metadata.get_bin(HOT_KEYS).and_then(|value| value.to_bytes().ok());
     bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default()
 }
 
 impl LockService {
     /// This node has issued a timestamp to itself.
-    pub(in crate::node::txn) fn learn_own(&self) {
+    pub(crate) fn learn_own(&self) {
         let hot = self.table().hot_keys(self.epoch.elapsed());
         self.learn(hot);
     }
 
-    pub(in crate::node::txn) fn hot_keys(&self) -> Option<Arc<HotKeys>> {
+    pub(crate) fn hot_keys(&self) -> Option<Arc<HotKeys>> {
         self.hot.lock().expect("no holder of this lock panics").clone()
     }
 
     /// Takes the hot keys that came with a timestamp.
-    pub(in crate::node::txn) fn learn(&self, hot: HotKeys) {
+    pub(crate) fn learn(&self, hot: HotKeys) {
         *self.hot.lock().expect("no holder of this lock panics") = (!hot.0.is_empty()).then(|| Arc::new(hot));
     }
 
@@ -95,12 +100,12 @@ impl Transactions {
     pub(super) async fn send_lock_request(&self, request: LockRequest) -> Option<LockStatus> {
         match self.coordinator.route(GroupId::META, 0) {
             Route::Here => self.serve_lock_request(request).await,
-            Route::Peer(peer) => self.send_at_any_level(peer, &Errand::Lock(request), ANSWER).await?,
+            Route::Peer(peer) => self.send_at_any_level(peer, &RemoteRequest::Lock(request), ANSWER).await?,
             Route::Nobody => None,
         }
     }
 
-    pub(in crate::node::txn) async fn serve_lock_request(&self, request: LockRequest) -> Option<LockStatus> {
+    pub(crate) async fn serve_lock_request(&self, request: LockRequest) -> Option<LockStatus> {
         let (locks, now) = (&self.locks, self.locks.epoch.elapsed());
         match request {
             LockRequest::Report { footprint, elapsed, has_several_statements } => {

@@ -1,0 +1,439 @@
+//! Executes one read request against a view of the store.
+
+use bytes::Bytes;
+
+use super::{
+    Edge, Ends, Filter, Found, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, passes,
+    reader::MvccReader,
+};
+use crate::{
+    graph::{
+        Block, Cid, Generation, index,
+        rows::{self, KEY_PREFIX, LABELLED, NODE, OUT, VALUED, label_part},
+        stored::Stored,
+        transaction, validation,
+    },
+    limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
+    raft::GroupId,
+    storage::graph_store::{KeyRange, Order, ReadView, StoreError},
+};
+
+/// Rows that are looked at for one answer, at most.
+const EXAMINED_MAX: usize = 65_536;
+/// Rows that are read at once.
+const ROWS_AT_ONCE: usize = 512;
+
+pub(crate) fn read_with(
+    view: &impl ReadView,
+    group: GroupId,
+    look: &ReadRequest<&ReadOp>,
+    hints: &Hints,
+    quota: Quota<'_>,
+) -> Result<ReadResponse, StoreError> {
+    if let ReadOp::Conflicts(query) = look.question {
+        return validation::validate(view, group, look, query, hints.locked.as_ref());
+    }
+    let moment = match hints.sees_all {
+        true => MvccReader::latest(view, group, look.timestamp),
+        false => MvccReader::new(view, group, look.timestamp)?,
+    };
+    let answer = ReadResponse::default();
+    let mut looking = Executor {
+        view,
+        group,
+        moment,
+        look,
+        hints,
+        quota,
+        is_refused: false,
+        answer,
+        bytes: 0,
+        examined: 0,
+        source: None,
+    };
+    looking.answer.met = looking.met()?;
+    if looking.answer.met.is_empty() {
+        looking.find()?;
+    }
+    Ok(looking.answer)
+}
+
+pub(super) struct Executor<'v, V> {
+    pub(super) view: &'v V,
+    pub(super) group: GroupId,
+    pub(super) moment: MvccReader<'v, V>,
+    pub(super) look: &'v ReadRequest<&'v ReadOp>,
+    pub(super) hints: &'v Hints,
+    quota: Quota<'v>,
+    /// The quota had no room for an entity.
+    is_refused: bool,
+    answer: ReadResponse,
+    bytes: usize,
+    examined: usize,
+    /// The last node whose life was looked at: edges lie by their sources.
+    source: Option<(Cid, Option<Generation>)>,
+}
+
+/// Whether to go on.
+type Flow = std::ops::ControlFlow<()>;
+
+/// Takes one row of a scan.
+type Show<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreError>;
+
+impl<V: ReadView> Executor<'_, V> {
+    fn find(&mut self) -> Result<(), StoreError> {
+        let (look, hints) = (self.look, self.hints);
+        if let Some(names) = &hints.names {
+            self.answer.names = names.clone();
+            return Ok(());
+        }
+        match look.question {
+            ReadOp::Nodes(nodes) => {
+                for (of, node) in (0..).zip(nodes) {
+                    let found = self.moment.node(Cid::from_digest(*node))?;
+                    found.map_or(Ok(()), |found| self.add(of, &found))?;
+                    if self.is_refused {
+                        break;
+                    }
+                }
+            }
+            ReadOp::Edges(edges) => {
+                for (of, edge) in (0..).zip(edges) {
+                    let Some(found) = self.moment.edge(Cid::from_digest(*edge))? else { continue };
+                    let lives = self.source_lives(&found)?;
+                    self.add(of, &found)?;
+                    if let Some(found) = self.answer.found.last_mut() {
+                        found.deleted |= !lives;
+                    }
+                    if self.is_refused {
+                        break;
+                    }
+                }
+            }
+            ReadOp::NodesLike(filters) => {
+                for (of, filter) in (0..).zip(filters).skip(self.begun()) {
+                    if self.lacks(of) || filter.labels.iter().any(|label| label.len() > LABEL_BYTES_MAX) {
+                        continue;
+                    }
+                    let prefix = self.nodes_like(filter);
+                    let rarest = self.rarest_value(of, filter)?;
+                    let source = rarest.as_ref().unwrap_or(&prefix);
+                    let flow = self.scan_via(of, &prefix, source, &mut |this, key, row| {
+                        this.node_like(of, filter, key, row)
+                    })?;
+                    if flow.is_break() {
+                        break;
+                    }
+                }
+            }
+            ReadOp::EdgesLike(labels) => {
+                let prefix = rows::key(self.group, OUT, &[]);
+                _ = self.scan(0, &prefix, &mut |this, key, row| this.edge_out(0, labels, key, row))?;
+            }
+            ReadOp::Out(ends) => {
+                self.edges_of(ends, OUT, |this, of, key, row| this.edge_out(of, &[], key, row))?;
+            }
+            ReadOp::In(ends) => {
+                self.edges_of(ends, rows::IN, |this, of, key, row| this.edge_in(of, key, row))?;
+            }
+            ReadOp::Names { of_edges: false } => {
+                let (everything, prefix) = (Filter::default(), rows::key(self.group, NODE, &[]));
+                _ = self.scan(0, &prefix, &mut |this, key, row| this.node_like(0, &everything, key, row))?;
+            }
+            ReadOp::Names { of_edges: true } => {
+                let prefix = rows::key(self.group, OUT, &[]);
+                _ = self.scan(0, &prefix, &mut |this, key, row| this.edge_out(0, &[], key, row))?;
+            }
+            ReadOp::Record(attempt) => {
+                self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
+            }
+            ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
+        }
+        Ok(())
+    }
+
+    /// Where nodes like these are.
+    fn nodes_like(&self, Filter { labels, equal }: &Filter) -> Vec<u8> {
+        let Some(label) = labels.first() else { return rows::key(self.group, NODE, &[]) };
+        let valued = equal.iter().find_map(|(name, value)| index::valued(self.group, name, value));
+        valued.unwrap_or_else(|| index::labelled(self.group, label))
+    }
+
+    /// The index prefix of the most selective of several values, if one has less than a page of rows.
+    fn rarest_value(&self, of: u32, filter: &Filter) -> Result<Option<Vec<u8>>, StoreError> {
+        let is_known = matches!(self.hints.only.get(of as usize), Some(Some(_)));
+        if is_known || filter.labels.is_empty() || filter.equal.len() < 2 {
+            return Ok(None);
+        }
+        // Growing limits keep the probes in proportion to the rows of the rarest value.
+        for limit in [4, 32, ROWS_AT_ONCE].map(|limit| limit.min(bound!(ROWS_AT_ONCE))) {
+            for prefix in
+                filter.equal.iter().filter_map(|(name, value)| index::valued(self.group, name, value))
+            {
+                let mut rows = 0;
+                self.view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |_, _| {
+                    rows += 1;
+                    if rows < limit { Flow::Continue(()) } else { Flow::Break(()) }
+                })?;
+                if rows < limit {
+                    return Ok(Some(prefix));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn node_like(&mut self, of: u32, filter: &Filter, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
+        let found = match rows::table_of(key) {
+            Some(LABELLED) if !row.is_empty() => {
+                let node =
+                    Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?);
+                self.moment.seen(Stored::of_row(node, rows::node_key(self.group, node), row)?)?
+            }
+            Some(LABELLED | VALUED) => {
+                let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
+                self.moment.node(Cid::from_digest(*identity))?
+            }
+            _ => {
+                let identity = rows::parse_node_key(key)?;
+                self.moment.seen(Stored::of_row(identity, key.to_vec(), row)?)?
+            }
+        };
+        match found {
+            Some(found) if !found.head.deleted && passes(&found.block, std::slice::from_ref(filter))? => {
+                self.add(of, &found)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn edge_out(&mut self, of: u32, labels: &[String], key: &[u8], row: &Bytes) -> Result<(), StoreError> {
+        let (_, label, edge) = rows::parse_edge_key(key)?;
+        if !labels.is_empty() && labels.iter().all(|wanted| wanted != label) {
+            return Ok(());
+        }
+        let found = self.moment.seen(Stored::of_row(edge, key.to_vec(), row)?)?;
+        self.add_living_edge(of, found)
+    }
+
+    fn edge_in(&mut self, of: u32, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
+        let (_, label, edge) = rows::parse_edge_key(key)?;
+        let (source, _) = rows::parse_in_row(row)?;
+        let key = rows::out_key(self.group, source.node, label, edge);
+        let now = Stored::edge_at(edge, key, |key| self.view.get(key))?;
+        let found = now.map_or(Ok(None), |now| self.moment.seen(now))?;
+        self.add_living_edge(of, found)
+    }
+
+    fn add_living_edge(&mut self, of: u32, found: Option<Stored>) -> Result<(), StoreError> {
+        match found {
+            Some(found) if !found.head.deleted && self.source_lives(&found)? => self.add(of, &found),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the node lives from which an edge comes, in the life to which the edge belongs.
+    fn source_lives(&mut self, edge: &Stored) -> Result<bool, StoreError> {
+        let (source, ..) = rows::parse_edge_key(&edge.key)?;
+        let ends = edge.head.target.ok_or(StoreError::Damaged("an edge"))?;
+        let life = match self.source {
+            Some((last, life)) if last == source => life,
+            _ => {
+                let life = self.moment.node(source)?.and_then(|node| node.head.living());
+                self.source = Some((source, life));
+                life
+            }
+        };
+        Ok(life == Some(ends.source_generation))
+    }
+
+    fn add_names(&mut self, stored: &Stored) -> Result<(), StoreError> {
+        let (block, marks) =
+            Block::decode_with_marks(&stored.block).map_err(|_| StoreError::Damaged("a block"))?;
+        let names = &mut self.answer.names;
+        if stored.head.target.is_some() {
+            let (_, label, _) = rows::parse_edge_key(&stored.key)?;
+            if !names.labels.contains(label) {
+                names.labels.insert(label.to_owned());
+            }
+        }
+        names.labels.extend(marks.labels);
+        names.properties.extend(block.into_properties().into_keys());
+        Ok(())
+    }
+
+    fn add(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
+        if matches!(self.look.question, ReadOp::Names { .. }) {
+            return self.add_names(stored);
+        }
+        let edge = match stored.head.target {
+            None => None,
+            Some(ends) => {
+                let (source, label, _) = rows::parse_edge_key(&stored.key)?;
+                Some(Edge {
+                    label: label.to_owned(),
+                    source: *source.digest(),
+                    target: *ends.node.digest(),
+                    target_generation: ends.target_generation.0,
+                })
+            }
+        };
+        self.bytes += stored.block.len() + 128;
+        let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };
+        self.is_refused |= !(self.quota.reserve)(size_of::<Found>() + block.len());
+        self.answer.found.push(Found {
+            of,
+            identity: *stored.identity.digest(),
+            version: *stored.version().digest(),
+            generation: stored.head.generation.0,
+            deleted: stored.head.deleted,
+            edge,
+            block,
+        });
+        Ok(())
+    }
+
+    fn lacks(&self, of: u32) -> bool {
+        self.hints.lacking.get(of as usize) == Some(&true)
+    }
+
+    fn is_full(&self) -> bool {
+        self.look.until.is_none()
+            && (self.answer.found.len()
+                >= bound!(ANSWER_ENTITIES_MAX, 2).min(self.look.limit.max(1) as usize)
+                || self.bytes >= self.quota.page_bytes
+                || self.examined >= bound!(EXAMINED_MAX, 3))
+    }
+
+    /// With which part of the question the answer goes on.
+    fn begun(&self) -> usize {
+        let begun = self.look.after.as_deref().and_then(|after| after.first_chunk());
+        begun.map_or(0, |of| u32::from_be_bytes(*of) as usize)
+    }
+
+    /// The edges of one node after the other.
+    fn edges_of(
+        &mut self,
+        Ends { nodes, labels }: &Ends,
+        table: u8,
+        mut edge: impl FnMut(&mut Self, u32, &[u8], &Bytes) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        for (of, node) in (0..).zip(nodes).skip(self.begun()) {
+            if self.lacks(of) {
+                continue;
+            }
+            let mut prefixes: Vec<Vec<u8>> = labels
+                .iter()
+                .filter(|label| label.len() <= LABEL_BYTES_MAX)
+                .map(|label| rows::key(self.group, table, &[node, &label_part(label)]))
+                .collect();
+            // In the order in which the rows lie, and each of them once.
+            prefixes.sort_unstable();
+            prefixes.dedup();
+            if labels.is_empty() {
+                prefixes.push(rows::key(self.group, table, &[node]));
+            }
+            for prefix in prefixes {
+                let flow = self.scan(of, &prefix, &mut |this, key, row| edge(this, of, key, row))?;
+                if flow.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Shows the rows of a prefix, from where the question goes on, until the answer is full.
+    fn scan(&mut self, of: u32, prefix: &[u8], show: Show<'_, Self>) -> Result<Flow, StoreError> {
+        self.scan_via(of, prefix, prefix, show)
+    }
+
+    /// The same for the nodes under `source`, an index prefix with less than a page of rows. They get keys under `prefix`, so
+    /// that any replica can resume, whichever index it reads.
+    fn scan_via(
+        &mut self,
+        of: u32,
+        prefix: &[u8],
+        source: &[u8],
+        show: Show<'_, Self>,
+    ) -> Result<Flow, StoreError> {
+        let place = |key: &[u8]| [&of.to_be_bytes()[..], &key[KEY_PREFIX - 1..]].concat();
+        let mut range = KeyRange::prefix(prefix);
+        if let Some(after) = &self.look.after {
+            let after = after.get(4..).unwrap_or_default();
+            let key = [&rows::group_prefix(self.group)[..], after].concat();
+            // Where it begins in an earlier row than these are, all of them follow.
+            if key >= range.start && self.look.after.as_deref() >= Some(&of.to_be_bytes()[..]) {
+                range = range.after(&key);
+            }
+        }
+        loop {
+            let mut page: Vec<(Vec<u8>, Bytes)> = Vec::new();
+            let (mut bytes, mut is_last) = (0, true);
+            if range.is_empty() {
+                return Ok(Flow::Continue(()));
+            }
+            if let Some(Some(node)) = self.hints.only.get(of as usize) {
+                let key = [prefix, node].concat();
+                page.extend((key >= range.start).then(|| (key, Bytes::new())));
+            } else if source != prefix {
+                self.view.scan(&KeyRange::prefix(source), Order::Ascending, &mut |key, _| {
+                    let key = [prefix, &key[source.len()..]].concat();
+                    page.extend((key >= range.start).then(|| (key, Bytes::new())));
+                    Flow::Continue(())
+                })?;
+            } else {
+                self.view.scan(&range, Order::Ascending, &mut |key, row| {
+                    page.push((key.to_vec(), Bytes::copy_from_slice(row)));
+                    bytes += row.len();
+                    is_last = page.len() < bound!(ROWS_AT_ONCE) && bytes < self.quota.page_bytes;
+                    if is_last { Flow::Continue(()) } else { Flow::Break(()) }
+                })?;
+            }
+            if rows::table_of(prefix) == Some(LABELLED) {
+                self.fetch_nodes(&mut page)?;
+            }
+            for (key, row) in &page {
+                if let Some(Until::Place(until)) = &self.look.until
+                    && place(key) > *until
+                {
+                    return Ok(Flow::Break(()));
+                }
+                self.examined += 1;
+                show(self, key, row)?;
+                if self.is_refused || self.is_full() {
+                    self.answer.resume = Some(place(key));
+                    return Ok(Flow::Break(()));
+                }
+            }
+            match page.pop() {
+                Some((last, _)) if !is_last => range = range.after(&last),
+                _ => return Ok(Flow::Continue(())),
+            }
+        }
+    }
+
+    /// Puts the rows of nodes in the place of their label's, which are empty. Both lie in the same order, and passing a row costs
+    /// a tenth of seeking one: so this goes on while enough of the nodes have the label.
+    fn fetch_nodes(&self, page: &mut [(Vec<u8>, Bytes)]) -> Result<(), StoreError> {
+        const PASSED_MAX: usize = 8;
+        let first =
+            page.first().and_then(|(key, _)| key.last_chunk()).filter(|_| page.len() > bound!(PASSED_MAX));
+        let Some(first) = first.map(|node| rows::node_key(self.group, Cid::from_digest(*node))) else {
+            return Ok(());
+        };
+        let range = KeyRange { start: first, ..KeyRange::prefix(&rows::key(self.group, NODE, &[])) };
+        let (mut fetched, mut passed, mut bytes) = (0, 0, 0);
+        self.view.scan(&range, Order::Ascending, &mut |key, row| {
+            if page[fetched].0.last_chunk::<32>() == key.last_chunk() {
+                page[fetched].1 = Bytes::copy_from_slice(row);
+                fetched += 1;
+            }
+            (passed, bytes) = (passed + 1, bytes + row.len());
+            let goes_on = fetched < page.len()
+                && passed <= bound!(PASSED_MAX) * (fetched + 2)
+                && bytes < self.quota.page_bytes;
+            if goes_on { Flow::Continue(()) } else { Flow::Break(()) }
+        })
+    }
+}

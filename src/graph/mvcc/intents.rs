@@ -1,0 +1,131 @@
+//! Finds the intents that would change the result of a read.
+
+use std::collections::BTreeSet;
+
+use super::{Identity, ReadOp, ends_life, executor::Executor, passes};
+use crate::{
+    graph::{
+        Block, Cid,
+        cursor::Cursor,
+        rows::{self, INTENT, KEY_PREFIX, NODE, OUT},
+        stored::Stored,
+        transaction::Intent,
+    },
+    storage::graph_store::{KeyRange, ReadView, StoreError},
+    txn::Holder,
+};
+
+impl<V: ReadView> Executor<'_, V> {
+    /// The keys of the intents that may concern the question, and the prefixes of further ones.
+    fn intent_places(&self, asked: &NamedEntities) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+        let of_named =
+            |table| asked.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
+        let all = |table| (Vec::new(), vec![rows::key(self.group, INTENT, &[&[table]])]);
+        match self.look.question {
+            ReadOp::Nodes(_) => (of_named(NODE), Vec::new()),
+            ReadOp::Out(_) => (of_named(NODE), of_named(OUT)),
+            ReadOp::NodesLike(_) | ReadOp::Names { of_edges: false } => all(NODE),
+            ReadOp::Edges(_) | ReadOp::EdgesLike(_) | ReadOp::In(_) | ReadOp::Names { of_edges: true } => {
+                all(OUT)
+            }
+            ReadOp::Record(_) | ReadOp::Conflicts(_) => (Vec::new(), Vec::new()),
+        }
+    }
+
+    /// Who had locked something that the answer depends on, when the reader was let in.
+    pub(super) fn met(&self) -> Result<Vec<Holder>, StoreError> {
+        let mut met = Vec::new();
+        if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(M186) {
+            return Ok(met);
+        }
+        let asked = NamedEntities::of(self.look.question);
+        let mut examine = |key: &[u8], row: &[u8]| {
+            let intent = Intent::parse(row)?;
+            let holder = intent.holder;
+            let counts = intent.since <= self.look.admitted.0
+                && (!mutant!(M262) || intent.since < self.look.admitted.0)
+                && !self.look.ignored.contains(&holder.attempt)
+                && !met.contains(&holder);
+            if counts && self.concerns(&asked, &key[KEY_PREFIX..], &intent)? {
+                met.push(holder);
+            }
+            Ok::<(), StoreError>(())
+        };
+        let (keys, prefixes) = match &self.hints.locked {
+            Some(keys) => (keys.iter().cloned().collect(), Vec::new()),
+            None => self.intent_places(&asked),
+        };
+        for key in &keys {
+            self.view.get(key)?.map_or(Ok(()), |row| examine(key, &row))?;
+        }
+        // A staged commit may have more intents than fit in memory.
+        for prefix in prefixes {
+            let mut cursor = Cursor::new(self.view, KeyRange::prefix(&prefix));
+            while let Some((key, row)) = cursor.next()? {
+                examine(&key, &row)?;
+            }
+        }
+        Ok(met)
+    }
+
+    fn concerns(&self, asked: &NamedEntities, place: &[u8], intent: &Intent) -> Result<bool, StoreError> {
+        let row = [&rows::group_prefix(self.group)[..], place].concat();
+        let identity = place.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
+        let is_node = place.first() == Some(&NODE);
+        Ok(match self.look.question {
+            ReadOp::Nodes(_) => is_node && asked.0.contains(identity),
+            ReadOp::Edges(_) => !is_node && asked.0.contains(identity),
+            ReadOp::NodesLike(filters) => {
+                let becomes = intent.then.as_ref().unwrap_or(&intent.block);
+                is_node
+                    && (passes(becomes, filters)? && !mutant!(M201)
+                        || match self.moment.node(Cid::from_digest(*identity))? {
+                            Some(was) => !mutant!(M261) && passes(&was.block, filters)?,
+                            None => false,
+                        })
+            }
+            ReadOp::EdgesLike(labels) => {
+                !is_node && {
+                    let (_, label, _) = rows::parse_edge_key(&row)?;
+                    labels.is_empty() || labels.iter().any(|wanted| wanted == label)
+                }
+            }
+            ReadOp::Out(_) if is_node => asked.0.contains(identity) && ends_life(&intent.block),
+            ReadOp::Out(_) => {
+                let (source, ..) = rows::parse_edge_key(&row)?;
+                asked.0.contains(source.digest())
+            }
+            ReadOp::Record(_) | ReadOp::Conflicts(_) => false,
+            ReadOp::Names { of_edges } => is_node != *of_edges,
+            ReadOp::In(_) if is_node => false,
+            ReadOp::In(_) => {
+                let target = match Block::decode(&intent.block) {
+                    Ok(Block::Edge(edge)) => Some(edge.target),
+                    _ => {
+                        let edge =
+                            Stored::edge_at(Cid::from_digest(*identity), row, |key| self.view.get(key))?;
+                        edge.and_then(|edge| edge.head.target).map(|ends| ends.node)
+                    }
+                };
+                target.is_none_or(|target| asked.0.contains(target.digest()))
+            }
+        })
+    }
+}
+
+/// The entities that a question names.
+struct NamedEntities(BTreeSet<Identity>);
+
+impl NamedEntities {
+    fn of(question: &ReadOp) -> Self {
+        Self(match question {
+            ReadOp::Nodes(named) | ReadOp::Edges(named) => named.iter().copied().collect(),
+            ReadOp::Out(ends) | ReadOp::In(ends) => ends.nodes.iter().copied().collect(),
+            ReadOp::NodesLike(_)
+            | ReadOp::EdgesLike(_)
+            | ReadOp::Record(_)
+            | ReadOp::Conflicts(_)
+            | ReadOp::Names { .. } => BTreeSet::new(),
+        })
+    }
+}

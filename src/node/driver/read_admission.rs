@@ -1,0 +1,233 @@
+//! Letting readers of transactions into the partitions that this node leads, and keeping what is written later above what
+//! they see. [`ReadTracker`] has the rules, and `docs/transactions.md` the reasons.
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Driver;
+use crate::{
+    node::{
+        handle::{Admission, ProposalResult, ReadUntil, RequestError, Responder},
+        probe::{self, Event},
+    },
+    raft::{GroupId, Index, ReadMode, Refusal, Replica, Term},
+    txn::{LeaderWindow, Reach, ReadTracker, SingleNodeCommit, Timestamp},
+};
+
+/// Where the answer to a reader goes that wants to be let in.
+pub(super) type Entry = oneshot::Sender<Result<Index, RequestError>>;
+
+/// What this node remembers of a partition while it leads.
+#[derive(Debug)]
+pub(super) struct Led {
+    term: Term,
+    pub(super) read_tracker: ReadTracker,
+    /// A number is being drawn.
+    is_asked: bool,
+    /// Readers who come in as soon as the leader's own number is in the log.
+    waiting: Vec<(Timestamp, Entry)>,
+}
+
+impl Led {
+    fn new(term: Term, inherited: Index) -> Self {
+        Self { term, read_tracker: ReadTracker::new(inherited), is_asked: false, waiting: Vec::new() }
+    }
+
+    /// Tells readers that another one leads.
+    pub(super) fn end(self) {
+        for (_, reader) in self.waiting {
+            // One who no longer waits does not want the answer.
+            let _ = reader.send(Err(RequestError::Refused(Refusal::NotLeader(None))));
+        }
+    }
+}
+
+fn is_only_voter(replica: &Replica) -> bool {
+    let members = replica.configuration();
+    members.voters == [replica.id()] && members.outgoing.is_empty()
+}
+
+impl<V: Send + 'static> Driver<V> {
+    /// This node leads a partition from now on, or goes on to.
+    pub(super) fn begin_to_lead(&mut self, group: GroupId, term: Term) {
+        if group == GroupId::META {
+            return;
+        }
+        let Some(inherited) = self.node.replica(group).map(|replica| replica.last().index) else {
+            return;
+        };
+        let Some(state) = self.groups.get_mut(&group) else { return };
+        if state.led.as_ref().is_some_and(|led| led.term == term) {
+            return;
+        }
+        self.shared.append_counts().on_elected();
+        if let Some(before) = state.led.replace(Led::new(term, inherited)) {
+            before.end();
+        }
+        self.poll_read_tracker(group);
+    }
+
+    /// The state of a partition has come further, or somebody waits at its gate.
+    pub(super) fn poll_read_tracker(&mut self, group: GroupId) {
+        let Some(state) = self.groups.get_mut(&group) else { return };
+        let (applied, clock, has_clock) = (state.applied, state.clock, state.has_clock());
+        let Some(led) = &mut state.led else { return };
+        led.read_tracker.on_applied(applied, clock);
+        let opens = has_clock && !led.waiting.is_empty() && led.read_tracker.takes_readers(applied);
+        if led.read_tracker.needs_timestamp() && !led.is_asked {
+            led.is_asked = true;
+            // A node that stops needs none.
+            let _ = self.shared.timestamps_wanted.send((group, led.term));
+        }
+        if opens {
+            for (timestamp, reader) in std::mem::take(&mut led.waiting) {
+                self.admit_confirmed(group, timestamp, reader);
+            }
+        }
+    }
+
+    /// A number was drawn for the leader of a partition, or could not be.
+    pub(super) fn on_timestamp(&mut self, group: GroupId, term: Term, timestamp: Option<Timestamp>) {
+        let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(M258)) else { return };
+        match timestamp {
+            Some(timestamp) => {
+                probe::trace(Event::LeaderTimestamp { group, timestamp: timestamp });
+                led.read_tracker.on_timestamp(timestamp);
+                self.propose_nothing(group);
+            }
+            None => {
+                if !mutant!(M257) {
+                    led.is_asked = false;
+                }
+                self.poll_read_tracker(group);
+            }
+        }
+    }
+
+    /// A reader wants to be let into partitions. Their leaderships are confirmed in one turn, so by one frame for each node.
+    pub(super) fn admit_all(
+        &mut self,
+        groups: &[GroupId],
+        timestamp: Timestamp,
+        window: Option<LeaderWindow>,
+    ) -> Vec<Admission> {
+        let admit = |&group| {
+            self.admit_unconfirmed(group, timestamp, window).unwrap_or_else(|| {
+                let (reader, admitted) = oneshot::channel();
+                self.admit(group, timestamp, reader);
+                Admission::Later(admitted)
+            })
+        };
+        groups.iter().map(admit).collect()
+    }
+
+    /// The only voter has nobody to ask whether it still leads, and a leader that the oracle vouches for need not.
+    fn admit_unconfirmed(
+        &mut self,
+        group: GroupId,
+        timestamp: Timestamp,
+        window: Option<LeaderWindow>,
+    ) -> Option<Admission> {
+        let replica = self.node.replica(group)?;
+        let state = self.groups.get_mut(&group);
+        let state = state.filter(|state| state.fault().is_none() && state.has_clock())?;
+        let (read_tracker, last) = (&mut state.led.as_mut()?.read_tracker, replica.last().index);
+        let is_applied = state.applied >= last;
+        let is_sure = window.is_some_and(|window| read_tracker.is_vouched_for(timestamp, window))
+            || (is_applied && is_only_voter(replica));
+        if !is_sure || !read_tracker.takes_readers(state.applied) {
+            return None;
+        }
+        read_tracker.admit(timestamp);
+        if is_applied || mutant!(M256) {
+            return Some(Admission::Now(state.applied));
+        }
+        let (reader, admitted) = oneshot::channel();
+        self.await_applied(group, last, reader);
+        Some(Admission::Later(admitted))
+    }
+
+    /// A reader wants to be let in. Answered with an index once the state here includes it: what is locked behind it is
+    /// written above the reader's number.
+    fn admit(&mut self, group: GroupId, timestamp: Timestamp, reader: Entry) {
+        let refuse = |reader: Entry, why| drop(reader.send(Err(why)));
+        let Some(state) = self.groups.get_mut(&group) else { return refuse(reader, RequestError::NotHere) };
+        if let Some(fault) = state.fault() {
+            let fault = RequestError::Faulted(fault.clone());
+            return refuse(reader, fault);
+        }
+        let Some(led) = &mut state.led else {
+            return refuse(reader, RequestError::Refused(Refusal::NotLeader(None)));
+        };
+        led.waiting.push((timestamp, reader));
+        self.poll_read_tracker(group);
+    }
+
+    fn admit_confirmed(&mut self, group: GroupId, timestamp: Timestamp, reader: Entry) {
+        let Some(last) = self.node.replica(group).map(|replica| replica.last().index) else { return };
+        let admits = self.led(group).map(|led| {
+            led.read_tracker.admit(timestamp);
+            (led.term, timestamp)
+        });
+        self.begin_read(group, ReadMode::Index, ReadUntil::Includes(last), admits, reader);
+    }
+
+    /// Appends the only entry of a transaction in this very step, or refuses it.
+    pub(super) fn propose_single_node(
+        &mut self,
+        primary: GroupId,
+        entry: Bytes,
+        changes: Reach,
+        single_node: SingleNodeCommit,
+        read: &[GroupId],
+        reply: oneshot::Sender<ProposalResult>,
+    ) {
+        // What waits there would stand before it in the log.
+        self.propose_for(primary);
+        // Also those that were not read: one may be the home of a lock that was met.
+        let mut partitions =
+            self.meta.map.groups.iter().map(|placed| placed.group).filter(|group| *group != GroupId::META);
+        let leads_all = partitions.all(|group| {
+            self.node.replica(group).is_some_and(is_only_voter)
+                && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())
+        });
+        let read_tracker =
+            self.read_tracker(primary).filter(|read_tracker| leads_all && read_tracker.takes_writes());
+        let timestamp = read_tracker.and_then(|read_tracker| {
+            single_node.timestamp(*self.shared.append_counts(), self.shared.known(), read_tracker)
+        });
+        let Some(timestamp) = timestamp else {
+            return drop(reply.send(Err(RequestError::Refused(Refusal::NotLeader(None)))));
+        };
+        for group in read.iter().chain([&primary]) {
+            self.led(*group).expect("this node leads all partitions").read_tracker.admit(timestamp);
+        }
+        self.gather_proposal(primary, entry, changes, Responder::One(reply));
+        self.propose_for(primary);
+    }
+
+    /// A majority has answered in the round that a reader came in with.
+    pub(super) fn on_confirmed(&mut self, group: GroupId, term: Term, timestamp: Timestamp) {
+        if let Some(led) = self.led(group).filter(|led| led.term == term) {
+            led.read_tracker.on_confirmed(timestamp);
+        }
+    }
+
+    fn led(&mut self, group: GroupId) -> Option<&mut Led> {
+        self.groups.get_mut(&group)?.led.as_mut()
+    }
+
+    /// Enters what the gate wants in the log, though nobody writes.
+    fn propose_nothing(&mut self, group: GroupId) {
+        self.proposals.gathered.entry(group).or_default();
+    }
+
+    /// What was refused on the way is tried again.
+    pub(super) fn retry_read_trackers(&mut self) {
+        let is_stuck = |led: &Led| led.read_tracker.before_write().is_some() && !led.waiting.is_empty();
+        let stuck = self.groups.iter().filter(|(_, state)| state.led.as_ref().is_some_and(is_stuck));
+        for group in stuck.map(|(&group, _)| group).collect::<Vec<_>>() {
+            self.propose_nothing(group);
+        }
+    }
+}

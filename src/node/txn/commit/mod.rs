@@ -1,0 +1,19 @@
+//! Buffers and commits writes.
+//!
+//! | module | role |
+//! |---|---|
+//! | `write_set` | the buffered writes, with savepoints |
+//! | `blocks` | encodes them as versions |
+//! | `prepare` | checks them, and chooses the kind of commit |
+//! | `two_phase` | drives the coordinator |
+//! | `single_node` | the commit of a one-node cluster |
+//! | `proposal` | proposes an entry until its outcome is known |
+//! | `single_writes` | commits constrained single writes |
+
+pub(crate) mod blocks;
+pub(crate) mod prepare;
+pub(crate) mod proposal;
+mod single_node;
+pub(crate) mod single_writes;
+mod two_phase;
+pub(crate) mod write_set;

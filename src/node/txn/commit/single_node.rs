@@ -1,0 +1,69 @@
+//! Committing by one entry in a cluster of one node: [`SingleNodeCommit`] has the rules.
+
+use tokio::time::timeout;
+
+use super::proposal::in_session;
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::{
+        guard::Terms,
+        transaction::{Seen, Write, staging},
+    },
+    node::{
+        handle::{Applied, AppliedOutcome, RequestError},
+        probe::{self, Event, Step},
+        txn::Transaction,
+    },
+    runtime::left,
+    txn::{Entry, Outcome, Plan, Reach, SingleNodeCommit, Timestamp},
+};
+
+impl Transaction {
+    /// Returns the number at which it has committed. `None`: nothing has happened, and it has to lock its rows.
+    pub(crate) async fn commit_on_single_node(
+        &self,
+        plan: &Plan<Write, Seen>,
+        terms: &Terms,
+        changes: Reach,
+    ) -> Result<Option<Timestamp>, ClusterError> {
+        let (shell, handle) = (&self.shell, &self.shell.coordinator.handle);
+        let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && shell.is_alone();
+        let Some(since) = self.since.filter(|_| is_fit) else { return Ok(None) };
+        let writes = &plan.writes[&plan.primary];
+        if shell.can_stage()
+            && writes.len() > 1
+            && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes
+        {
+            return Ok(None);
+        }
+        let single_node = SingleNodeCommit {
+            since,
+            reads: self.reads.keys.reach(),
+            deletes_node: writes.iter().any(Write::deletes_node),
+        };
+        if !single_node.holds(*handle.shared.append_counts()) {
+            return Ok(None);
+        }
+        let (until, writes) = (shell.deadline(), writes.clone());
+        let turn = shell.turn(until).await?;
+        let entry =
+            in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
+        let read = self.admitted.keys().copied().collect();
+        let entry = terms.before(entry);
+        probe::trace(Event::Proposed { attempt: plan.attempt, entry: &entry });
+        let entering = Step::OnePhaseCommit
+            .run(plan.primary, handle.enter(plan.primary, entry, changes, Some((single_node, read))));
+        match timeout(left(until), entering).await {
+            Ok(Ok(Applied {
+                outcome: AppliedOutcome::Transaction(Ok(Outcome::Committed(timestamp))),
+                ..
+            })) => Ok(Some(timestamp)),
+            Ok(Ok(_) | Err(RequestError::Refused(_) | RequestError::NotHere)) => Ok(None),
+            // Its reads may not hold any more, so it cannot be entered again to find out.
+            Ok(Err(_)) | Err(_) => {
+                let what = format!("what became of a transaction in {} is not known", plan.primary);
+                Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
+            }
+        }
+    }
+}

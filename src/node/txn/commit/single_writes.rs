@@ -1,0 +1,193 @@
+//! What transactions do for single operations. Writes that a constraint is about are carried out here.
+//!
+//! All that wait for one partition make one transaction with its home there, whose commit gives them their outcomes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{Arc, Weak},
+};
+
+use tokio::sync::mpsc;
+
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::{
+        Cid,
+        guard::{Deferred, Terms},
+        transaction::{Place, Write, staging},
+    },
+    node::{
+        routing::hooks::{Reply, TransactionHook},
+        txn::{Transactions, conflict, schema::constraints::unique, statement::values},
+    },
+    placement::PartitionId,
+    wire::errors,
+};
+
+/// Operations of one transaction, at most.
+const OPERATIONS_MAX: usize = 256;
+/// Transactions at a time. Each looks at what the others have locked.
+const AT_ONCE: usize = 4;
+
+/// Runs errands as long as the node does. What arrives meanwhile is done together.
+pub(crate) async fn run(
+    transactions: Weak<Transactions>,
+    mut asked: mpsc::UnboundedReceiver<(TransactionHook, Reply)>,
+) {
+    let (ended, mut endings) = mpsc::unbounded_channel();
+    let (mut arrived, mut running) = (Vec::new(), 0);
+    let mut waiting: VecDeque<(PartitionId, Vec<(Deferred, Reply)>)> = VecDeque::new();
+    loop {
+        tokio::select! {
+            biased;
+            _ = endings.recv() => running -= 1,
+            count = asked.recv_many(&mut arrived, 4096) => if count == 0 { return; },
+        }
+        let Some(transactions) = transactions.upgrade() else { return };
+        let mut allocating = Vec::new();
+        for (hook, reply) in arrived.drain(..) {
+            let (partition, bytes) = match hook {
+                TransactionHook::Commit(partition, bytes) => (partition, bytes),
+                TransactionHook::LearnTimestamp => {
+                    allocating.push(reply);
+                    continue;
+                }
+                TransactionHook::Finish(partition, holders) => {
+                    let transactions = Arc::clone(&transactions);
+                    tokio::spawn(async move {
+                        tell([reply], &transactions.finish_committed(partition, holders).await);
+                    });
+                    continue;
+                }
+            };
+            let Ok(deferred) = postcard::from_bytes::<Deferred>(&bytes) else {
+                tell([reply], &Err(errors::malformed("what a partition handed back cannot be read")));
+                continue;
+            };
+            let has_room = |batch: &[(Deferred, Reply)]| {
+                batch.len() < bound!(OPERATIONS_MAX, 2)
+                    && is_one_chunk(
+                        batch.iter().map(|(deferred, _)| &deferred.block[..]).chain([&deferred.block[..]]),
+                    )
+            };
+            match waiting.iter_mut().find(|(of, batch)| *of == partition && has_room(batch)) {
+                Some((_, batch)) => batch.push((deferred, reply)),
+                None => waiting.push_back((partition, vec![(deferred, reply)])),
+            }
+        }
+        while running < bound!(AT_ONCE)
+            && let Some((partition, batch)) = waiting.pop_front()
+        {
+            running += 1;
+            let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
+            tokio::spawn(async move {
+                transactions.answer_batch(partition, batch).await;
+                let _ = ended.send(());
+            });
+        }
+        if !allocating.is_empty() {
+            tokio::spawn(async move {
+                tell(allocating, &transactions.allocate_timestamp(transactions.deadline()).await.map(drop));
+            });
+        }
+    }
+}
+
+/// A batch must not be staged: its receipts name the entry that commits it, and session reads expect the versions there.
+fn is_one_chunk<'a>(blocks: impl Iterator<Item = &'a [u8]>) -> bool {
+    blocks.map(|block| block.len() + Write::OVERHEAD_BYTES).sum::<usize>() <= staging().chunk_bytes
+}
+
+fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError>) {
+    // One who no longer waits does not want the answer.
+    replies.into_iter().for_each(|reply| _ = reply.send(done.clone()));
+}
+
+impl Transactions {
+    /// A memory error refuses a queued write for good, so only a write gets it that fails alone, on a node with memory to spare.
+    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<(Deferred, Reply)>) {
+        let mut batches = vec![batch];
+        while let Some(mut batch) = batches.pop() {
+            let mut done = self.carry_out(partition, &mut batch).await;
+            if let Err(error) = &done
+                && error.code() == ErrorCode::TooLarge
+            {
+                if self.pool.held_bytes() > self.budget.query_bytes / 4 {
+                    done = Err(ClusterError::new(ErrorCode::Busy, error.what()));
+                } else if batch.len() > 1 {
+                    batches.extend([batch.split_off(batch.len() / 2), batch]);
+                    continue;
+                }
+            }
+            tell(batch.into_iter().map(|(_, reply)| reply), &done);
+        }
+    }
+
+    /// Answers those that cannot be a part of the transaction, and commits the rest.
+    async fn carry_out(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        batch: &mut Vec<(Deferred, Reply)>,
+    ) -> Result<(), ClusterError> {
+        batch.retain(|(_, reply)| !reply.is_closed());
+        let mut transaction = self.begin().await?;
+        // It writes, so it does not use the read cache.
+        transaction.make_deferred_reads().await?;
+        let catalogue = self.catalogue()?;
+        let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
+        let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
+        for (Deferred { operation, block }, _) in batch.iter() {
+            nodes.push(values::node_of(operation.identity, block)?);
+            // Of two that want the same, the second comes again.
+            let is_first = identities.insert(operation.identity) && requests.insert(operation.name());
+            refusals.push((!is_first).then(conflict));
+        }
+        for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
+            let (breaches, mut taken) = (transaction.breaches(&constraint, &nodes).await?, BTreeSet::new());
+            for ((refusal, breach), node) in refusals.iter_mut().zip(breaches).zip(&nodes) {
+                let second = || {
+                    unique(&constraint, node)
+                        .is_some_and(|values| !taken.insert(values) && !mutant!(M268))
+                        .then(conflict)
+                };
+                *refusal = refusal.take().or(breach).or_else(second);
+            }
+        }
+        let (mut writes, mut operations) = (Vec::new(), Vec::new());
+        for ((deferred, reply), refusal) in std::mem::take(batch).into_iter().zip(refusals) {
+            if let Some(refusal) = refusal {
+                tell([reply], &Err(refusal));
+                continue;
+            }
+            let place = Place::node(Cid::from_digest(deferred.operation.identity));
+            writes.push(Write { place, block: deferred.block.clone(), then: None });
+            operations.push(deferred.operation.clone());
+            batch.push((deferred, reply));
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        transaction.make_deferred_reads().await?;
+        let terms = Terms { version: catalogue.version, operations };
+        transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_measured_as_the_coordinator_measures_its_chunks() {
+        let write = |bytes| Write {
+            place: Place::node(Cid::from_digest([0; 32])),
+            block: vec![0; bytes],
+            then: None,
+        };
+        let fitting = staging().chunk_bytes - write(7).size() - write(0).size();
+        for (bytes, expected) in [(fitting, true), (fitting + 1, false)] {
+            let writes = [write(7), write(bytes)];
+            assert_eq!(is_one_chunk(writes.iter().map(|write| &write.block[..])), expected);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Finding nodes and relationships by their names and values: what the partitions hold, and what the transaction has made of it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    read_set::CachedRead,
+    requests::{NAMED_MAX, PartitionRead},
+};
+use crate::{
+    error::ClusterError,
+    graph::{
+        Cid,
+        mvcc::{Found, Identity, ReadOp, ReadResponse},
+    },
+    hashed::HashMap,
+    node::txn::{
+        Transaction,
+        cache::entities::{Living, warm},
+        statement::values,
+        supervision::reservation::cluster_error,
+    },
+    placement::PartitionId,
+    query::{Monitor as _, Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema},
+};
+
+/// Nodes of one partition's answer to look-ups.
+const FOUND_MAX: u32 = 1024;
+
+impl Transaction {
+    /// Nodes by identity, as the partitions hold them: those that live.
+    pub(crate) async fn living(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
+        let mut by_partition: BTreeMap<PartitionId, Vec<Identity>> = BTreeMap::new();
+        for id in ids {
+            by_partition.entry(self.shell.partition_of_node(&Cid::from_digest(id))).or_default().push(id);
+        }
+        let mut requests = Vec::new();
+        for (partition, ids) in by_partition {
+            requests.extend(
+                ids.chunks(bound!(NAMED_MAX))
+                    .map(|named| PartitionRead::new(partition, ReadOp::Nodes(named.to_vec()))),
+            );
+        }
+        let found = self.ask(requests).await?.into_iter().flat_map(|answer| answer.found);
+        Ok(found.filter(|found| !found.deleted).collect())
+    }
+
+    /// The same in the order of their names, and from memory where that is allowed. The caller owes them then.
+    pub(crate) async fn stored_nodes(
+        &mut self,
+        ids: &[Identity],
+    ) -> Result<Vec<Option<Living>>, ClusterError> {
+        let (mut nodes, missed): (Vec<_>, Vec<_>) = {
+            let memory = self.uses_cache().then(|| self.shell.cache.read());
+            // All are looked up before one is cloned: counting a reference would wait for each look-up.
+            let known: Vec<_> = ids.iter().map(|id| memory.as_ref()?.node(id, self.timestamp)).collect();
+            warm(known.iter().flatten().copied().flatten().map(|living| &living.node));
+            let missed = (0..ids.len()).filter(|place| known[*place].is_none()).collect();
+            (known.into_iter().map(|known| known?.clone()).collect(), missed)
+        };
+        if missed.is_empty() {
+            return Ok(nodes);
+        }
+        let mut read: HashMap<Identity, Option<Living>> =
+            missed.iter().map(|place| (ids[*place], None)).collect();
+        let (stored, mut page) = (self.living(read.keys().copied().collect()).await?, self.page_memory());
+        page.add_found(&stored)?;
+        for found in stored {
+            read.insert(
+                found.identity,
+                Some(Living { node: page.node(&found)?, generation: found.generation }),
+            );
+        }
+        missed.into_iter().for_each(|place| nodes[place].clone_from(&read[&ids[place]]));
+        if self.uses_cache() {
+            let mut memory = self.shell.cache.write();
+            read.into_iter().for_each(|(id, node)| memory.keep_node(id, node, self.timestamp));
+        }
+        Ok(nodes)
+    }
+
+    /// The same, for who owes nothing else that covers them.
+    async fn recorded_nodes(&mut self, ids: Vec<Identity>) -> Result<Vec<Option<Living>>, ClusterError> {
+        let nodes = self.stored_nodes(&ids).await?;
+        if self.uses_cache() {
+            self.record_cached(|| CachedRead::Nodes(ids));
+        }
+        Ok(nodes)
+    }
+
+    /// Edges by identity. Nothing tells where they are, so every partition is asked.
+    pub(crate) async fn edges(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
+        let (mut found, mut memory) = (Vec::new(), self.page_memory());
+        for named in Vec::from_iter(ids).chunks(bound!(NAMED_MAX)) {
+            let answers = self.ask(self.everywhere(ReadOp::Edges(named.to_vec()))).await?;
+            memory.add_answers(&answers)?;
+            found.extend(self.with_living_targets(answers).await?);
+        }
+        Ok(found)
+    }
+
+    fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
+        let question = Arc::new(question);
+        let partitions = self.shell.partitions().filter(|partition| self.may_find(*partition, &question));
+        partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()
+    }
+
+    /// The edges of some answers whose targets live, in the life that they belong to.
+    pub(crate) async fn with_living_targets(
+        &mut self,
+        answers: Vec<ReadResponse>,
+    ) -> Result<Vec<Found>, ClusterError> {
+        let (mut edges, mut targets) = (Vec::new(), Vec::new());
+        for found in answers.into_iter().flat_map(|answer| answer.found) {
+            if let Some(edge) = found.edge.as_ref().filter(|_| !found.deleted) {
+                targets.push(edge.target);
+                edges.push((edge.target_generation, found));
+            }
+        }
+        let edges = edges.into_iter().zip(self.recorded_nodes(targets).await?);
+        Ok(edges
+            .filter_map(|((life, found), target)| (target?.generation == life).then_some(found))
+            .collect())
+    }
+
+    /// For each filter, the nodes that pass it: many questions at once.
+    pub(crate) async fn nodes_like_each(
+        &mut self,
+        filters: &[NodeFilter],
+    ) -> Result<Vec<Vec<Arc<Node>>>, ClusterError> {
+        if let [filter] = filters
+            && let Some(found) = self.seek(filter).await?
+        {
+            return Ok(vec![found]);
+        }
+        let (mut found, mut memory) = (vec![Vec::new(); filters.len()], self.page_memory());
+        for (filters, found) in
+            filters.chunks(2 * bound!(NAMED_MAX)).zip(found.chunks_mut(2 * bound!(NAMED_MAX)))
+        {
+            let requests = self.everywhere(ReadOp::NodesLike(filters.iter().map(values::filter).collect()));
+            let mut requests: Vec<_> =
+                requests.into_iter().map(|ask| PartitionRead { limit: bound!(FOUND_MAX), ..ask }).collect();
+            while !requests.is_empty() {
+                let answers = self.ask(requests.clone()).await?;
+                for stored in answers.iter().flat_map(|answer| &answer.found) {
+                    self.activity.check().map_err(cluster_error)?;
+                    let (node, of) = (values::node(stored)?, stored.of as usize);
+                    if (!self.write_set.nodes.contains_key(&stored.identity) || mutant!(M252))
+                        && values::passes(&node, &filters[of])
+                    {
+                        memory.add(values::node_bytes(&node)).map_err(cluster_error)?;
+                        found[of].push(node);
+                    }
+                }
+                requests = rest_of(requests, answers);
+            }
+        }
+        for (found, filter) in found.iter_mut().zip(filters) {
+            found.extend(self.write_set.nodes_like(filter));
+            memory.add(size_of_val(&found[..])).map_err(cluster_error)?;
+        }
+        Ok(found)
+    }
+
+    /// What labels, types and properties are called.
+    pub(crate) async fn names(&mut self) -> Result<Schema, ClusterError> {
+        let mut schema = Schema::default();
+        for of_edges in [false, true] {
+            // At first a partition reads much for its answer.
+            let all = self.everywhere(ReadOp::Names { of_edges });
+            for mut requests in all.chunks(16).map(<[PartitionRead]>::to_vec) {
+                while !requests.is_empty() {
+                    let answers = self.ask(requests.clone()).await?;
+                    for ReadResponse { names, .. } in &answers {
+                        let labels = if of_edges { &mut schema.kinds } else { &mut schema.labels };
+                        labels.extend(names.labels.iter().map(|name| name.as_str().into()));
+                        schema
+                            .property_names
+                            .extend(names.properties.iter().map(|name| name.as_str().into()));
+                    }
+                    requests = rest_of(requests, answers);
+                }
+            }
+        }
+        for node in self.write_set.living_nodes() {
+            schema.labels.extend(node.labels.iter().cloned());
+            schema.property_names.extend(node.properties.keys().cloned());
+        }
+        for edge in self.write_set.new_edges() {
+            schema.kinds.insert(Arc::clone(&edge.kind));
+            schema.property_names.extend(edge.properties.keys().cloned());
+        }
+        Ok(schema)
+    }
+
+    pub(crate) async fn nodes_named(
+        &mut self,
+        ids: &[NodeId],
+    ) -> Result<Vec<Option<Arc<Node>>>, ClusterError> {
+        let unknown = ids.iter().map(|id| id.0).filter(|id| !self.write_set.nodes.contains_key(id)).collect();
+        let mut stored = self.recorded_nodes(unknown).await?.into_iter();
+        let node = |id: &NodeId| match self.write_set.nodes.get(&id.0) {
+            Some(changed) => changed.now.clone(),
+            None => stored.next().flatten().map(|living| living.node),
+        };
+        Ok(ids.iter().map(node).collect())
+    }
+
+    pub(crate) async fn edges_named(
+        &mut self,
+        ids: &[RelationshipId],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, ClusterError> {
+        let unknown: BTreeSet<Identity> =
+            ids.iter().filter(|id| !self.write_set.edges.contains_key(&id.0)).map(|id| id.0).collect();
+        let (mut read, mut memory) = (BTreeMap::new(), self.page_memory());
+        for found in self.edges(unknown).await? {
+            read.insert(found.identity, memory.relationship(&found)?);
+        }
+        let edge = |id: &RelationshipId| match self.write_set.edges.get(&id.0) {
+            Some(changed) => changed.now.clone(),
+            None => read.get(&id.0).cloned(),
+        };
+        Ok(ids.iter().map(edge).collect())
+    }
+}
+
+/// The questions whose answers go on, from there.
+fn rest_of(requests: Vec<PartitionRead>, answers: Vec<ReadResponse>) -> Vec<PartitionRead> {
+    requests
+        .into_iter()
+        .zip(answers)
+        .filter_map(|(ask, answer)| Some(PartitionRead { after: Some(answer.resume?), ..ask }))
+        .collect()
+}

@@ -1,0 +1,23 @@
+//! Reads at a timestamp, and validates those reads later.
+//!
+//! | module | role |
+//! |---|---|
+//! | `lookup` | entities by identity or value |
+//! | `expand` | the relationships of nodes |
+//! | `scan` | all nodes or relationships, page by page |
+//! | `requests` | retries requests, and resolves the locks that they meet |
+//! | `transport` | batches requests by leader, and serves other nodes' |
+//! | `pushdown` | fragments and cache invalidations on other nodes |
+//! | `value_codec` | query values between nodes |
+//! | `read_set` | records reads, and drives their validation |
+//! | `repeated` | validation below feature level 9 |
+
+mod expand;
+mod lookup;
+pub(crate) mod pushdown;
+pub(crate) mod read_set;
+pub(crate) mod repeated;
+pub(crate) mod requests;
+pub(crate) mod scan;
+pub(crate) mod transport;
+pub(crate) mod value_codec;

@@ -1,0 +1,297 @@
+//! Validation below feature level 9: a commit repeats its reads at the commit timestamp, and compares the results.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    read_set::CachedRead,
+    requests::{NAMED_MAX, PartitionRead, View},
+};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::{
+        Cid,
+        mvcc::{Filter, Identity, ReadOp, ReadResponse, Until},
+        transaction::{Place, Seen},
+    },
+    node::txn::{Transaction, Transactions},
+    placement::PartitionId,
+    query::{Pool, Share},
+    raft::GroupMap,
+    txn::{Attempt, Timestamp},
+};
+
+/// Nodes that a one-phase commit may have read.
+const SEEN_MAX: usize = 1000;
+/// Questions that are repeated at a time.
+const REPEATED_MAX: usize = 256;
+/// Entities that the questions of one round of validation have returned, about. The round has one deadline.
+const REPEATED_ENTITIES_MAX: usize = 32_768;
+/// Nodes of a read set that a savepoint copies.
+const SAVED_NODES_MAX: usize = 4096;
+/// What it takes to remember that a node or a value was asked for.
+const NOTE_BYTES: usize = 112;
+
+/// A read that validation repeats.
+#[derive(Clone, Debug)]
+struct Repeat {
+    ask: PartitionRead,
+    /// The digest of its result. Nodes that were read by identity have their versions instead.
+    digest: Option<[u8; 16]>,
+    entities: usize,
+}
+
+/// The requests that a transaction has made, with their results.
+#[derive(Debug)]
+pub(crate) struct RepeatedReads {
+    /// The versions of nodes that were asked for by name. `None`: there was none.
+    nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
+    /// Other questions, with what their answers add up to.
+    others: Vec<Repeat>,
+    deferred: Vec<CachedRead>,
+    /// Deferred too, unless it commits on a single node.
+    seeks: Vec<Filter>,
+    memory: Share,
+    /// Why all of it was forgotten. The transaction can read on, and not write.
+    lost: Option<String>,
+}
+
+/// The read set before a statement. A statement only appends to the lists.
+#[derive(Debug)]
+pub(crate) struct Savepoint {
+    nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
+    lengths: [usize; 3],
+}
+
+impl RepeatedReads {
+    pub(crate) fn new(pool: Pool, bytes_max: usize) -> Self {
+        let memory = Share::new(pool, "a transaction", bytes_max);
+        Self {
+            nodes: BTreeMap::new(),
+            others: Vec::new(),
+            deferred: Vec::new(),
+            seeks: Vec::new(),
+            memory,
+            lost: None,
+        }
+    }
+
+    pub(crate) fn add(&mut self, mut ask: PartitionRead, answer: &ReadResponse) {
+        if self.lost.is_some() {
+            return;
+        }
+        if let ReadOp::Nodes(named) = &*ask.question {
+            let nodes = self.nodes.entry(ask.partition).or_default();
+            let before = nodes.len();
+            nodes.extend(named.iter().map(|node| (*node, None)));
+            nodes.extend(answer.found.iter().map(|found| (found.identity, Some(found.version))));
+            let added = nodes.len() - before;
+            return self.hold(added * NOTE_BYTES);
+        }
+        ask.until.get_or_insert_with(|| answer.resume.clone().map_or(Until::End, Until::Place));
+        let last = self.others.last().map(|last| &last.ask);
+        if last == Some(&ask) {
+            return;
+        }
+        let question_bytes = match &*ask.question {
+            _ if last.is_some_and(|last| Arc::ptr_eq(&last.question, &ask.question)) => 0,
+            ReadOp::NodesLike(filters) => filters.len() * (size_of::<Filter>() + NOTE_BYTES),
+            ReadOp::Out(ends) | ReadOp::In(ends) => size_of_val(&ends.nodes[..]),
+            ReadOp::Edges(named) => size_of_val(&named[..]),
+            _ => 0,
+        };
+        self.others.push(Repeat { ask, digest: Some(answer.digest()), entities: answer.found.len() });
+        self.hold(NOTE_BYTES + question_bytes);
+    }
+
+    pub(crate) fn remove_node(&mut self, partition: PartitionId, node: &Identity) {
+        self.nodes.get_mut(&partition).and_then(|nodes| nodes.remove(node));
+    }
+
+    pub(crate) fn defer_seek(&mut self, filter: Filter) {
+        if self.lost.is_none() {
+            let names = filter.labels.iter().chain(filter.equal.iter().map(|(name, _)| name));
+            let bytes = size_of::<Filter>() + names.map(|name| NOTE_BYTES + name.len()).sum::<usize>();
+            self.seeks.push(filter);
+            self.hold(bytes);
+        }
+    }
+
+    /// As many deferred seeks as make one request.
+    fn next_seeks(&self) -> Option<Vec<Filter>> {
+        let rest = self.seeks.len().saturating_sub(bound!(NAMED_MAX));
+        (!self.seeks.is_empty()).then(|| self.seeks[rest..].to_vec())
+    }
+
+    fn hold(&mut self, bytes: usize) {
+        if let Err(more) = self.memory.hold(bytes) {
+            (self.nodes, self.others, self.deferred, self.seeks) = Default::default();
+            self.memory.release(usize::MAX);
+            self.lost = Some(more);
+        }
+    }
+
+    fn check(&self) -> Result<(), ClusterError> {
+        let Some(more) = &self.lost else { return Ok(()) };
+        let what =
+            format!("a commit repeats what the transaction has read, and to remember that needs {more}");
+        Err(ClusterError::new(ErrorCode::TooLarge, what))
+    }
+
+    /// The rows that were read, where all of them lie in one partition and are few: then one entry is enough.
+    pub(crate) fn versions_within(&self, primary: PartitionId) -> Option<Vec<Seen>> {
+        if self.lost.is_some()
+            || !self.others.is_empty()
+            || !self.seeks.is_empty()
+            || self.nodes.keys().any(|partition| *partition != primary)
+        {
+            return None;
+        }
+        let nodes = self.nodes.get(&primary).into_iter().flatten();
+        let seen = |(node, version): (&Identity, &Option<Identity>)| Seen {
+            place: Place::node(Cid::from_digest(*node)),
+            version: *version,
+        };
+        let seen: Vec<Seen> = nodes.map(seen).collect();
+        (seen.len() <= bound!(SEEN_MAX)).then_some(seen)
+    }
+
+    /// `None` if the read set is too large to copy.
+    pub(crate) fn savepoint(&self) -> Option<Savepoint> {
+        let lengths = [self.others.len(), self.deferred.len(), self.seeks.len()];
+        let is_small = self.nodes.values().map(BTreeMap::len).sum::<usize>() <= SAVED_NODES_MAX;
+        (is_small && self.lost.is_none()).then(|| Savepoint { nodes: self.nodes.clone(), lengths })
+    }
+
+    pub(crate) fn roll_back_to(
+        &mut self,
+        Savepoint { nodes, lengths: [others, deferred, seeks] }: Savepoint,
+    ) {
+        self.nodes = nodes;
+        self.others.truncate(others);
+        self.deferred.truncate(deferred);
+        self.seeks.truncate(seeks);
+    }
+
+    /// How many entities were read.
+    pub(crate) fn entities(&self) -> usize {
+        self.others.iter().map(|read| read.entities).chain(self.nodes.values().map(BTreeMap::len)).sum()
+    }
+
+    /// The same questions again, as few as they can be.
+    fn again(&self) -> Vec<Repeat> {
+        let mut reads = self.others.clone();
+        for (&partition, nodes) in &self.nodes {
+            let nodes: Vec<Identity> = nodes.keys().copied().collect();
+            reads.extend(nodes.chunks(bound!(NAMED_MAX)).map(|named| Repeat {
+                ask: PartitionRead::new(partition, ReadOp::Nodes(named.to_vec())),
+                digest: None,
+                entities: named.len(),
+            }));
+        }
+        reads
+    }
+
+    /// Whether the answer to one of them is that of before.
+    fn is_same(&self, Repeat { ask, digest, .. }: &Repeat, answer: &ReadResponse) -> bool {
+        let ReadOp::Nodes(named) = &*ask.question else { return *digest == Some(answer.digest()) };
+        let now: BTreeMap<Identity, Identity> =
+            answer.found.iter().map(|found| (found.identity, found.version)).collect();
+        let before = self.nodes.get(&ask.partition);
+        named.iter().all(|node| before.and_then(|before| before.get(node)) == Some(&now.get(node).copied()))
+    }
+
+    /// Notes a read that has to be made against the partitions if the transaction goes on to write.
+    pub(crate) fn defer(&mut self, read: CachedRead) {
+        if self.lost.is_some() {
+            return;
+        }
+        let bytes = match &read {
+            CachedRead::Nodes(nodes) => size_of_val(&nodes[..]),
+            CachedRead::Hops(expansion) => size_of_val(&expansion.from[..]),
+            CachedRead::Pages(requests) => size_of_val(&requests[..]),
+        };
+        self.deferred.push(read);
+        self.hold(size_of::<CachedRead>() + bytes);
+    }
+
+    /// Whether everything that was read would be answered the same at this number, and, if it is `committing`, nobody older is
+    /// about to change it.
+    pub(crate) async fn is_unchanged(
+        &self,
+        shell: &Transactions,
+        committing: Option<Attempt>,
+        timestamp: Timestamp,
+    ) -> Result<bool, ClusterError> {
+        self.check()?;
+        assert!(
+            self.deferred.is_empty() && self.seeks.is_empty(),
+            "a transaction that writes has asked for all that it has read"
+        );
+        let (reads, mut admitted) = (self.again(), GroupMap::default());
+        let activity = shell.internal_activity();
+        let (mut rest, mut count) = (&reads[..], bound!(REPEATED_MAX));
+        while !rest.is_empty() {
+            let mut entities = 0;
+            let fits = |read: &&Repeat| {
+                entities += read.entities;
+                entities - read.entities < REPEATED_ENTITIES_MAX
+            };
+            let requests: Vec<PartitionRead> =
+                rest.iter().take(count).take_while(fits).map(|read| read.ask.clone()).collect();
+            let view = View { activity: &activity, timestamp, committing, admitted: &mut admitted };
+            let answers = match shell.ask(&requests, view).await {
+                Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
+                Err(error) if error.code() == ErrorCode::TooLarge && requests.len() > 1 => {
+                    count = requests.len().div_ceil(4);
+                    continue;
+                }
+                answers => answers?,
+            };
+            if !rest.iter().zip(&answers).all(|(read, answer)| self.is_same(read, answer)) {
+                return Ok(false);
+            }
+            rest = &rest[requests.len()..];
+        }
+        Ok(true)
+    }
+}
+
+impl Transaction {
+    /// Makes the deferred reads at the start timestamp, so that validation has results to compare.
+    pub(crate) async fn make_deferred_reads(&mut self) -> Result<(), ClusterError> {
+        self.expect_writes();
+        // A read leaves the list only when it is answered: this future may be dropped while the transaction lives on.
+        while let Some(read) =
+            self.reads.repeated.as_ref().and_then(|repeated| repeated.deferred.last().cloned())
+        {
+            match read {
+                CachedRead::Nodes(nodes) => drop(self.living(nodes.into_iter().collect()).await?),
+                CachedRead::Pages(requests) => drop(self.ask(requests).await?),
+                CachedRead::Hops(expansion) => {
+                    let mut resume = self.hops(&expansion, None).await?.resume;
+                    while let Some(after) = resume {
+                        resume = self.hops(&expansion, Some(&after)).await?.resume;
+                    }
+                }
+            }
+            self.reads.repeated.as_mut().and_then(|repeated| repeated.deferred.pop());
+        }
+        self.reads.repeated.as_ref().map_or(Ok(()), RepeatedReads::check)
+    }
+
+    /// The same, with the seeks that only a two-phase commit needs.
+    pub(crate) async fn make_deferred_seeks(&mut self) -> Result<(), ClusterError> {
+        while let Some(filters) = self.reads.repeated.as_ref().and_then(RepeatedReads::next_seeks) {
+            let (count, question) = (filters.len(), Arc::new(ReadOp::NodesLike(filters)));
+            let ask = |partition| PartitionRead {
+                until: Some(Until::End),
+                ..PartitionRead::new(partition, Arc::clone(&question))
+            };
+            self.ask(self.shell.partitions().map(ask).collect()).await?;
+            if let Some(repeated) = &mut self.reads.repeated {
+                repeated.seeks.truncate(repeated.seeks.len().saturating_sub(count));
+            }
+        }
+        self.make_deferred_reads().await
+    }
+}

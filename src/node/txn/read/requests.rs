@@ -1,0 +1,190 @@
+//! What a transaction reads: asked of the nodes that lead the partitions, again and again until nobody stands in the way.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep};
+
+use super::transport::{AdmittedRead, ReadOptions, ResponseMemory};
+use crate::{
+    error::ClusterError,
+    graph::mvcc::{ReadOp, ReadResponse, Until},
+    node::txn::{
+        Transaction, Transactions, backoff, locks::resolver::LockResolutions, supervision::activity::Activity,
+    },
+    placement::PartitionId,
+    raft::{GroupMap, Index},
+    txn::{Attempt, Timestamp},
+    wire::errors,
+};
+
+/// Entities that are asked for by name in one question.
+pub(crate) const NAMED_MAX: usize = 512;
+
+/// A question, and where in the partition it begins.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct PartitionRead {
+    pub(crate) partition: PartitionId,
+    pub(crate) question: Arc<ReadOp>,
+    pub(crate) after: Option<Vec<u8>>,
+    /// Where an earlier answer to it ended.
+    pub(crate) until: Option<Until>,
+    pub(crate) limit: u32,
+}
+
+impl PartitionRead {
+    /// From the beginning, as much as one answer holds.
+    pub(crate) fn new(partition: PartitionId, question: impl Into<Arc<ReadOp>>) -> Self {
+        Self { partition, question: question.into(), after: None, until: None, limit: u32::MAX }
+    }
+}
+
+/// How a partition is read.
+#[derive(Debug)]
+pub(crate) struct View<'a> {
+    /// Whom the answers are charged to.
+    pub(crate) activity: &'a Arc<Activity>,
+    pub(crate) timestamp: Timestamp,
+    /// Who looks whether its reads still hold.
+    pub(crate) committing: Option<Attempt>,
+    /// From which index on the partitions' states answer.
+    pub(crate) admitted: &'a mut GroupMap<Index>,
+}
+
+impl Transaction {
+    /// Asks partitions, all at once, and remembers what they answered.
+    pub(crate) async fn ask(
+        &mut self,
+        requests: Vec<PartitionRead>,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
+        let view = View {
+            activity: &self.activity,
+            timestamp: self.timestamp,
+            committing: None,
+            admitted: &mut self.admitted,
+        };
+        let answers = self.shell.ask(&requests, view).await?;
+        if self.is_read_only() {
+            return Ok(answers);
+        }
+        let recorded =
+            |(_, answer): &(PartitionRead, &ReadResponse)| !mutant!(M245) || !answer.found.is_empty();
+        self.reads.add(requests.into_iter().zip(&answers).filter(recorded).collect());
+        answers.iter().flat_map(|answer| &answer.found).for_each(|found| self.write_set.read(found));
+        Ok(answers)
+    }
+}
+
+/// A question on its way to an answer.
+struct Pending {
+    place: usize,
+    resolutions: LockResolutions,
+}
+
+impl Transactions {
+    /// Asks partitions, all at once, until each has answered.
+    pub(crate) async fn ask(
+        &self,
+        requests: &[PartitionRead],
+        view: View<'_>,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
+        let began = Instant::now();
+        let mut until = began + self.coordinator.deadline;
+        let mut answers: Vec<Option<ReadResponse>> = requests.iter().map(|_| None).collect();
+        let (resolutions, mut reading) = (
+            LockResolutions::new(view.committing),
+            ReadOptions {
+                timestamp: view.timestamp,
+                wants_blocks: view.committing.is_none(),
+                window: self.window.get(),
+            },
+        );
+        let mut pending: Vec<_> =
+            (0..requests.len()).map(|place| Pending { place, resolutions: resolutions.clone() }).collect();
+        let (mut attempt, memory) = (0, ResponseMemory::new(view.activity));
+        while !pending.is_empty() {
+            let visits = pending.iter().map(|Pending { place, resolutions }| {
+                let ask = requests[*place].clone();
+                let admitted = view.admitted.get(&ask.partition.group()).filter(|_| !resolutions.looks_again);
+                AdmittedRead {
+                    ask,
+                    admitted: admitted.copied().unwrap_or(Index::ZERO),
+                    ignored: resolutions.ignored.clone(),
+                }
+            });
+            let looked = self.read_all(visits.collect(), reading, &memory, attempt).await;
+            // A second look at a locked row must not be at a deposed leader.
+            if !mutant!(M248) {
+                reading.window = None;
+            }
+            let mut failure = None;
+            for (mut one, looked) in std::mem::take(&mut pending).into_iter().zip(looked) {
+                let partition = requests[one.place].partition;
+                if let Ok((index, _)) = looked {
+                    // Another question to the partition must not undo a second look.
+                    let admitted = view.admitted.get_or_insert_with(partition.group(), || index);
+                    *admitted = index.max(*admitted);
+                }
+                match looked {
+                    Ok((_, looked)) if looked.met.is_empty() => {
+                        answers[one.place] = Some(looked);
+                    }
+                    Ok((_, looked)) => {
+                        one.resolutions.looks_again = false;
+                        for holder in looked.met {
+                            let (committing, timestamp) = (view.committing, view.timestamp);
+                            let resolutions = &mut one.resolutions;
+                            Box::pin(self.resolve_lock(
+                                partition,
+                                holder,
+                                committing,
+                                timestamp,
+                                resolutions,
+                            ))
+                            .await?;
+                        }
+                        // Waiting for a long commit is no failure.
+                        until = self.deadline();
+                        pending.push(one);
+                    }
+                    Err(error) if errors::is_passing(&error) && Instant::now() < until => {
+                        failure = Some(error);
+                        pending.push(one);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if failure.is_some() {
+                attempt += 1;
+                sleep(backoff::polling(began.elapsed())).await;
+            }
+        }
+        Ok(answers.into_iter().flatten().collect())
+    }
+
+    /// Asks one partition for what nothing hides.
+    pub(crate) async fn read_latest(
+        &self,
+        partition: PartitionId,
+        question: ReadOp,
+        until: Instant,
+    ) -> Result<ReadResponse, ClusterError> {
+        let visit = AdmittedRead {
+            ask: PartitionRead::new(partition, question),
+            admitted: Index::ZERO,
+            ignored: Vec::new(),
+        };
+        let reading = ReadOptions { timestamp: Timestamp::ZERO, wants_blocks: true, window: None };
+        let memory = ResponseMemory::new(&self.internal_activity());
+        let began = Instant::now();
+        for attempt in 0.. {
+            match self.read_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {
+                Some(Ok((_, looked))) => return Ok(looked),
+                Some(Err(error)) if !errors::is_passing(&error) || Instant::now() >= until => {
+                    return Err(error);
+                }
+                Some(Err(_)) | None => sleep(backoff::polling(began.elapsed())).await,
+            }
+        }
+        unreachable!("the attempts do not end")
+    }
+}

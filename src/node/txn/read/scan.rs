@@ -1,0 +1,342 @@
+//! Reading through all partitions, a page at a time.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    read_set::CachedRead,
+    requests::{PartitionRead, View},
+};
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::mvcc::{Filter, ReadOp, ReadResponse, Until},
+    node::txn::{
+        CacheUse, Transaction, Transactions,
+        cache::entities::{NodePage, PageOf, warm},
+        statement::values,
+        supervision::reservation::{Cost, Reservation, cluster_error},
+    },
+    placement::PartitionId,
+    query::{Fragment, Monitor as _, Node, NodeFilter, Page, Relationship, Scanned},
+    raft::{Index, PeerId},
+};
+
+/// Entities of a partition's first page, and of its later ones.
+const FIRST_PAGE: u32 = 256;
+const PAGE: u32 = 1024;
+/// Entities that a scan asks for at first, since that may be enough, and at a time from then on.
+const FIRST_ROUND: u32 = 4 * FIRST_PAGE;
+const ROUND: u32 = 64 * FIRST_PAGE;
+/// Rounds whose nodes are remembered: a long scan must not push out everything else.
+const ROUNDS_KEPT: u32 = 3;
+
+/// What is left of a partition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Part {
+    pub(crate) partition: u32,
+    pub(crate) after: Option<Vec<u8>>,
+}
+
+impl Part {
+    pub(crate) fn whole(partition: PartitionId) -> Self {
+        Self { partition: partition.0, after: None }
+    }
+
+    fn limit(&self) -> u32 {
+        if self.after.is_none() { bound!(FIRST_PAGE) } else { bound!(PAGE) }
+    }
+
+    pub(crate) fn ask(&self, question: &Arc<ReadOp>) -> PartitionRead {
+        PartitionRead {
+            after: self.after.clone(),
+            limit: self.limit(),
+            ..PartitionRead::new(PartitionId(self.partition), Arc::clone(question))
+        }
+    }
+}
+
+/// A round of a scan by labels.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Scan {
+    labels: Vec<String>,
+    is_kept: bool,
+}
+
+impl Scan {
+    fn question(&self) -> Arc<ReadOp> {
+        Arc::new(ReadOp::NodesLike(vec![Filter { labels: self.labels.clone(), equal: Vec::new() }]))
+    }
+}
+
+/// Where a scan goes on.
+#[derive(Debug, Serialize, Deserialize)]
+struct Rest {
+    rounds: u32,
+    parts: Vec<Part>,
+}
+
+/// A part, and where the page ends that was read of it.
+type Read = (Part, Option<Vec<u8>>);
+
+impl Rest {
+    /// The parts of the next round.
+    fn take(&mut self, first_round: u32, page_shift: u32) -> Vec<Part> {
+        let (most, mut asked) = (if self.rounds == 0 { first_round } else { bound!(ROUND, 2) }, 0);
+        let fits = |part: &&Part| {
+            asked += part.limit();
+            asked <= most >> page_shift
+        };
+        let count = self.parts.iter().take_while(fits).count().max(1).min(self.parts.len());
+        self.rounds = self.rounds.saturating_add(1);
+        self.parts.drain(..count).collect()
+    }
+
+    fn scan(&self, labels: &[Arc<str>]) -> Scan {
+        Scan { labels: labels.iter().map(ToString::to_string).collect(), is_kept: self.rounds <= ROUNDS_KEPT }
+    }
+
+    fn into_resume(mut self, read: impl IntoIterator<Item = Read>) -> Option<Vec<u8>> {
+        let left = read.into_iter().map(|(part, after)| Part { after, ..part });
+        self.parts.extend(left.filter(|part| part.after.is_some()));
+        (!self.parts.is_empty()).then(|| postcard::to_allocvec(&self).expect("plain data always encodes"))
+    }
+}
+
+/// Reads where a page has ended.
+pub(crate) fn resumed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClusterError> {
+    postcard::from_bytes(bytes)
+        .map_err(|_| ClusterError::new(ErrorCode::Internal, "a page's end is malformed"))
+}
+
+fn page_of(answer: ReadResponse, memory: &mut Reservation) -> Result<NodePage, ClusterError> {
+    Ok(Page {
+        items: answer.found.iter().map(|found| memory.node(found)).collect::<Result<_, _>>()?,
+        resume: answer.resume,
+    })
+}
+
+/// The nodes of some pages, and where each ends.
+fn together(parts: Vec<Part>, pages: Vec<NodePage>) -> (Vec<Arc<Node>>, Vec<Read>) {
+    let (mut nodes, mut read) = (Vec::new(), Vec::with_capacity(parts.len()));
+    for (part, page) in parts.into_iter().zip(pages) {
+        nodes.extend(page.items);
+        read.push((part, page.resume));
+    }
+    (nodes, read)
+}
+
+impl Transaction {
+    fn rest(&self, after: Option<&[u8]>) -> Result<Rest, ClusterError> {
+        after.map_or_else(
+            || Ok(Rest { rounds: 0, parts: self.shell.partitions().map(Part::whole).collect() }),
+            resumed,
+        )
+    }
+
+    pub(crate) async fn nodes_like(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+    ) -> Result<NodePage, ClusterError> {
+        if after.is_none()
+            && let Some(items) = self.seek(filter).await?
+        {
+            return Ok(Page { items, resume: None });
+        }
+        let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
+        // An index answers at once, wherever the nodes are.
+        let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
+        let mut parts = rest.take(
+            if is_indexed && self.page_shift == 0 { u32::MAX } else { bound!(FIRST_ROUND, 2) },
+            self.page_shift,
+        );
+        let mut memory = self.page_memory();
+        let (mut items, read) = if asked.equal.is_empty() && !self.may_write() {
+            self.fetch_invalidations().await;
+            let scan = rest.scan(&filter.labels);
+            let view = View {
+                activity: &self.activity,
+                timestamp: self.timestamp,
+                committing: None,
+                admitted: &mut self.admitted,
+            };
+            let pages = self.shell.pages(&scan, &parts, view, self.cache_use, &mut memory).await?;
+            let (nodes, read) = together(parts, pages);
+            self.owe_pages(&scan, &read);
+            (nodes, read)
+        } else {
+            let question = Arc::new(ReadOp::NodesLike(vec![asked]));
+            parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
+            let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+            memory.add_answers(&answers)?;
+            together(
+                parts,
+                answers.into_iter().map(|answer| page_of(answer, &mut memory)).collect::<Result<_, _>>()?,
+            )
+        };
+        // The partitions have looked at the labels.
+        items.retain(|node| {
+            !self.write_set.nodes.contains_key(&node.id.0)
+                && (filter.equal.is_empty() || values::passes(node, filter))
+        });
+        let resume = rest.into_resume(read);
+        if resume.is_none() || mutant!(M251) {
+            items.extend(self.write_set.nodes_like(filter));
+        }
+        Ok(Page { items, resume })
+    }
+
+    /// Sends a fragment to the other nodes. Of this node's partitions, and where that fails, the nodes themselves come.
+    pub(crate) async fn nodes_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, ClusterError> {
+        if self.may_write() {
+            let page =
+                self.nodes_like(&NodeFilter { labels: labels.to_vec(), equal: Vec::new() }, after).await?;
+            return Ok(Scanned { rows: Vec::new(), nodes: page.items, resume: page.resume });
+        }
+        let mut rest = self.rest(after)?;
+        let (shell, timestamp) = (&*self.shell, self.timestamp);
+        let (mut own, mut routes) = (Vec::new(), BTreeMap::<PeerId, Vec<(Part, Index)>>::new());
+        for part in rest.take(
+            if fragment.may_end_early() { bound!(FIRST_ROUND, 2) } else { bound!(ROUND, 2) },
+            self.page_shift,
+        ) {
+            let partition = PartitionId(part.partition);
+            match shell.leader_of(partition, 0).filter(|leader| *leader != shell.peer()) {
+                Some(leader) => routes
+                    .entry(leader)
+                    .or_default()
+                    .push((part, self.admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO))),
+                None => own.push(part),
+            }
+        }
+        if !routes.is_empty() {
+            // Other nodes do not report which properties the fragment has looked at.
+            self.activity.reads_all_properties();
+        }
+        let (scan, mut memory) = (rest.scan(labels), self.page_memory());
+        let there = routes
+            .iter()
+            .map(|(peer, parts)| shell.apply_at(*peer, timestamp, &scan, parts.clone(), fragment));
+        let view =
+            View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
+        let (outcomes, pages) =
+            join(join_all(there), shell.pages(&scan, &own, view, self.cache_use, &mut memory)).await;
+        let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
+        for (parts, outcome) in routes.into_values().zip(outcomes) {
+            let parts = parts.into_iter().map(|(part, _)| part);
+            let Some(outcome) = outcome else {
+                own.extend(parts);
+                continue;
+            };
+            memory.add_values(outcome.rows.iter().flatten(), Cost::VALUES).map_err(cluster_error)?;
+            rows.extend(outcome.rows);
+            for (part, (admitted, resume)) in parts.zip(outcome.parts) {
+                self.admitted.insert(PartitionId(part.partition).group(), admitted);
+                applied.push((part, resume));
+            }
+        }
+        let view =
+            View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
+        pages
+            .extend(shell.pages(&scan, &own[pages.len()..], view, CacheUse::Unavailable, &mut memory).await?);
+        let (nodes, mut read) = together(own, pages);
+        read.extend(applied);
+        self.owe_pages(&scan, &read);
+        Ok(Scanned { rows, nodes, resume: rest.into_resume(read) })
+    }
+
+    fn owe_pages(&mut self, scan: &Scan, read: &[Read]) {
+        self.record_cached(|| {
+            let question = scan.question();
+            let ask = |(part, end): &Read| PartitionRead {
+                until: Some(end.clone().map_or(Until::End, Until::Place)),
+                ..part.ask(&question)
+            };
+            CachedRead::Pages(read.iter().map(ask).collect())
+        });
+    }
+
+    pub(crate) async fn find_edges(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, ClusterError> {
+        self.fetch_invalidations().await;
+        let mut rest = self.rest(after)?;
+        let parts = rest.take(bound!(FIRST_ROUND, 2), self.page_shift);
+        let question = Arc::new(ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
+        let mut answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+        let resume =
+            rest.into_resume(parts.into_iter().zip(answers.iter_mut().map(|answer| answer.resume.take())));
+        let (mut items, mut memory) = (Vec::new(), self.page_memory());
+        memory.add_answers(&answers)?;
+        for found in self.with_living_targets(answers).await? {
+            items.extend(self.write_set.edge(memory.relationship(&found)?));
+        }
+        if resume.is_none() {
+            let is_wanted = |edge: &&Arc<Relationship>| kinds.is_empty() || kinds.contains(&edge.kind);
+            items.extend(self.write_set.new_edges().filter(is_wanted).cloned());
+        }
+        Ok(Page { items, resume })
+    }
+}
+
+impl Transactions {
+    /// The next page of each part, from memory where the reader is informed. `None`: it has not tried to be.
+    pub(crate) async fn pages(
+        &self,
+        scan: &Scan,
+        parts: &[Part],
+        mut view: View<'_>,
+        cache_use: CacheUse,
+        memory: &mut Reservation,
+    ) -> Result<Vec<NodePage>, ClusterError> {
+        let uses_cache = scan.is_kept
+            && match cache_use {
+                CacheUse::Enabled => true,
+                CacheUse::Unavailable => false,
+                CacheUse::Untried => {
+                    self.fetch_invalidations(
+                        parts.iter().map(|part| PartitionId(part.partition)).collect(),
+                        &mut view,
+                    )
+                    .await
+                }
+            };
+        let (timestamp, labels, question) =
+            (view.timestamp, Arc::<[String]>::from(&scan.labels[..]), scan.question());
+        let name = |part: &Part| PageOf {
+            partition: PartitionId(part.partition),
+            labels: Arc::clone(&labels),
+            after: part.after.clone(),
+        };
+        let recall = |part| {
+            let memory = uses_cache.then(|| self.cache.read())?;
+            memory.page(&name(part), timestamp).inspect(|page| warm(page.items.iter())).cloned()
+        };
+        let mut pages: Vec<_> = parts.iter().map(recall).collect();
+        let missed: Vec<usize> = (0..parts.len()).filter(|place| pages[*place].is_none()).collect();
+        let requests: Vec<_> = missed.iter().map(|place| parts[*place].ask(&question)).collect();
+        let answers = self.ask(&requests, view).await?;
+        memory.add_answers(&answers)?;
+        for (place, answer) in missed.into_iter().zip(answers) {
+            let page = page_of(answer, memory)?;
+            if uses_cache {
+                self.cache.write().keep_page(name(&parts[place]), page.clone(), timestamp);
+            }
+            if page.items.len() >= bound!(FIRST_PAGE) as usize {
+                // The driver may need this thread.
+                tokio::task::yield_now().await;
+            }
+            pages[place] = Some(page);
+        }
+        Ok(pages.into_iter().flatten().collect())
+    }
+}

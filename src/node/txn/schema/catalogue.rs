@@ -1,0 +1,164 @@
+//! Creating and dropping indexes and constraints while the cluster is written to.
+//!
+//! A constraint enters the catalogue, and from then on coordinators check it. Then every partition is told, and takes nothing
+//! unchecked any more. When all that was locked before has ended, one snapshot shows whether it holds. Each step may be done twice,
+//! so the meta group's leader goes on where a coordinator has died.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::sleep;
+
+use crate::{
+    error::{ClusterError, ErrorCode},
+    node::{
+        probe::Step,
+        txn::{PAUSE, Transactions, statement::graph::failure},
+    },
+    placement::{PartitionId, Register},
+    query::{Failure, SchemaChange},
+    raft::GroupId,
+    txn::{Outcome, Reach},
+    types::catalogue::{Catalogue, Rule},
+};
+
+/// What is unfinished and has not changed for so long is taken up by the meta group's leader.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Partitions that are told at a time.
+const AT_ONCE: usize = 64;
+
+/// Finishes what others have begun, as long as the node runs.
+pub(crate) async fn keep(transactions: Weak<Transactions>) {
+    let mut before = None;
+    loop {
+        sleep(PATIENCE).await;
+        let Some(transactions) = transactions.upgrade() else { return };
+        let now = transactions.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
+        if let Some(catalogue) = &now
+            && now == before
+            && transactions.coordinator.routing.leads(GroupId::META)
+        {
+            let done = match catalogue.rules.iter().find(|rule| !rule.is_ready) {
+                Some(rule) => transactions.establish(rule).await,
+                None => transactions.spread().await,
+            };
+            if let Err(error) = done {
+                tracing::warn!("a change of constraints was not completed: {}", error.what());
+            }
+        }
+        before = now;
+    }
+}
+
+impl Transactions {
+    /// The catalogue as of the last number that was drawn here, or a later one.
+    pub(crate) fn catalogue(&self) -> Result<Catalogue, ClusterError> {
+        Catalogue::decode(self.coordinator.handle.shared.registers().get(Register::Catalogue))
+    }
+
+    /// Makes a change, and returns when it holds. Tells whether it made a difference.
+    pub(crate) async fn change_schema(self: &Arc<Self>, change: SchemaChange) -> Result<bool, Failure> {
+        let mut is_needed = Ok(false);
+        let changing = self.change_catalogue(|catalogue| {
+            is_needed = change.is_needed(&catalogue.indexes());
+            if is_needed == Ok(true) {
+                catalogue.change(&change);
+            }
+        });
+        let catalogue = changing.await.map_err(failure)?;
+        let is_changed = is_needed?;
+        // Also one that somebody else has begun: whoever asks relies on it afterwards.
+        let is_meant = |rule: &&Rule| {
+            matches!(change, SchemaChange::Create { .. }) && change.is_needed(&[rule.index()]) != Ok(true)
+        };
+        let done = match catalogue.rules.iter().filter(is_meant).find(|rule| !rule.is_ready) {
+            Some(rule) => self.establish(rule).await,
+            None => self.spread().await,
+        };
+        done.map(|()| is_changed).map_err(|error| match error.code() {
+            ErrorCode::Constraint => Failure {
+                code: "Neo.DatabaseError.Schema.ConstraintCreationFailed",
+                message: format!("cannot create {}", error.what()),
+            },
+            _ => {
+                let what = format!(
+                    "the change is begun, and the cluster goes on with it when it can: {}",
+                    error.what()
+                );
+                failure(ClusterError::new(ErrorCode::UnknownOutcome, what))
+            }
+        })
+    }
+
+    /// Returns what it has become.
+    async fn change_catalogue(
+        &self,
+        mut change: impl FnMut(&mut Catalogue) + Send,
+    ) -> Result<Catalogue, ClusterError> {
+        let mut now = Catalogue::default();
+        let changing = self.change_register(Register::Catalogue, |bytes| {
+            let before = Catalogue::decode(bytes)?;
+            now = before.clone();
+            change(&mut now);
+            Ok((now != before).then(|| now.encode()))
+        });
+        Step::CatalogueChange.run(GroupId::META, changing).await?;
+        Ok(now)
+    }
+
+    /// Makes a constraint of the catalogue ready, or removes it.
+    async fn establish(self: &Arc<Self>, rule: &Rule) -> Result<(), ClusterError> {
+        self.spread().await?;
+        let mut snapshot = self.begin().await?;
+        snapshot.only_reads();
+        let broken = snapshot.first_breach(&rule.index()).await?;
+        let deciding = self.change_catalogue(|catalogue| match broken {
+            Some(_) => catalogue.remove(|known| known == rule),
+            None => catalogue
+                .rules
+                .iter_mut()
+                .filter(|known| *known == rule)
+                .for_each(|known| known.is_ready = true),
+        });
+        // Another node may have decided first, on another snapshot.
+        if deciding.await?.constraints().any(|known| known.since == rule.since) {
+            return Ok(());
+        }
+        self.spread().await?;
+        let dropped = || {
+            ClusterError::new(
+                ErrorCode::Constraint,
+                format!("constraint {}: it was removed meanwhile", rule.name),
+            )
+        };
+        Err(broken.unwrap_or_else(dropped))
+    }
+
+    /// Tells all partitions of the constraints, and waits for transactions that knew nothing of them.
+    async fn spread(&self) -> Result<(), ClusterError> {
+        let catalogue = self.catalogue()?;
+        if catalogue.spread == catalogue.version {
+            return Ok(());
+        }
+        let entry = catalogue.guard().entry();
+        let partitions: Vec<PartitionId> = self.partitions().collect();
+        let telling = stream::iter(partitions).map(|partition| {
+            Step::ConstraintDefinition.run(partition.group(), self.define(partition, entry.clone()))
+        });
+        telling.buffer_unordered(bound!(AT_ONCE)).try_collect::<()>().await?;
+        self.change_catalogue(|now| now.spread = now.spread.max(catalogue.version)).await.map(drop)
+    }
+
+    async fn define(&self, partition: PartitionId, entry: bytes::Bytes) -> Result<(), ClusterError> {
+        let until = self.deadline();
+        while let Outcome::Met(_) = self.propose(partition, entry.clone(), Reach::All, until).await?
+            && !mutant!(M269)
+        {
+            sleep(PAUSE * 10).await;
+        }
+        Ok(())
+    }
+}

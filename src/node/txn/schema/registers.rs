@@ -1,0 +1,107 @@
+//! Reading and changing the meta group's [`Registers`] from any node.
+//!
+//! Every node follows the meta group, and `Shared::registers` has what it knows. A number that is drawn brings the latest along.
+
+use std::sync::Arc;
+
+use kotoba_db_cluster_proto::v1;
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    error::{ClusterError, ErrorCode},
+    level::FeatureLevel,
+    limits::OPERATION_BYTES_MAX,
+    net,
+    node::{
+        routing::Route,
+        txn::{PAUSE, Transactions, commit::proposal::ANSWER, random_bytes},
+    },
+    placement::{LevelCommand, Register, RegisterChange, Registers},
+    raft::GroupId,
+    runtime::left,
+    wire::errors,
+};
+
+impl Transactions {
+    /// The registers with every change that was answered before.
+    ///
+    /// # Errors
+    /// Where the meta group has no leader, or the cluster no registers yet.
+    pub(crate) async fn latest_registers(&self) -> Result<Arc<Registers>, ClusterError> {
+        let until = self.deadline();
+        self.await_level(FeatureLevel::CATALOGUE, until).await?;
+        self.allocate_timestamp(until).await?;
+        Ok(self.coordinator.handle.shared.registers())
+    }
+
+    /// Replaces a register by what `change` makes of it, which is asked again where somebody came between. Returns false
+    /// where it wants nothing changed.
+    ///
+    /// # Errors
+    /// That of `change`, or where the meta group does not answer.
+    pub(crate) async fn change_register(
+        &self,
+        register: Register,
+        mut change: impl FnMut(&[u8]) -> Result<Option<Vec<u8>>, ClusterError> + Send,
+    ) -> Result<bool, ClusterError> {
+        // Each turn that is lost was won by another change.
+        loop {
+            let known = self.latest_registers().await?;
+            let Some(value) = change(known.get(register))? else { return Ok(false) };
+            if value.len() > OPERATION_BYTES_MAX {
+                let what = format!(
+                    "{register:?} would have {} bytes, {OPERATION_BYTES_MAX} are possible",
+                    value.len()
+                );
+                return Err(ClusterError::new(ErrorCode::TooLarge, what));
+            }
+            let writer = u64::from_le_bytes(random_bytes()?);
+            if self.is_made(&RegisterChange { register, read: known.version(), writer, value }).await? {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Proposes a change until the registers tell what became of it.
+    async fn is_made(&self, change: &RegisterChange) -> Result<bool, ClusterError> {
+        let request = v1::SetRegisterRequest { change: LevelCommand::Set(change.clone()).encode().into() };
+        let (until, mut attempt) = (self.deadline(), 0);
+        while !left(until).is_zero() {
+            // Its answer may be lost, and says less than the registers do.
+            let _ = timeout(ANSWER, self.propose_change(request.clone(), attempt)).await;
+            if let Some(is_made) = self.latest_registers().await.ok().and_then(|now| now.has(change)) {
+                return Ok(is_made);
+            }
+            attempt += 1;
+            sleep(PAUSE).await;
+        }
+        let what = "whether the meta group has made the change is not known";
+        Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
+    }
+
+    async fn propose_change(&self, request: v1::SetRegisterRequest, attempt: u32) -> Option<()> {
+        let routing = &self.coordinator.routing;
+        match routing.route(GroupId::META, attempt) {
+            Route::Here => self.answer_set(request).await.ok().map(drop),
+            Route::Peer(peer) => {
+                let mut client = self.coordinator.channels.transactions(&routing.address(peer)?).ok()?;
+                let call = |request| async move { client.set_register(request).await };
+                net::within(ANSWER, request, call).await.ok().map(drop)
+            }
+            Route::Nobody => None,
+        }
+    }
+
+    /// Proposes a change to the meta group, which this node leads.
+    pub(crate) async fn answer_set(
+        &self,
+        request: v1::SetRegisterRequest,
+    ) -> Result<v1::SetRegisterResponse, ClusterError> {
+        match LevelCommand::decode(&request.change) {
+            Ok(LevelCommand::Set(change)) if change.value.len() <= OPERATION_BYTES_MAX => {}
+            _ => return Err(errors::malformed("a change of a register cannot be read")),
+        }
+        let applied = self.coordinator.handle.propose(GroupId::META, request.change).await;
+        applied.map(|_| v1::SetRegisterResponse {}).map_err(|_| ClusterError::NoLeader)
+    }
+}

@@ -1,0 +1,269 @@
+//! The graph as a statement sees it: that of one transaction.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::values::to_properties;
+use crate::{
+    error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
+    node::{
+        probe::{self, Event},
+        txn::{
+            Access, Scope, Transaction,
+            commit::{blocks::check_names, prepare::CommitError},
+            supervision::reservation::{Cost, Purpose, Reservation},
+        },
+    },
+    query::{
+        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId,
+        Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination,
+        TransactionInfo, Value,
+    },
+    runtime::Step,
+};
+
+/// What a driver is told.
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+pub(crate) fn failure(error: ClusterError) -> Failure {
+    Failure { code: statement_code(&error), message: error.to_string() }
+}
+
+/// The failure of a read, where only memory can be exceeded.
+fn read_failure(error: ClusterError) -> Failure {
+    match error.code() {
+        ErrorCode::TooLarge => Failure { code: Error::MEMORY, message: error.what().to_string() },
+        _ => failure(error),
+    }
+}
+
+impl Transaction {
+    /// Makes pages smaller if one did not fit in memory, so that the read can be repeated. Passes other errors on.
+    fn shrink_pages(&mut self, error: ClusterError) -> Result<(), Failure> {
+        if error.code() != ErrorCode::TooLarge || self.page_shift >= 12 {
+            return Err(read_failure(error));
+        }
+        self.page_shift += 3;
+        Ok(())
+    }
+
+    /// Reserves memory for converting values to their stored form.
+    fn conversion_memory<'a>(
+        &self,
+        values: impl IntoIterator<Item = &'a Value>,
+    ) -> Result<Reservation, Failure> {
+        let mut memory = Reservation::new(&self.activity, Purpose::Property);
+        memory.add_values(values, Cost::CONVERSION)?;
+        memory.before_use().map(|()| memory)
+    }
+}
+
+impl Graph for Transaction {
+    async fn scan_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        let _memory = self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        loop {
+            match self.nodes_like(filter, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    fn is_spread(&self) -> bool {
+        let shell = &self.shell;
+        !self.is_shared_snapshot()
+            && shell.has_pushdown()
+            && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
+    }
+
+    async fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, Failure> {
+        loop {
+            match self.nodes_through(labels, fragment, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        // The planner has no checkpoints of its own. A failure comes again at the next one.
+        let _ = self.activity.check();
+        self.shell.estimate(counted)
+    }
+
+    fn pool(&self) -> Pool {
+        self.activity.pool.clone()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.activity.clone())
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        Some(self.write_set.pending_deletes_mut())
+    }
+
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        Ok(self.shell.list().await)
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.activity.checkpoint(Step::Irreversible)?;
+        Ok(self.shell.terminate(ids, &self.activity.client.username).await)
+    }
+
+    fn expect_changes(&mut self) {
+        self.expect_writes();
+    }
+
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        if !self.is_autocommit() {
+            return Err(Failure::no_batches());
+        }
+        let (age, previous) = (self.age(), self.attempt);
+        let (input, is_committed) = match (self.input.take(), Box::new(self.take())) {
+            (None, first) => (first, true),
+            (Some(input), batch) => match Box::pin(batch.commit_as_batch()).await {
+                Ok(()) => (input, true),
+                Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => (input, false),
+                Err(error) => return Err(error.into()),
+            },
+        };
+        *self = self.shell.begin_again(&self.activity, (!is_committed).then_some(age)).await.map_err(
+            |error| match is_committed {
+                true => Failure {
+                    code: Error::DATABASE,
+                    message: format!("The last batch is committed, and no other can begin: {error}"),
+                },
+                false => failure(error),
+            },
+        )?;
+        (self.scope, self.access, self.input) = (Scope::Autocommit, Access::Writing, Some(input));
+        probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.timestamp });
+        Ok(is_committed)
+    }
+
+    fn keeps_input_snapshot(&self) -> bool {
+        true
+    }
+
+    fn swap_input_snapshot(&mut self) {
+        if let Some(mut other) = self.input.take() {
+            std::mem::swap(self, &mut *other);
+            self.input = Some(other);
+        }
+    }
+
+    async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
+        for filter in filters {
+            // Filters are converted one at a time.
+            self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        }
+        self.nodes_like_each(filters).await.map_err(read_failure)
+    }
+
+    async fn scan_relationships(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        loop {
+            match self.find_edges(kinds, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Failure> {
+        self.nodes_named(ids).await.map_err(read_failure)
+    }
+
+    async fn relationships(
+        &mut self,
+        ids: &[RelationshipId],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        self.edges_named(ids).await.map_err(read_failure)
+    }
+
+    async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
+        loop {
+            match self.hops(expansion, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    async fn create_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> Result<Arc<Node>, Failure> {
+        let _memory = self.conversion_memory(properties.values())?;
+        let node = self.new_node(labels, properties).map_err(failure)?;
+        self.write_set.check("CREATE").map(|()| node)
+    }
+
+    async fn create_relationship(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> Result<Arc<Relationship>, Failure> {
+        let _memory = self.conversion_memory(properties.values())?;
+        let edge = self.new_edge(kind, start, end, properties).await.map_err(failure)?;
+        self.write_set.check("CREATE").map(|()| edge)
+    }
+
+    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
+        let _memory = self.conversion_memory(node.properties.values())?;
+        to_properties(&node.properties).and_then(|_| check_names(node.labels.iter())).map_err(failure)?;
+        self.write_set.set_node(node);
+        self.write_set.check("SET")
+    }
+
+    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
+        let _memory = self.conversion_memory(relationship.properties.values())?;
+        to_properties(&relationship.properties).map_err(failure)?;
+        self.write_set.set_edge(relationship);
+        self.write_set.check("SET")
+    }
+
+    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
+        self.write_set.delete_edge(id);
+        self.write_set.check("DELETE")
+    }
+
+    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
+        self.write_set.delete_node(id);
+        self.write_set.check("DELETE")
+    }
+
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        let indexes = self.shell.indexes().map_err(failure)?;
+        Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
+    }
+
+    async fn contents(&mut self) -> Result<Schema, Failure> {
+        let names = self.names().await.map_err(failure)?;
+        Ok(Schema { indexes: self.schema().await?.indexes, finds_any_value: true, ..names })
+    }
+
+    async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.activity.checkpoint(Step::Irreversible)?;
+        self.activity.set_changing_schema(true);
+        let changed = Box::pin(self.shell.change_schema(change)).await;
+        self.activity
+            .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
+        changed
+    }
+}

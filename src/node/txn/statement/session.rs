@@ -1,0 +1,263 @@
+//! What one client has open: a transaction, and results whose rows it takes as it likes.
+//!
+//! The latest statement runs only as far as its rows are taken, and has the transaction meanwhile. The next one must see all
+//! that it does, and it nothing of the next one: so before that begins it runs to its end, and its rows wait.
+
+use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
+
+use super::{
+    autocommit::{context, reserve_parameters},
+    options::BeginOptions,
+    results::{Batch, Buffer, Rows, Stream},
+};
+use crate::{
+    error::CONFLICT,
+    node::txn::{
+        Transaction, Transactions,
+        supervision::{
+            activity::{Activity, Client},
+            drain::WorkGuard,
+            reservation::LARGE_BYTES,
+        },
+    },
+    query::{Error, Failure, Kind, Map, Monitor as _, Share, Summary},
+    txn::Timestamp,
+};
+
+/// One client's statements. After an error it is to be [rolled back](Self::roll_back).
+#[derive(Debug)]
+pub(crate) struct Session {
+    transactions: Arc<Transactions>,
+    client: Arc<Client>,
+    is_in_transaction: bool,
+    open: Open,
+    /// Why the transaction was aborted while its client was silent.
+    failure: Option<Failure>,
+    /// The timestamp of its latest transaction.
+    pub(crate) timestamp: Option<Timestamp>,
+}
+
+/// What a rollback drops.
+#[derive(Debug, Default)]
+struct Open {
+    /// Present while there is something to abort.
+    activity: Option<Arc<Activity>>,
+    /// The explicit transaction, while no result has it.
+    idle: Option<Transaction>,
+    terms: BeginOptions,
+    /// By the names that the client has for them.
+    results: BTreeMap<u64, Rows>,
+    /// A stop waits until the client has the result of a statement that has committed.
+    committed: Option<WorkGuard>,
+    has_statements: bool,
+    /// The transaction's statement, its parameters and their memory, while it has only one and that one writes.
+    sole: Option<(String, Map, Option<Share>)>,
+}
+
+impl Session {
+    pub(crate) fn new(transactions: Arc<Transactions>, client: Client) -> Self {
+        let (client, open) = (Arc::new(client), Open::default());
+        Self { transactions, client, is_in_transaction: false, open, failure: None, timestamp: None }
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.is_in_transaction
+    }
+
+    /// Whether the statement of a result has not run to its end.
+    #[cfg(not(madsim))]
+    pub(crate) fn is_under_way(&self, result: u64) -> bool {
+        matches!(self.open.results.get(&result), Some(Rows::Streaming(_)))
+    }
+
+    /// Begins a transaction.
+    pub(crate) async fn begin(&mut self, terms: BeginOptions, metadata: Map) -> Result<(), Error> {
+        if self.is_in_transaction {
+            return Err(invalid(
+                "A transaction was open already, and is rolled back: end one before the next begins.",
+            ));
+        }
+        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let transaction = self.transactions.begin_on(&activity, terms, None).await?;
+        (self.is_in_transaction, self.timestamp) = (true, Some(transaction.timestamp));
+        self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
+        Ok(())
+    }
+
+    /// Runs a statement as a transaction of its own. Returns the names of its columns.
+    pub(crate) async fn run_alone(
+        &mut self,
+        terms: BeginOptions,
+        metadata: Map,
+        result: u64,
+        text: &str,
+        parameters: Map,
+    ) -> Result<Vec<Arc<str>>, Error> {
+        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let work = self.transactions.drain.guard();
+        let (rows, timestamp) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+        self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
+        // What is committed cannot be given up any more.
+        self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
+        self.timestamp = Some(timestamp);
+        Ok(self.keep(result, rows))
+    }
+
+    /// The same as a part of the transaction.
+    pub(crate) async fn run(
+        &mut self,
+        result: u64,
+        text: &str,
+        parameters: Map,
+    ) -> Result<Vec<Arc<str>>, Error> {
+        let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
+        let memory = reserve_parameters(&activity, &parameters)?;
+        let mut transaction = activity.within(pin!(self.take_transaction())).await?;
+        let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
+        self.open.terms.allow(&statement)?;
+        let may_repeat = !self.open.has_statements && !statement.is_read_only();
+        self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
+        self.open.has_statements = true;
+        let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
+        self.timestamp = Some(transaction.timestamp);
+        if let Some(buffer) = buffer {
+            self.end_statement(&buffer.summary, transaction);
+            return Ok(self.keep(result, Rows::Buffered(buffer)));
+        }
+        transaction.trace_statement(&parameters);
+        let cursor =
+            activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
+        Ok(self
+            .keep(result, Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory }))))
+    }
+
+    /// The next rows of a result, at most so many. With a summary they are the last ones, and the result is closed.
+    pub(crate) async fn next(&mut self, result: u64, most: usize) -> Result<(Batch, Option<Summary>), Error> {
+        let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
+        let batch = rows.next(most).await?;
+        let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
+        Ok((batch, summary))
+    }
+
+    /// Ends a result. What its statement writes is written, even where its rows are not wanted.
+    pub(crate) async fn close(&mut self, result: u64) -> Result<Summary, Error> {
+        self.open.committed = None;
+        let stream = match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
+            Rows::Buffered(buffer) if buffer.bytes <= LARGE_BYTES => return Ok(buffer.summary),
+            Rows::Buffered(buffer) => {
+                let summary = buffer.summary.clone();
+                self.transactions.scheduler.discard(buffer);
+                return Ok(summary);
+            }
+            Rows::Streaming(stream) => stream,
+        };
+        if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
+            // Finishing frees all of it.
+            stream.activity.check_before_long_step()?;
+        }
+        let (summary, transaction) = stream.activity.within(pin!(stream.cursor.finish())).await?;
+        if self.is_in_transaction {
+            self.end_statement(&summary, transaction);
+        } else {
+            self.open.activity = None;
+        }
+        Ok(summary)
+    }
+
+    /// Commits the transaction. Its results end with it.
+    ///
+    /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
+    /// that the client has seen is how much was changed, the statement is repeated here: it cannot tell the runs apart.
+    pub(crate) async fn commit(&mut self) -> Result<(), Error> {
+        let open: Vec<u64> = self.open.results.keys().copied().collect();
+        for result in open {
+            self.close(result).await?;
+        }
+        self.is_in_transaction = false;
+        let Open { activity: Some(activity), idle: Some(transaction), terms, sole, .. } =
+            take(&mut self.open)
+        else {
+            return Err(not_open(self.failure.as_ref()));
+        };
+        let can_repeat = terms.told.is_some() && !transaction.write_set.is_empty();
+        let Some((text, parameters, memory)) = sole.filter(|_| can_repeat) else {
+            return Ok(transaction.commit().await?);
+        };
+        match transaction.commit().await.map_err(Error::from) {
+            Err(error) if error.code == CONFLICT => {}
+            done => return done,
+        }
+        drop(memory);
+        self.timestamp = Some(self.transactions.run_on(&activity, terms, &text, parameters).await?.1);
+        Ok(())
+    }
+
+    /// Gives up all that is open.
+    pub(crate) fn roll_back(&mut self) {
+        self.release();
+        (self.is_in_transaction, self.failure, self.timestamp) = (false, None, None);
+    }
+
+    /// Poll this while waiting for the client: it frees the transaction as soon as that is aborted. The client's next request
+    /// then fails with the reason.
+    pub(crate) async fn watch(&mut self) -> std::convert::Infallible {
+        if let Some(activity) = &self.open.activity {
+            self.failure = Some(activity.aborted().await);
+            self.release();
+        }
+        std::future::pending().await
+    }
+
+    fn release(&mut self) {
+        let open = take(&mut self.open);
+        let is_large = |rows: &Rows| matches!(rows, Rows::Buffered(buffer) if buffer.bytes > LARGE_BYTES);
+        if open.activity.as_ref().is_some_and(|activity| activity.pool.held_bytes() > LARGE_BYTES)
+            || open.results.values().any(is_large)
+        {
+            self.transactions.scheduler.discard(open);
+        }
+    }
+
+    /// A statement of the explicit transaction has run to its end.
+    fn end_statement(&mut self, summary: &Summary, transaction: Transaction) {
+        transaction.activity.end_statement();
+        // Of this kind there are no rows.
+        self.open.terms.told =
+            (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
+        self.open.idle = Some(transaction);
+    }
+
+    fn keep(&mut self, result: u64, rows: Rows) -> Vec<Arc<str>> {
+        let columns = rows.columns().to_vec();
+        self.open.results.insert(result, rows);
+        columns
+    }
+
+    async fn take_transaction(&mut self) -> Result<Transaction, Error> {
+        if let Some(transaction) = self.open.idle.take() {
+            return Ok(transaction);
+        }
+        let Some((result, Rows::Streaming(stream))) = self.open.results.pop_last() else {
+            return Err(not_open(self.failure.as_ref()));
+        };
+        let (buffer, transaction) = Box::pin(Buffer::fill(stream.cursor, &stream.activity)).await?;
+        self.open.results.insert(result, Rows::Buffered(buffer));
+        Ok(transaction)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+fn not_open(reason: Option<&Failure>) -> Error {
+    reason
+        .cloned()
+        .map_or_else(|| invalid("No such transaction or result is open: begin one first."), Error::from)
+}
+
+fn invalid(message: &str) -> Error {
+    Failure { code: "Neo.ClientError.Request.Invalid", message: message.into() }.into()
+}

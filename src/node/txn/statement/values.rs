@@ -1,0 +1,307 @@
+//! Entities as partitions hold them, and as statements see them.
+//!
+//! Statements have values that blocks lack: times, places, and numbers that are none. They are stored as texts and lists that
+//! tell people what they are, and the block says beside its properties which ones stand for what.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use crate::{
+    error::{ClusterError, ErrorCode},
+    graph::{
+        self, Block, Marks, Properties,
+        mvcc::{Brief, Filter, Found, brief},
+    },
+    hashed::HashSet,
+    query::{
+        Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, Value, excerpt, map_bytes,
+        temporal,
+    },
+};
+
+/// A number that has no canonical bytes.
+const FLOAT: &str = "float";
+const POINT: &str = "point";
+/// What a link is among the values of statements: a map that no property can be.
+const LINK: &str = "/";
+
+fn damaged() -> ClusterError {
+    ClusterError::new(ErrorCode::DataDirDamaged, "a block of an entity cannot be read")
+}
+
+/// A label, type or property's name. All entities have the same few, and comparing them is fast only while they lie in the
+/// processor's cache.
+fn shared(name: &str) -> Arc<str> {
+    const NAMES_MAX: usize = 1024;
+    const NAME_BYTES_MAX: usize = 128;
+    thread_local! {
+        static NAMES: RefCell<HashSet<Arc<str>>> = RefCell::default();
+    }
+    NAMES.with_borrow_mut(|names| {
+        names.get(name).cloned().unwrap_or_else(|| {
+            if names.len() >= NAMES_MAX {
+                names.clear();
+            }
+            let name = Arc::<str>::from(name);
+            names.extend((name.len() <= NAME_BYTES_MAX).then(|| Arc::clone(&name)));
+            name
+        })
+    })
+}
+
+/// A node as it was found.
+pub(crate) fn node(found: &Found) -> Result<Arc<Node>, ClusterError> {
+    node_of(found.identity, &found.block)
+}
+
+/// A node with this block.
+pub(crate) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, ClusterError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| damaged())?;
+    let labels = marks.labels.iter().map(|label| shared(label)).collect();
+    let properties = properties_of(block.into_properties(), &marks.types);
+    Ok(Arc::new(Node { id: NodeId(identity), labels, properties }))
+}
+
+/// A relationship as it was found.
+pub(crate) fn relationship(found: &Found) -> Result<Arc<Relationship>, ClusterError> {
+    let edge = found.edge.as_ref().ok_or_else(damaged)?;
+    let (block, marks) = Block::decode_with_marks(&found.block).map_err(|_| damaged())?;
+    Ok(Arc::new(Relationship {
+        id: RelationshipId(found.identity),
+        kind: shared(&edge.label),
+        start: NodeId(edge.source),
+        end: NodeId(edge.target),
+        properties: properties_of(block.into_properties(), &marks.types),
+    }))
+}
+
+fn properties_of(properties: Properties, types: &BTreeMap<String, String>) -> Map {
+    let value = |(name, value): (String, graph::Value)| {
+        let value = value_of(value, types.get(&name).map(String::as_str));
+        (shared(&name), value)
+    };
+    properties.into_iter().map(value).filter(|(_, value)| *value != Value::Null).collect()
+}
+
+/// What a property stands for.
+fn value_of(value: graph::Value, kind: Option<&str>) -> Value {
+    match (value, kind) {
+        (graph::Value::Null, _) => Value::Null,
+        (graph::Value::Bool(truth), _) => Value::Boolean(truth),
+        (graph::Value::Int(number), _) => Value::Integer(number),
+        (graph::Value::Float(number), _) => Value::Float(number),
+        (graph::Value::Bytes(bytes), _) => Value::Bytes(bytes.into()),
+        (graph::Value::Link(cid), _) => {
+            Value::Map(Arc::new([(Arc::from(LINK), Value::String(cid.to_string().into()))].into()))
+        }
+        (graph::Value::Map(entries), _) => {
+            let entry = |(name, value): (String, _)| (Arc::from(name), value_of(value, None));
+            Value::Map(Arc::new(entries.into_iter().map(entry).collect()))
+        }
+        (graph::Value::Array(items), Some(POINT)) if items.iter().all(|item| number(item).is_some()) => {
+            point_of(&items).unwrap_or(Value::Null)
+        }
+        (graph::Value::Array(items), kind) => {
+            Value::List(Arc::new(items.into_iter().map(|item| value_of(item, kind)).collect()))
+        }
+        (graph::Value::String(text), Some(FLOAT)) => {
+            text.parse().map_or_else(|_| Value::String(text.into()), Value::Float)
+        }
+        (graph::Value::String(text), Some(kind)) => {
+            temporal::from_text(kind, &text).unwrap_or_else(|| Value::String(text.into()))
+        }
+        (graph::Value::String(text), None) => Value::String(text.into()),
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "coordinates are floats")]
+fn number(value: &graph::Value) -> Option<f64> {
+    match value {
+        graph::Value::Int(number) => Some(*number as f64),
+        graph::Value::Float(number) => Some(*number),
+        _ => None,
+    }
+}
+
+fn point_of(items: &[graph::Value]) -> Option<Value> {
+    let number = |at: usize| items.get(at).and_then(number);
+    let srid = match items.first() {
+        Some(graph::Value::Int(srid)) => u32::try_from(*srid).ok()?,
+        _ => return None,
+    };
+    Some(Value::Point(Point { srid, x: number(1)?, y: number(2)?, z: number(3) }))
+}
+
+/// Properties as a block has them.
+///
+/// # Errors
+/// Where a value cannot be a property.
+pub(crate) fn to_properties(
+    properties: &Map,
+) -> Result<(Properties, BTreeMap<String, String>), ClusterError> {
+    let (mut stored, mut types) = (Properties::new(), BTreeMap::new());
+    for (name, value) in properties {
+        let (value, kind) = to_value(name, value)?;
+        value.check().map_err(|error| refuse(name, &error.to_string()))?;
+        if name.as_ref() == LINK {
+            return Err(refuse(name, "no property can have this name"));
+        }
+        types.extend(kind.map(|kind| (name.to_string(), kind.to_owned())));
+        stored.insert(name.to_string(), value);
+    }
+    Ok((stored, types))
+}
+
+fn refuse(name: &str, why: &str) -> ClusterError {
+    ClusterError::new(ErrorCode::Statement, format!("property {:?} cannot be stored: {why}", excerpt(name)))
+}
+
+fn to_value(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static str>), ClusterError> {
+    let text = |kind| {
+        // A parameter can hold what no function returns, and that would be read back as a string.
+        let text = temporal::to_text(value).filter(|text| temporal::from_text(kind, text).is_some());
+        let text = text.ok_or_else(|| refuse(name, "its year, offset or zone name is out of range"))?;
+        Ok((graph::Value::String(text), Some(kind)))
+    };
+    Ok(match value {
+        Value::Null => (graph::Value::Null, None),
+        Value::Boolean(truth) => (graph::Value::Bool(*truth), None),
+        Value::Integer(number) => (graph::Value::Int(*number), None),
+        Value::Float(number) if number.is_finite() => (graph::Value::Float(*number), None),
+        Value::Float(number) => (graph::Value::String(number.to_string()), Some(FLOAT)),
+        Value::String(text) => (graph::Value::String(text.to_string()), None),
+        Value::Bytes(bytes) => (graph::Value::Bytes(bytes.to_vec()), None),
+        Value::Date(_) => return text("date"),
+        Value::LocalTime(_) => return text("localtime"),
+        Value::Time(_) => return text("time"),
+        Value::LocalDateTime(_) => return text("localdatetime"),
+        Value::DateTime(_) => return text("datetime"),
+        Value::Duration(_) => return text("duration"),
+        Value::Point(Point { srid, x, y, z }) => {
+            let numbers = [Some(*x), Some(*y), *z].into_iter().flatten().map(graph::Value::Float);
+            let srid = graph::Value::Int(i64::from(*srid));
+            (graph::Value::Array(std::iter::once(srid).chain(numbers).collect()), Some(POINT))
+        }
+        Value::List(items) => {
+            let (mut stored, mut kinds) = (Vec::with_capacity(items.len()), BTreeSet::new());
+            for item in items.iter() {
+                let (item, kind) = to_value(name, item)?;
+                stored.push(item);
+                kinds.insert(kind);
+            }
+            let mut kinds = kinds.into_iter();
+            match (kinds.next(), kinds.next()) {
+                (kind, None) => (graph::Value::Array(stored), kind.flatten()),
+                _ if items.iter().all(|item| matches!(item, Value::Integer(_) | Value::Float(_))) => {
+                    (graph::Value::Array(stored), Some(FLOAT))
+                }
+                _ => return Err(refuse(name, "it is a list of values of different kinds")),
+            }
+        }
+        Value::Map(entries) => match (entries.len(), entries.get(LINK)) {
+            (1, Some(Value::String(cid))) => {
+                let cid = cid.parse().map_err(|_| refuse(name, "it is a link to no CID"))?;
+                (graph::Value::Link(cid), None)
+            }
+            _ => {
+                let mut stored = BTreeMap::new();
+                for (entry, value) in entries.iter() {
+                    let (value, kind) = to_value(name, value)?;
+                    if kind.is_some() {
+                        return Err(refuse(name, "it is a map with values of times or places"));
+                    }
+                    stored.insert(entry.to_string(), value);
+                }
+                (graph::Value::Map(stored), None)
+            }
+        },
+        Value::Node(_) | Value::Relationship(_) | Value::Path(_) => {
+            return Err(refuse(name, "it is a part of the graph; store what identifies it instead"));
+        }
+    })
+}
+
+/// What an entity's block says beside its properties.
+pub(crate) fn marks(labels: &BTreeSet<Arc<str>>, types: BTreeMap<String, String>) -> Marks {
+    Marks { labels: labels.iter().map(ToString::to_string).collect(), types, edge_key: None }
+}
+
+/// A filter that partitions apply, as far as they can; [`passes`] does the rest.
+pub(crate) fn filter(filter: &NodeFilter) -> Filter {
+    let brief = |(name, value): &(Arc<str>, Value)| Some((name.to_string(), brief_of(name, value)?));
+    Filter {
+        labels: filter.labels.iter().map(ToString::to_string).collect(),
+        equal: filter.equal.iter().filter_map(brief).collect(),
+    }
+}
+
+pub(crate) fn brief_of(name: &str, value: &Value) -> Option<Brief> {
+    // Equal times have one text: the same moment in two zones is two values.
+    let (value, kind) = to_value(name, value).ok()?;
+    brief(&value, kind)
+}
+
+/// Bytes that a node keeps alive, about.
+pub(crate) fn node_bytes(node: &Node) -> usize {
+    const SET: usize = 224;
+    size_of::<Node>()
+        + SET
+        + node.labels.iter().map(|label| 32 + label.len()).sum::<usize>()
+        + map_bytes(&node.properties)
+}
+
+/// The same of a relationship.
+pub(crate) fn relationship_bytes(relationship: &Relationship) -> usize {
+    size_of::<Relationship>() + 48 + relationship.kind.len() + map_bytes(&relationship.properties)
+}
+
+/// Whether a node passes a filter.
+pub(crate) fn passes(node: &Node, filter: &NodeFilter) -> bool {
+    filter.labels.iter().all(|label| node.labels.contains(label))
+        && filter.equal.iter().all(|(name, wanted)| {
+            node.properties.get(name).is_some_and(|value| crate::query::is_equal(value, wanted) == Some(true))
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_values_are_rewritten_and_sought_unchanged() {
+        for (kind, stored) in [
+            ("datetime", graph::Value::from("2020-01-15T09:00+05:00[Europe/Berlin]")),
+            ("datetime", "2020-01-15T09:00+05:00[Asia/Newtown]".into()),
+            ("time", "07:15Z".into()),
+            (FLOAT, graph::Value::Array(vec![graph::Value::Float(1.5), "NaN".into(), "-inf".into()])),
+        ] {
+            let value = value_of(stored.clone(), Some(kind));
+            assert_eq!(brief_of("x", &value), brief(&stored, Some(kind)));
+            assert_eq!(to_value("x", &value).unwrap(), (stored, Some(kind)));
+        }
+    }
+
+    #[test]
+    fn values_that_would_change_their_type_are_refused() {
+        let ambiguous = Value::List(Arc::new(vec![Value::String("NaN".into()), Value::Float(f64::NAN)]));
+        for value in [ambiguous, Value::Date(crate::query::Date { days: i64::MAX })] {
+            assert!(to_value("x", &value).is_err(), "{value:?}");
+        }
+    }
+
+    #[test]
+    fn times_are_sought_under_what_the_index_has_for_them() {
+        for (kind, stored, sought) in [
+            ("date", "2020-01-03", "2020003"),
+            ("datetime", "2020-01-03T10:00Z", "2020-01-03T10:00:00.000+00:00"),
+            ("duration", "PT1H", "PT60M"),
+        ] {
+            let sought = temporal::from_external_text(kind, sought).unwrap();
+            let asked = filter(&NodeFilter { labels: vec!["L".into()], equal: vec![("x".into(), sought)] });
+            assert_eq!(asked.equal, [("x".to_owned(), brief(&stored.into(), Some(kind)).unwrap())]);
+        }
+    }
+}

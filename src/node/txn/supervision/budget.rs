@@ -1,0 +1,85 @@
+//! How a node divides its memory.
+
+use std::time::Duration;
+
+use crate::{runtime::process, types::ResourceLimits};
+
+/// The memory assumed where the system does not tell.
+const MEMORY_ASSUMED: u64 = 4 << 30;
+/// Set aside for storage caches, replication and connections.
+const BASE_BYTES: usize = 512 << 20;
+
+/// [`ResourceLimits`] with the defaults filled in.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Budget {
+    pub(crate) query_bytes: usize,
+    pub(crate) statement_bytes: usize,
+    pub(crate) transaction_bytes: usize,
+    pub(crate) cache_bytes: usize,
+    /// Threads for long statements. Each has a stack and a heap segment.
+    pub(crate) threads: usize,
+    pub(crate) timeout: Option<Duration>,
+}
+
+impl Budget {
+    /// The budget within this process's limits, which it logs.
+    pub(crate) fn of_process(limits: &ResourceLimits) -> Self {
+        let configured = limits.memory_bytes.map(|bytes| (bytes, "configured"));
+        let (memory, source) =
+            configured.or_else(process::memory_limit).unwrap_or((MEMORY_ASSUMED, "assumed"));
+        let budget = Self::new(limits, memory);
+        tracing::info!(
+            query_mib = budget.query_bytes >> 20,
+            statement_mib = budget.statement_bytes >> 20,
+            transaction_mib = budget.transaction_bytes >> 20,
+            read_cache_mib = budget.cache_bytes >> 20,
+            statement_threads = budget.threads,
+            transaction_timeout = budget.timeout.map(tracing::field::debug),
+            "limits for {} MiB of memory ({source})",
+            memory >> 20
+        );
+        budget
+    }
+
+    fn new(limits: &ResourceLimits, memory: u64) -> Self {
+        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let memory = size(memory);
+        // The other half is headroom for the allocator and the page cache.
+        let query_bytes =
+            limits.query_memory_bytes.map_or((memory.saturating_sub(BASE_BYTES) / 2).max(memory / 8), size);
+        Self {
+            query_bytes,
+            statement_bytes: limits.statement_memory_bytes.map_or(query_bytes / 2, size),
+            transaction_bytes: limits.transaction_memory_bytes.map_or(query_bytes / 2, size),
+            cache_bytes: limits.read_cache_bytes.map_or((memory / 16).min(1 << 30), size),
+            threads: (memory / (16 << 20)).clamp(8, 256),
+            timeout: limits.transaction_timeout.filter(|timeout| !timeout.is_zero()),
+        }
+    }
+
+    /// Stored bytes that a node returns for one round of a scan. Decoded, they take up to forty times as many.
+    pub(crate) fn page_bytes(&self) -> usize {
+        (self.statement_bytes / 64).min(16 << 20)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defaults_are_the_documented_ones() {
+        for (memory, expected) in [
+            (512, [64, 32, 32]),
+            (1024, [256, 128, 64]),
+            (4096, [1792, 896, 256]),
+            (32_768, [16_128, 8064, 1024]),
+        ] {
+            let budget = Budget::new(&ResourceLimits::default(), memory << 20);
+            assert_eq!(
+                [budget.query_bytes, budget.statement_bytes, budget.cache_bytes].map(|bytes| bytes >> 20),
+                expected
+            );
+        }
+    }
+}

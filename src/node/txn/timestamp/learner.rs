@@ -1,0 +1,65 @@
+//! A learner keeps the clocks of all partitions level.
+//!
+//! What a learner holds is one state of the cluster up to its lowest clock ([`crate::graph::cut::complete_below`]), and a
+//! partition without writes would keep that low for ever. No number is drawn for this, so an idle cluster stays idle.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    graph::transaction::Entry,
+    node::{
+        routing::Route,
+        txn::{Transactions, commit::proposal::ANSWER},
+    },
+    placement::{Duty, PartitionId},
+    runtime::tasks::JoinSet,
+    txn::Timestamp,
+};
+
+/// The pause between two rounds: about so much more than its lag is lost in a switch to the learner.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// Runs as long as the node does.
+pub(crate) async fn keep_level(transactions: Weak<Transactions>) {
+    let mut clocks = BTreeMap::new();
+    loop {
+        sleep(ROUND).await;
+        let Some(transactions) = transactions.upgrade() else { return };
+        let handle = &transactions.coordinator.handle;
+        if handle.meta().members.get(&handle.shared.peer).is_some_and(|own| own.duty == Duty::Learn) {
+            transactions.level_clocks(&mut clocks).await;
+        }
+    }
+}
+
+impl Transactions {
+    /// `clocks`: how far each is known to be. The replica here may be behind that.
+    async fn level_clocks(self: &Arc<Self>, clocks: &mut BTreeMap<PartitionId, Timestamp>) {
+        let coordinator = &self.coordinator;
+        for partition in self.partitions() {
+            if let Ok(clock) = coordinator.reads.clock(partition) {
+                let known = clocks.entry(partition).or_insert(clock);
+                *known = clock.max(*known);
+            }
+        }
+        let highest = clocks.values().copied().max().unwrap_or(Timestamp::ZERO);
+        let mut raising = JoinSet::new();
+        for (&partition, _) in clocks.iter().filter(|(_, clock)| **clock < highest) {
+            let route = coordinator.route(partition.group(), 0);
+            if matches!(route, Route::Peer(peer) if coordinator.peers.is_connected(peer)) {
+                let (shell, until) = (Arc::clone(self), Instant::now() + ANSWER);
+                raising.spawn(async move {
+                    let entered = shell.propose_once(partition, &Entry::Advance(highest), until).await;
+                    entered.is_ok().then_some((partition, highest))
+                });
+            }
+        }
+        clocks.extend(raising.join_all().await.into_iter().flatten());
+    }
+}
