@@ -30,7 +30,7 @@ pub(crate) fn read_items(
     group: GroupId,
     reader: &mut impl Read,
     cut: &Cut,
-    visit: &mut dyn FnMut(&[u8], &Bytes) -> Result<(), ImportError>,
+    mut visit: impl FnMut(&[u8], &Bytes) -> Result<(), ImportError>,
 ) -> Result<SnapshotHeader, ImportError> {
     let (header, version) = SnapshotHeader::read_with_version(reader)?;
     if header.group != group {
@@ -65,7 +65,7 @@ pub(crate) fn read_rows(
     visit: RowVisitor<'_>,
 ) -> Result<(), ImportError> {
     let (mut builder, mut rows) = (Builder::new(group, false), FallibleRows { visit, result: Ok(()) });
-    let header = read_items(group, reader, cut, &mut |key, value| {
+    let header = read_items(group, reader, cut, |key, value| {
         snapshot::take(&mut builder, key, value, &mut rows)?;
         Ok(rows.result.clone()?)
     })?;

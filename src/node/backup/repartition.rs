@@ -176,8 +176,8 @@ impl Rewrite<'_> {
         let read = if backup.is_ingestible(partition) {
             File::open(&path).map_err(Into::into).and_then(|file| {
                 let cut = &backup.cuts[partition.0 as usize];
-                let mut visit = |key: &[u8], value: &bytes::Bytes| Ok(visit(key, value)?);
-                bulk::read_items(group, &mut BufReader::new(file), cut, &mut visit).map(drop)
+                bulk::read_items(group, &mut BufReader::new(file), cut, |key, value| Ok(visit(key, value)?))
+                    .map(drop)
             })
         } else {
             let store = match &mut self.converter {

@@ -49,7 +49,7 @@ fn offline(paths: &[PathBuf], options: &Options, backup: &Path) -> Result<Entiti
     for (partition, saved) in (0..).map(PartitionId).zip(Manifest::read(backup)?.partitions) {
         assert_eq!(inspect(backup, partition)?.digest, saved.digest);
         let mut file = fs::File::open(backup.join(file_name(partition))).unwrap();
-        bulk::read_items(partition.group(), &mut file, &Cut::default(), &mut |key, value| {
+        bulk::read_items(partition.group(), &mut file, &Cut::default(), |key, value| {
             if let bulk::Role::Version(_) = bulk::Role::of(key, value)? {
                 entities.insert(Cid::of(&value[1..]));
             }
