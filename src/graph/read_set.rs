@@ -27,6 +27,8 @@ const REQUEST_PREDICATES_MAX: usize = 16_384;
 const ROUND_REQUESTS_MAX: usize = 256;
 /// Predicates in one round, about.
 const ROUND_PREDICATES_MAX: usize = 1 << 18;
+/// What a later page counts for among them: it examines thousands of change rows.
+const PAGE_PREDICATES: usize = ROUND_PREDICATES_MAX / 4;
 
 /// The predicates of all reads of a transaction, whether they found anything or not.
 #[derive(Clone, Debug, Default)]
@@ -112,16 +114,21 @@ impl ReadSet {
         self.len == 0
     }
 
-    /// Whether a node was read by its identity.
+    /// Whether a node may have been read by its identity.
     #[must_use]
     pub fn has_node(&self, partition: GroupId, node: &Identity) -> bool {
-        self.local.get(&partition).is_some_and(|local| local.contains(by_identity(node)))
+        self.is_coarse || self.local.get(&partition).is_some_and(|local| local.contains(by_identity(node)))
     }
 
     /// Takes back the read of a node by its identity.
     pub fn remove_node(&mut self, partition: GroupId, node: &Identity) {
         let is_removed = self.local.get_mut(&partition).is_some_and(|local| local.remove(by_identity(node)));
         self.len -= usize::from(is_removed);
+    }
+
+    /// The partitions that were read, some of them twice.
+    pub fn partitions(&self) -> impl Iterator<Item = GroupId> {
+        self.searched.iter().chain(self.local.keys()).copied()
     }
 
     /// All predicates.
@@ -139,8 +146,7 @@ impl ReadSet {
     /// transaction has looked at in its results.
     #[must_use]
     pub fn within(&self, partition: GroupId, properties: &PropertySet) -> Option<ReadKeys> {
-        let is_within =
-            self.searched.iter().chain(self.local.keys()).all(|read| *read == partition || mutant!(M246));
+        let is_within = self.partitions().all(|read| read == partition || mutant!(M246));
         (is_within && self.len <= bound!(SMALL_PREDICATES_MAX, 3))
             .then(|| ReadKeys { predicates: self.predicates().collect(), properties: self.with(properties) })
     }
@@ -230,8 +236,9 @@ impl Validation<'_> {
     pub fn next_round(&mut self) -> Vec<Check> {
         let mut predicates = 0;
         let fits = |check: &&Check| {
-            predicates += check.predicates;
-            predicates - check.predicates < ROUND_PREDICATES_MAX
+            let weight = check.predicates + check.after.as_ref().map_or(0, |_| PAGE_PREDICATES);
+            predicates += weight;
+            predicates - weight < ROUND_PREDICATES_MAX
         };
         let count = self.queue.iter().take(bound!(ROUND_REQUESTS_MAX)).take_while(fits).count();
         self.queue.drain(..count).collect()

@@ -16,7 +16,7 @@ use super::{
     level,
     machine::Applying,
     mvcc::{Found, Identity, ReadOp, ReadRequest, ReadResponse, Until},
-    rows::{self, HELD, INTENT, KEY_PREFIX},
+    rows::{self, HELD, KEY_PREFIX},
     stored::Stored,
     transaction::{Intent, all_holders, attempt_part, clock_of, split_held_key},
 };
@@ -28,8 +28,10 @@ use crate::{
 
 /// Change rows that one response covers.
 const PAGE_ROWS: usize = 16_384;
-/// Change rows, and intents, that a one-phase commit examines while it is applied. Part of the log format.
+/// Change rows and intents that a one-phase commit examines while it is applied. Part of the log format.
 const ONE_PHASE_ROWS_MAX: usize = 1024;
+/// So many bytes of the blocks that are read count as one more row, in both limits. Part of the log format.
+const ROW_BYTES: usize = 2048;
 
 /// A request to validate reads. The response has a `found` entry if there is a conflict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,10 +84,11 @@ fn scan_changes(
             break;
         }
         let change = ChangeRow::parse(&key, &row)?;
-        if query.reads.conflicts(&change.write_keys(group, &mut |key| view.get(key))?) {
+        examined += 1;
+        if query.reads.conflicts(&change.write_keys(group, &mut |key| counted(view.get(key), &mut examined))?)
+        {
             return Ok(conflict(*change.identity.digest()));
         }
-        examined += 1;
         if request.until.is_none() && examined >= bound!(PAGE_ROWS).min(request.limit as usize) {
             return Ok(ReadResponse { resume: Some(key), ..ReadResponse::default() });
         }
@@ -145,6 +148,11 @@ pub(super) fn intent_keys(
     }
 }
 
+/// Adds the cost of a large row to the work of a validation.
+fn counted(row: Result<Option<Bytes>, StoreError>, rows: &mut usize) -> Result<Option<Bytes>, StoreError> {
+    row.inspect(|row| *rows += row.as_ref().map_or(0, |row| row.len() / ROW_BYTES))
+}
+
 fn conflict(identity: Identity) -> ReadResponse {
     let found = Found {
         of: 0,
@@ -172,13 +180,17 @@ impl<S: ReadView> Applying<'_, S> {
         if self.activation.is_none_or(|activation| since <= activation.floor && !mutant!(M321)) {
             return Ok(Validity::Conflict);
         }
+        let (rows_max, mut examined) = (bound!(ONE_PHASE_ROWS_MAX), 0);
         if self.clock >= since {
-            let range = changes::range(group, since, Timestamp(u64::MAX));
-            let Some(changes) = self.few_rows(&range)? else { return Ok(Validity::Unknown) };
+            let changes =
+                self.overlay.scan(&changes::range(group, since, Timestamp(u64::MAX)), rows_max + 1)?;
+            examined += changes.len();
             for (key, row) in changes {
-                let write =
-                    ChangeRow::parse(&key, &row)?.write_keys(group, &mut |key| self.overlay.peek(key))?;
-                if reads.conflicts(&write) {
+                if examined > rows_max {
+                    return Ok(Validity::Unknown);
+                }
+                let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);
+                if reads.conflicts(&ChangeRow::parse(&key, &row)?.write_keys(group, get)?) {
                     return Ok(Validity::Conflict);
                 }
             }
@@ -186,22 +198,20 @@ impl<S: ReadView> Applying<'_, S> {
         if *self.locked == 0 || mutant!(M330) {
             return Ok(Validity::Valid);
         }
-        let range = KeyRange::prefix(&rows::key(group, INTENT, &[]));
-        let Some(intents) = self.few_rows(&range)? else { return Ok(Validity::Unknown) };
-        for (key, row) in intents {
+        examined = examined.saturating_add(usize::try_from(*self.locked).unwrap_or(usize::MAX));
+        if examined > rows_max {
+            return Ok(Validity::Unknown);
+        }
+        for (held, _) in self.overlay.scan(&KeyRange::prefix(&rows::key(group, HELD, &[])), rows_max)? {
+            let damaged = || StoreError::Damaged("a lock");
+            let (.., key) = split_held_key(group, &held).ok_or_else(damaged)?;
+            let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);
+            let intent = Intent::parse(&get(&key)?.ok_or_else(damaged)?)?;
             // Only a reader can ask the primary whether that transaction commits.
-            if reads.conflicts(&intent_keys(group, &key, &Intent::parse(&row)?, &mut |key| {
-                self.overlay.peek(key)
-            })?) {
+            if reads.conflicts(&intent_keys(group, &key, &intent, get)?) || examined > rows_max {
                 return Ok(Validity::Unknown);
             }
         }
         Ok(Validity::Valid)
-    }
-
-    /// `None` if the range has too many.
-    fn few_rows(&mut self, range: &KeyRange) -> Result<Option<Vec<(Vec<u8>, Bytes)>>, StoreError> {
-        let rows = self.overlay.scan(range, bound!(ONE_PHASE_ROWS_MAX) + 1)?;
-        Ok((rows.len() <= bound!(ONE_PHASE_ROWS_MAX)).then_some(rows))
     }
 }

@@ -234,6 +234,12 @@ impl<G: Graph> Cursor<G> {
         Ok(rows)
     }
 
+    /// Adds to the caller's own error how many rows of `IN TRANSACTIONS` are committed.
+    #[cfg(feature = "node")]
+    pub(crate) fn after_batches(&self, error: Error) -> Error {
+        self.session.run.after_batches(error)
+    }
+
     /// Whether all rows were taken.
     pub fn is_complete(&self) -> bool {
         self.is_complete && self.ready.is_empty()

@@ -327,7 +327,7 @@ impl<W: Clone, R> Coordinator<W, R> {
             }
             (Purpose::Renewal, Outcome::Done) => self.commit(),
             (Purpose::EndOfStaging, Outcome::Done) if self.phase == Phase::EndingStaging => {
-                self.allocate_timestamp()
+                self.allocate_timestamp();
             }
             (Purpose::Renewal | Purpose::EndOfStaging, _) => {
                 if !matches!(self.phase, Phase::Aborting | Phase::Ending(_)) {

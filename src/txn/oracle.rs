@@ -117,6 +117,12 @@ impl<T> Oracle<T> {
         Some(self.asked_for)
     }
 
+    /// The reservation that the next timestamp has to wait for, if it has to.
+    #[must_use]
+    pub fn shortfall(&self) -> Option<Timestamp> {
+        (Timestamp(self.last?.0 + 1).max(self.due) > self.reserved).then_some(self.asked_for)
+    }
+
     /// Whether the leader is to find out that it still leads. Whoever waits by now gets a number when it does.
     #[must_use]
     pub fn begin_round(&mut self) -> bool {

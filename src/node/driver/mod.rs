@@ -437,7 +437,7 @@ impl<V: Send + 'static> Driver<V> {
             }
             Command::Enter { group, entry, changes, single_node, reply } => match single_node.as_deref() {
                 Some((single_node, read)) => {
-                    self.propose_single_node(group, entry, changes, *single_node, read, reply)
+                    self.propose_single_node(group, entry, changes, *single_node, read, reply);
                 }
                 None => self.gather_proposal(group, entry, changes, Responder::One(reply)),
             },

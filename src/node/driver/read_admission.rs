@@ -91,7 +91,7 @@ impl<V: Send + 'static> Driver<V> {
         let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(M258)) else { return };
         match timestamp {
             Some(timestamp) => {
-                probe::trace(Event::LeaderTimestamp { group, timestamp: timestamp });
+                probe::trace(Event::LeaderTimestamp { group, timestamp });
                 led.read_tracker.on_timestamp(timestamp);
                 self.propose_nothing(group);
             }

@@ -13,6 +13,9 @@ use super::{ForwardError, ForwardReplier, ForwardResponder, Peers};
 use crate::raft::PeerId;
 
 const CALL_PARTITION: u32 = u32::MAX;
+/// A longer response is withheld while the stream has a backlog, so that responses never crowd out Raft's messages.
+const SHORT_RESPONSE_BYTES: usize = 1 << 10;
+const BACKLOG_BYTES_MAX: usize = 1 << 20;
 
 /// Serves the calls of other nodes.
 pub(crate) trait CallHandler: Send + Sync {
@@ -28,8 +31,11 @@ pub(crate) struct CallReplier {
 }
 
 impl CallReplier {
-    /// An empty response says that the call was not served.
-    pub(crate) fn reply(self, response: Bytes) {
+    /// An empty response tells the caller to use gRPC. Calls may be repeated.
+    pub(crate) fn reply(self, mut response: Bytes) {
+        if response.len() > SHORT_RESPONSE_BYTES && self.replier.queue.backlog_bytes() > BACKLOG_BYTES_MAX {
+            response.clear();
+        }
         self.replier
             .reply(self.id, v1::ClientResponse { transaction: response, ..v1::ClientResponse::default() });
     }

@@ -272,6 +272,11 @@ impl PeerQueue {
         }
     }
 
+    /// The bytes that wait to be sent.
+    pub(super) fn backlog_bytes(&self) -> usize {
+        self.lock().bytes
+    }
+
     /// Hands an answer that arrived on this connection to whoever waits for it.
     pub(super) fn complete(&self, connection: ConnectionId, reply: v1::ForwardReply) {
         let mut state = self.lock();

@@ -1,6 +1,6 @@
 //! Snapshot reads, and the read set that a commit validates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kotoba_db_cluster::{
     graph::{
@@ -30,7 +30,7 @@ use crate::{
 /// A request for the first page, without a limit.
 pub(crate) fn request(question: ReadOp, timestamp: Timestamp) -> ReadRequest {
     ReadRequest {
-        timestamp: timestamp,
+        timestamp,
         admitted: Index::ZERO,
         question,
         after: None,
@@ -86,7 +86,7 @@ impl Snapshot {
             faults::delay(sim).await;
             match news {
                 Some(news) => {
-                    sim.with(|world| world.cache.invalidations.enter(group_of(partition), &news, timestamp))
+                    sim.with(|world| world.cache.invalidations.enter(group_of(partition), &news, timestamp));
                 }
                 None => is_complete = false,
             }
@@ -108,7 +108,7 @@ impl Snapshot {
             None => admission::admit(sim, partition, self.window).await,
         };
         let mut request =
-            ReadRequest { timestamp: timestamp, ignored: Vec::from_iter(self.validator), ..request.clone() };
+            ReadRequest { timestamp, ignored: Vec::from_iter(self.validator), ..request.clone() };
         let mut resolutions = BTreeMap::new();
         loop {
             request.admitted = Index(index as u64);
@@ -178,17 +178,15 @@ pub(crate) struct Reads {
     pub(crate) properties: PropertySet,
     /// Present below the feature level of change rows.
     repeated: Option<RepeatedReads>,
-    partitions: BTreeSet<usize>,
 }
 
 impl Reads {
     pub(crate) fn new(world: &World) -> Self {
         let repeated = (!world.has_change_rows).then(RepeatedReads::default);
-        Self { keys: ReadSet::default(), properties: PropertySet::All, repeated, partitions: BTreeSet::new() }
+        Self { keys: ReadSet::default(), properties: PropertySet::All, repeated }
     }
 
     pub(crate) fn insert(&mut self, partition: usize, request: &ReadRequest, page: &ReadResponse) {
-        self.partitions.insert(partition);
         self.keys.add([group_of(partition)], &request.question);
         self.keys.add_results(group_of(partition), page);
         if let Some(repeated) = &mut self.repeated {
@@ -197,7 +195,7 @@ impl Reads {
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
-        self.partitions.iter().copied()
+        self.keys.partitions().map(partition_of)
     }
 
     /// The reads for a one-phase commit.

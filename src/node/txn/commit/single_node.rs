@@ -48,7 +48,7 @@ impl Transaction {
         let turn = shell.turn(until).await?;
         let entry =
             in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
-        let read = self.admitted.keys().copied().collect();
+        let read = self.reads.keys.partitions().collect();
         let entry = terms.before(entry);
         probe::trace(Event::Proposed { attempt: plan.attempt, entry: &entry });
         let entering = Step::OnePhaseCommit

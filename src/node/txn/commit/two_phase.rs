@@ -1,6 +1,13 @@
 //! Drives the [`Coordinator`] of a commit. Each step has a deadline, and the commit as a whole has none.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
@@ -80,8 +87,10 @@ impl TwoPhaseCommit {
         let (attempt, primary, start_ts) = (plan.attempt, plan.primary, plan.from);
         let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
         let is_long = bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.size() > UNRENEWED_ENTITIES_MAX;
+        // A short read set can still take many rounds to validate, if much was written since the start.
+        let has_validated_more = AtomicBool::new(false);
         let is_large = can_stage && bytes > staging().window_bytes;
-        let next_renewal = || (can_stage && is_long).then(|| Instant::now() + lock_timeout() / 6);
+        let next_renewal = || can_stage.then(|| Instant::now() + lock_timeout() / 6);
         let mut coordinator =
             if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
         // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
@@ -108,7 +117,9 @@ impl TwoPhaseCommit {
                         let (reads, properties) = (&*self.reads, &self.properties);
                         let validation =
                             ReadValidation { reads, start_ts, properties, committing: Some(attempt) };
-                        let validating = Step::Validation.run(primary, validation.holds_at(&self.shell, at));
+                        let on_round = || has_validated_more.store(true, Relaxed);
+                        let validating =
+                            Step::Validation.run(primary, validation.holds_at(&self.shell, at, on_round));
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
                     Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
@@ -121,16 +132,17 @@ impl TwoPhaseCommit {
                 return;
             }
             let completion = tokio::select! {
-                biased;
-                () = sleep_until(renewal) => {
-                    renewal = next_renewal();
-                    if stalled_at.is_none_or(|stalled_at| Instant::now() < stalled_at) {
-                        coordinator.renew();
-                    }
-                    continue;
-                }
-                completion = in_flight.next() => completion,
-            };
+                            biased;
+                            () = sleep_until(renewal) => {
+                                renewal = next_renewal();
+                                let is_progressing = stalled_at.is_none_or(|stalled_at| Instant::now() < stalled_at);
+            if is_long && is_progressing || has_validated_more.swap(false, Relaxed) {
+                                    coordinator.renew();
+                                }
+                                continue;
+                            }
+                            completion = in_flight.next() => completion,
+                        };
             match completion.expect("a coordinator that has not ended waits for something") {
                 Ok(Completion::Outcome { number, outcome, turn, is_renewal }) => {
                     if !is_renewal {

@@ -87,7 +87,7 @@ impl Transaction {
         let properties = &if mutant!(M335) { self.activity.properties_read() } else { PropertySet::All };
         let validation =
             ReadValidation { reads: &self.reads, start_ts: self.timestamp, properties, committing: None };
-        if !mutant!(M296) && !validation.holds_at(&shell, timestamp).await? {
+        if !mutant!(M296) && !validation.holds_at(&shell, timestamp, || ()).await? {
             shell.coordinator.handle.shared.metrics.conflicts.inc();
             self.report_conflict(&self.reads);
             return Err(conflict());

@@ -15,7 +15,7 @@ use crate::{
         transaction::Seen,
     },
     level::FeatureLevel,
-    node::txn::{Transaction, Transactions},
+    node::txn::{Transaction, Transactions, locks::resolver::partition_of},
     placement::PartitionId,
     query::{Direction, Expansion, Pool, Share},
     raft::GroupMap,
@@ -203,11 +203,12 @@ pub(crate) struct ReadValidation<'a> {
 }
 
 impl ReadValidation<'_> {
-    /// Whether all reads would have the same results at a later timestamp.
+    /// Whether all reads would have the same results at a later timestamp. `on_round` reports progress.
     pub(crate) async fn holds_at(
         self,
         shell: &Transactions,
         timestamp: Timestamp,
+        on_round: impl Fn(),
     ) -> Result<bool, ClusterError> {
         let Self { reads, start_ts, properties, committing } = self;
         if let Some(repeated) = &reads.repeated {
@@ -222,15 +223,11 @@ impl ReadValidation<'_> {
             }
             let mut requests = Vec::with_capacity(checks.len());
             for check in &checks {
-                let ask = PartitionRead::new(
-                    crate::node::txn::locks::resolver::partition_of(check.partition)?,
-                    Arc::clone(&check.question),
-                );
+                let ask = PartitionRead::new(partition_of(check.partition)?, Arc::clone(&check.question));
                 let limit = if check.after.is_none() { FIRST_PAGE_CHANGES } else { u32::MAX };
                 requests.push(PartitionRead { after: check.after.clone(), limit, ..ask });
             }
-            let view =
-                View { activity: &activity, timestamp: timestamp, committing, admitted: &mut admitted };
+            let view = View { activity: &activity, timestamp, committing, admitted: &mut admitted };
             let responses = match shell.ask(&requests, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 responses => responses?,
@@ -242,6 +239,7 @@ impl ReadValidation<'_> {
             {
                 return Ok(false);
             }
+            on_round();
         }
     }
 }

@@ -452,7 +452,7 @@ impl Transactions {
         within: Duration,
     ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
         if size == ResponseSize::Small && request.encoded_len() <= calls::REQUEST_BYTES_MAX {
-            let call = || Call::Read { window: window, request: request.encode_to_vec() };
+            let call = || Call::Read { window, request: request.encode_to_vec() };
             match self.coordinator.unless_silent(peer, self.call(peer, call, within)).await? {
                 Some(Reply::Read(response)) => {
                     let response = v1::LookResponse::decode(bytes::Bytes::from(response));

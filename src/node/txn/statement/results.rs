@@ -119,10 +119,10 @@ impl Buffer {
             }
             for row in cursor.next_batch(bound!(ROWS)).await? {
                 let before = memory.bytes();
-                memory.add(
-                    2 * size_of::<(Vec<Value>, usize)>() + (row.capacity() - row.len()) * size_of::<Value>(),
-                )?;
-                memory.add_values(&row, cost)?;
+                let overhead =
+                    2 * size_of::<(Vec<Value>, usize)>() + (row.capacity() - row.len()) * size_of::<Value>();
+                let charged = memory.add(overhead).and_then(|()| memory.add_values(&row, cost));
+                charged.map_err(|failure| cursor.after_batches(failure.into()))?;
                 rows.push_back((row, memory.bytes() - before));
             }
         }

@@ -100,22 +100,28 @@ async fn answer(
         .then(|| oracle.on_time(ClockReading { monotonic_micros, unix_micros }))
         .flatten()
         .map(|Timestamp(timestamp)| LevelCommand::Anchor(TimeAnchor { timestamp, unix_micros }));
+    let mut reservation = oracle.reservation().or(oracle.shortfall());
+    if let Some(Timestamp(up_to)) = reservation.take_if(|_| oracle.shortfall().is_none()) {
+        // Nobody waits for it yet. If it fails, the shortfall asks for it again.
+        let handle = handle.clone();
+        tokio::spawn(async move { log(&handle, &LevelCommand::Reserve { up_to }).await });
+    }
     // The reservation comes first, so that a successor begins above every anchor.
-    let reservation = oracle.reservation().map(|Timestamp(up_to)| LevelCommand::Reserve { up_to });
-    for command in reservation.into_iter().chain(anchor) {
-        let entry = command.encode();
-        let applied = Step::OracleReservation
-            .run(GroupId::META, handle.propose(GroupId::META, entry.into()))
-            .await
-            .ok()?;
-        if !matches!(applied.outcome, AppliedOutcome::Meta(Ok(_))) {
-            return None;
-        }
-        oracle.on_applied(applied.index, reserved());
+    for command in
+        reservation.map(|Timestamp(up_to)| LevelCommand::Reserve { up_to }).into_iter().chain(anchor)
+    {
+        oracle.on_applied(log(handle, &command).await?, reserved());
     }
     let (window, waiters) = oracle.answer_telling(|waiter| waiter.requester == Requester::Leader)?;
     waiters.into_iter().for_each(|waiter| _ = waiter.answer.send(Some(window)));
     Some(())
+}
+
+/// Commits a command of the oracle. Returns its log index.
+async fn log(handle: &NodeHandle, command: &LevelCommand) -> Option<Index> {
+    let proposal = handle.propose(GroupId::META, command.encode().into());
+    let applied = Step::OracleReservation.run(GroupId::META, proposal).await.ok()?;
+    matches!(applied.outcome, AppliedOutcome::Meta(Ok(_))).then_some(applied.index)
 }
 
 /// Draws numbers for this node's leaders of partitions.
