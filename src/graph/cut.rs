@@ -1,7 +1,7 @@
-//! A partition's snapshot as it was below a number: what makes the files of a backup one state of the cluster.
+//! Cuts a partition's snapshot at a timestamp, which makes the files of a backup one state of the cluster.
 //!
-//! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that number was
-//! let in and had waited for the rows that were locked then, or be [complete below](complete_below) the number.
+//! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that timestamp was
+//! admitted and had waited for the intents of that moment, or be [complete below](complete_below) the timestamp.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,15 +35,15 @@ use crate::{
 pub struct Cut {
     /// The partition's clock.
     pub clock: Timestamp,
-    /// The version of the constraints that it knows.
+    /// The version of the constraints that the partition knows.
     pub constraints: u64,
-    /// Its feature level.
+    /// The partition's feature level.
     pub(crate) level: FeatureLevel,
-    /// Without it everything stays.
+    /// The timestamp of the cut. `None`: everything stays.
     below: Option<Timestamp>,
-    /// Where the clock came to there.
+    /// The log index at which the clock reached the cut.
     unseen: Option<Index>,
-    /// Outcomes of operations that are left out, and how many of them each client has: their repeats are carried out.
+    /// Outcomes of operations that are left out, and how many of them each client has: their retries execute again.
     outcomes: BTreeSet<Vec<u8>>,
     clients: BTreeMap<Vec<u8>, u32>,
 }
@@ -52,7 +52,7 @@ impl Cut {
     /// Reads a whole snapshot.
     ///
     /// # Errors
-    /// Where it is damaged.
+    /// If the snapshot is damaged.
     pub fn survey(
         group: GroupId,
         reader: &mut impl Read,
@@ -62,10 +62,10 @@ impl Cut {
         snapshot::each_item(group, reader, |key, value| {
             match rows::table_of(&key) {
                 Some(OUTCOME) => {
-                    // Those of transactions are of no client.
+                    // The outcomes of transaction entries belong to no client.
                     let outcome = value.get(size_of::<Fingerprint>()..).and_then(Report::decode);
                     let Some((Ok(receipt), report)) = outcome else { return Ok(()) };
-                    // The clock, which decides for those without a number, comes later in the snapshot.
+                    // The clock, which decides for outcomes without a timestamp, comes later in the snapshot.
                     let number = report.change.map(|_| report.number);
                     if below.is_some_and(|below| number.is_none_or(|number| number >= below)) {
                         outcomes.push((key, receipt.index, number));
@@ -99,7 +99,7 @@ impl Cut {
     /// How many versions of the surveyed snapshot are left out.
     ///
     /// # Errors
-    /// Where it is damaged.
+    /// If the snapshot is damaged.
     pub fn versions_left_out(&self, group: GroupId, reader: &mut impl Read) -> Result<u64, ImportError> {
         let mut count = 0;
         snapshot::each_item(group, reader, |key, value| {
@@ -136,13 +136,13 @@ impl Cut {
     }
 }
 
-/// A replica, however far behind, has its part of every transaction over several partitions below this number.
+/// A replica, however far behind, has its part of every multi-partition transaction below the returned timestamp.
 ///
-/// A transaction draws its number after it has locked its rows. So one that has not locked them here yet gets a number above
-/// the clock, and one whose rows are still locked got a number above its age and above the clock of that moment.
+/// A transaction gets its commit timestamp after writing its intents. So one without intents here yet commits above the clock, and one
+/// with unresolved intents commits above its age and above the clock at which it wrote them.
 ///
 /// # Errors
-/// Where the store fails or a row is damaged.
+/// If the store fails or a row is damaged.
 pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
     let table = |table| KeyRange::prefix(&rows::key(group, table, &[]));
     let mut locks = BTreeSet::new();

@@ -1,8 +1,8 @@
-//! What a partition does for constraints: it takes no write that nobody has checked against them.
+//! Constraints in a partition: it accepts no write that was not checked against them.
 //!
-//! Coordinators check, by reads of their transactions. Each partition knows the version of the constraints and which properties
-//! they are about. It refuses transactions that were checked against an earlier version, and hands single operations that
-//! change such a property back, to be carried out by a transaction.
+//! Coordinators do the checking, by reads of their transactions. Each partition knows the version of the constraints and which
+//! properties they cover. It refuses transactions that were checked against an earlier version, and returns single writes that change
+//! such a property, to be committed by a transaction.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -25,9 +25,9 @@ use crate::{
 /// What a partition knows of constraints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guard {
-    /// Rises whenever they change.
+    /// Rises whenever the constraints change.
     pub version: u64,
-    /// Labels, each with a property.
+    /// The constrained pairs of label and property.
     pub watched: Vec<(String, String)>,
 }
 
@@ -35,20 +35,20 @@ pub struct Guard {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Defined {
     pub(super) guard: Guard,
-    /// The entry that brought it.
+    /// The log index of the entry that defined this version.
     since: u64,
 }
 
-/// What stands before an entry of a transaction.
+/// The prefix of a transaction's log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// The version of the constraints that its writes were checked against.
+    /// The version of the constraints that the writes were checked against.
     pub version: u64,
-    /// With the entry that commits: the single operations that it carries out.
+    /// On the committing entry: the single operations that the transaction executes.
     pub operations: Vec<Operation>,
 }
 
-/// A single operation, and its outcome if a transaction carries it out.
+/// A single operation, and its outcome if a transaction executes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
     pub(super) client_id: String,
@@ -60,7 +60,7 @@ pub struct Operation {
     pub(super) change: Change,
 }
 
-/// What a partition hands back.
+/// A constrained single write, which a partition returns for a transaction to commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deferred {
     /// The operation.
@@ -70,7 +70,7 @@ pub struct Deferred {
 }
 
 impl Operation {
-    /// What names its request.
+    /// The client id and request id.
     #[must_use]
     pub fn name(&self) -> (&str, u64) {
         (&self.client_id, self.request_id)
@@ -82,7 +82,7 @@ impl Operation {
 }
 
 impl Terms {
-    /// An entry's bytes with them. Without constraints they are those of feature level 3.
+    /// Prefixes an entry with these terms. Without constraints the bytes are those of feature level 3.
     #[must_use]
     pub fn before(&self, entry: Bytes) -> Bytes {
         if *self == Self::default() { entry } else { command::prefixed(KIND_TERMS, self, &entry) }
@@ -90,8 +90,8 @@ impl Terms {
 }
 
 impl Guard {
-    /// The entry that tells a partition, any number of times. It is [`Outcome::Done`] once no row is locked that was locked
-    /// before.
+    /// The idempotent entry that defines the constraints in a partition. Its outcome is [`Outcome::Done`] once all earlier intents are
+    /// resolved.
     #[must_use]
     pub fn entry(&self) -> Bytes {
         command::prefixed(KIND_DEFINE, self, &[])
@@ -140,7 +140,7 @@ impl<S: ReadView> Applying<'_, S> {
                 self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
             }
         }
-        // Such a transaction was not checked, and may commit at a number that is drawn much later.
+        // A transaction with an earlier intent was not checked, and may commit at a timestamp that is allocated much later.
         let mut range = KeyRange::prefix(&rows::key(self.group, INTENT, &[]));
         loop {
             let page = self.overlay.scan(&range, bound!(HELD_AT_ONCE))?;
@@ -156,7 +156,7 @@ impl<S: ReadView> Applying<'_, S> {
         Ok(Outcome::Done)
     }
 
-    /// Applies an entry of a transaction, where its terms allow it.
+    /// Applies an entry of a transaction, if its terms allow it.
     pub(super) fn on_terms(
         &mut self,
         sessions: &mut Sessions,
@@ -170,7 +170,7 @@ impl<S: ReadView> Applying<'_, S> {
         }
         let index = self.index;
         for operation in &terms.operations {
-            // Exactly once: its client may have repeated it through another node.
+            // Exactly once: the client may have retried the operation through another node.
             if let Admission::Answer(_) = sessions.admit(&mut self.overlay, &operation.request(), index)? {
                 let Entry::Commit { attempt, .. } = entry else { return Ok(Outcome::Refused) };
                 return txn::apply(self, self.group, Entry::Abort(attempt));
@@ -182,7 +182,7 @@ impl<S: ReadView> Applying<'_, S> {
         };
         for operation in &terms.operations {
             let request = operation.request();
-            // The one before it may have filled the session.
+            // The previous operation may have filled the session.
             if let Admission::New = sessions.admit(&mut self.overlay, &request, index)? {
                 let [cid, version] = [operation.identity, operation.version].map(Cid::from_digest);
                 let report = Report { change: Some(operation.change), number, ..Report::default() };

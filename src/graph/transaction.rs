@@ -1,14 +1,14 @@
-//! Transactions in the rows of a partition: what [`txn`] decides, on the graph's blocks.
+//! Applies the transaction protocol of [`txn`] to a partition's rows and the graph's blocks.
 //!
-//! A transaction brings the blocks that its entities are to have. They wait beside locked rows until the home has decided,
-//! and become versions then, with the transaction's number.
+//! A transaction's writes are the new blocks of its entities. They are stored as intents until the primary has decided,
+//! and become versions then, at the commit timestamp.
 //!
 //! | table | key behind it | value |
 //! |---|---|---|
 //! | `32` clock | log index | the clock from that entry on. From feature level 9 the last row is overwritten |
-//! | `33` intent | the entity's row | who has locked it, since which entry, and what it is to become |
+//! | `33` intent | the entity's row | the holder, the log index of the lock, and the new blocks |
 //! | `34` held | attempt, the entity's row | from feature level 9, the clock when it was locked |
-//! | `35` record | attempt | what is decided |
+//! | `35` record | attempt | the transaction's status |
 
 use std::collections::BTreeSet;
 
@@ -33,24 +33,24 @@ use crate::{
     txn::{self, Attempt, Decision, Holder, Outcome, ReadKeys, Record, Staging, Timestamp, Validity},
 };
 
-/// Where an entity lies in its partition.
+/// The key of an entity's row within its partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Place(Vec<u8>);
 
 impl Place {
-    /// Where a node lies.
+    /// The key of a node.
     #[must_use]
     pub fn node(node: Cid) -> Self {
         Self::of_row(&rows::node_key(GroupId::META, node))
     }
 
-    /// Where an edge lies.
+    /// The key of an edge.
     #[must_use]
     pub fn edge(source: Cid, label: &str, edge: Cid) -> Self {
         Self::of_row(&rows::out_key(GroupId::META, source, label, edge))
     }
 
-    /// Whether it is that of an edge.
+    /// Whether this is the key of an edge.
     #[must_use]
     pub fn is_of_edge(&self) -> bool {
         self.0.first() == Some(&OUT)
@@ -64,7 +64,7 @@ impl Place {
         [&rows::group_prefix(group)[..], &self.0].concat()
     }
 
-    /// Only of places that were checked.
+    /// The identity at the end of the key. Only for keys that were checked.
     fn identity(&self) -> Option<Cid> {
         self.0.last_chunk().map(|digest| Cid::from_digest(*digest))
     }
@@ -84,18 +84,18 @@ impl Place {
 /// The next version of an entity, or its first.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Write {
-    /// Where it lies.
+    /// The entity's row.
     pub place: Place,
     /// The block.
     pub block: Vec<u8>,
-    /// Behind a first block: the version that the same transaction has made of it. Its CID names the entity from its
+    /// After a first block: the version that the same transaction has made of it. The first block's CID names the entity from its
     /// creation on, whatever else happens to it until the commit.
     pub then: Option<Vec<u8>>,
 }
 
 /// Bytes of a staged commit that may be in flight. Other requests wait behind them in the applier.
 const WINDOW_BYTES: usize = 2 << 20;
-/// Locked rows that an entry reads at once.
+/// Intents that an entry reads at once.
 pub(super) const HELD_AT_ONCE: usize = 256;
 
 /// How coordinators split a write set, from feature level 8.
@@ -112,13 +112,13 @@ impl Write {
     /// What [`Write::size`] counts beside the blocks.
     pub(crate) const OVERHEAD_BYTES: usize = 128;
 
-    /// Its approximate size in a log entry. Pages of intents are measured by it, so it is part of the log format.
+    /// The approximate size in a log entry. Pages of intents are measured by it, so it is part of the log format.
     #[must_use]
     pub fn size(&self) -> usize {
         self.block.len() + self.then.as_ref().map_or(0, Vec::len) + Self::OVERHEAD_BYTES
     }
 
-    /// Whether a node is deleted by it.
+    /// Whether the write deletes a node.
     #[must_use]
     pub fn deletes_node(&self) -> bool {
         !self.place.is_of_edge() && super::mvcc::ends_life(self.then.as_ref().unwrap_or(&self.block))
@@ -129,7 +129,7 @@ impl Write {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Intent {
     pub(super) holder: Holder,
-    /// The entry that locked it.
+    /// The log index of the entry that wrote the intent.
     pub(super) since: u64,
     pub(super) block: Vec<u8>,
     pub(super) then: Option<Vec<u8>>,
@@ -145,10 +145,10 @@ impl Intent {
     }
 }
 
-/// What a transaction saw of an entity: its version. Nothing: there was none.
+/// The version of an entity that a transaction has read. `None`: there was none.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Seen {
-    /// Where it lies.
+    /// The entity's row.
     pub place: Place,
     /// The version's digest.
     pub version: Option<[u8; 32]>,
@@ -157,10 +157,10 @@ pub struct Seen {
 /// An entry of a partition's log that belongs to transactions.
 pub type Entry = txn::Entry<Write, Seen>;
 
-/// What came of one, or why it was not looked at.
+/// The outcome of an entry, or why it was rejected without being applied.
 pub type Answer = Result<Outcome, GraphError>;
 
-/// The bytes of an answer, for the node that has asked.
+/// Encodes a result for the node that proposed the entry.
 #[must_use]
 pub fn answer_bytes(answer: &Answer) -> Bytes {
     let (code, outcome) = match answer {
@@ -170,13 +170,13 @@ pub fn answer_bytes(answer: &Answer) -> Bytes {
     postcard::to_allocvec(&(code, outcome)).expect("plain data always encodes").into()
 }
 
-/// Reads it back. Nothing where it is none.
+/// Decodes a result. `None` if it is malformed.
 #[must_use]
 pub fn parse_answer(bytes: &[u8]) -> Option<Answer> {
     let (code, outcome): (u8, Option<Outcome>) = postcard::from_bytes(bytes).ok()?;
     match outcome {
         Some(outcome) => Some(Ok(outcome)),
-        // Those that name an entity are of single operations.
+        // Only the errors of single operations name an entity.
         None => Some(Err(GraphError::from_code(code, None)?)),
     }
 }
@@ -202,15 +202,14 @@ pub fn without_advance(entry: &[u8]) -> &[u8] {
 /// The bytes of an entry under its session.
 ///
 /// # Panics
-/// Where the client's id is longer than any program allows.
+/// If the client's id is longer than any program allows.
 #[must_use]
 pub fn entry_bytes(client_id: &str, request_id: RequestId, acked_below: RequestId, entry: &Entry) -> Bytes {
     let out = command::session_bytes(KIND_TRANSACTION, client_id, request_id, acked_below, 0);
     postcard::to_extend(entry, out).expect("plain data always encodes").into()
 }
 
-/// An entry as the log has it, and its session, which only one that raises the clock lacks. Nothing where it is none that may
-/// be applied.
+/// Decodes a log entry and its session, which only an `Advance` lacks. `None` if the entry must not be applied.
 pub(super) fn decode(
     group: GroupId,
     level: FeatureLevel,
@@ -246,7 +245,7 @@ pub(super) fn decode(
     is_sound.then(|| (Some(Request::new(client_id, request_id, acked_below, print)), entry))
 }
 
-/// Whether blocks can be those of the entity there.
+/// Whether a write's blocks can belong to the entity of its row.
 fn is_of(Write { place, block, then }: &Write) -> bool {
     let cid = Cid::of(block);
     let (decoded, is_first) = match decode_storable(block) {
@@ -273,27 +272,27 @@ fn is_version_of(place: &Place, version: &VersionBlock) -> bool {
 
 fn exactly<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
     let value = postcard::from_bytes(bytes).ok()?;
-    // One meaning, one encoding.
+    // Only the canonical encoding is accepted.
     (postcard::to_allocvec(&value).ok()? == bytes).then_some(value)
 }
 
-/// How an outcome is remembered.
+/// Encodes an outcome as the session stores it.
 pub(super) fn encode_outcome(outcome: &Outcome, out: &mut Vec<u8>) {
     out.push(OF_TRANSACTION);
     out.extend(postcard::to_allocvec(outcome).expect("plain data always encodes"));
 }
 
-/// Before it no other outcome begins so.
+/// The tag of a transaction's outcome. No other stored outcome begins with it.
 const OF_TRANSACTION: u8 = 0x20;
 
 pub(super) fn parse_outcome(bytes: &[u8]) -> Option<Outcome> {
     exactly(bytes.strip_prefix(&[OF_TRANSACTION])?)
 }
 
-/// The clock of a partition, and the log index that raised it to there.
+/// The clock of a partition.
 ///
 /// # Errors
-/// Where the store fails or the row is damaged.
+/// If the store fails or the row is damaged.
 pub(crate) fn clock_of(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
     let mut clock = Ok(Timestamp::ZERO);
     view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |_, row| {
@@ -308,7 +307,7 @@ pub(super) fn parse_clock(row: &[u8]) -> Result<Timestamp, StoreError> {
     number.map(Timestamp).map_err(|_| StoreError::Damaged("a partition's clock"))
 }
 
-/// How many rows of a partition are locked.
+/// How many intents a partition has.
 pub(super) fn count_locked(view: &impl ReadView, group: GroupId) -> Result<u64, StoreError> {
     let mut locked = 0;
     view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |_, _| {
@@ -318,7 +317,7 @@ pub(super) fn count_locked(view: &impl ReadView, group: GroupId) -> Result<u64, 
     Ok(locked)
 }
 
-/// What a partition knows of a transaction that it is the home of.
+/// The record of a transaction whose primary is this partition.
 pub(super) fn record_of(
     view: &impl ReadView,
     group: GroupId,
@@ -328,14 +327,13 @@ pub(super) fn record_of(
     row.map(|row| damaged(exactly(&row))).transpose()
 }
 
-/// What transactions have left in a partition, for whoever tidies up: those that it has decided and not forgotten, and those
-/// that have locked rows.
+/// What transactions have left in a partition, for cleanup: their records, and the holders of intents.
 pub type Left = (Vec<(Attempt, Record)>, BTreeSet<Holder>);
 
-/// Finds out what is left.
+/// Finds the transaction records and lock holders of a partition.
 ///
 /// # Errors
-/// Where the store fails or a row is damaged.
+/// If the store fails or a row is damaged.
 pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError> {
     let (mut records, mut failure) = (Vec::new(), None);
     view.scan(&KeyRange::prefix(&rows::key(group, RECORD, &[])), Order::Ascending, &mut |key, row| {
@@ -365,14 +363,14 @@ pub(super) fn all_holders(view: &impl ReadView, group: GroupId) -> Result<BTreeS
     Ok(holders)
 }
 
-/// What a reader without a number looks at. Other locks hide nothing from it.
+/// What a read without a timestamp depends on. Other intents hide nothing from it.
 #[derive(Clone, Copy, Debug)]
 pub enum Concern<'a> {
     /// The whole partition.
     Everything,
     /// One node or edge.
     Entity(Cid),
-    /// Whether these nodes live, and which life.
+    /// Whether these nodes are live, and in which generation.
     Lives(&'a [Cid]),
 }
 
@@ -418,7 +416,7 @@ fn lock_holders(
                 holders.extend(creator_of_edge(view, group, cid)?);
             }
             holders.extend(intent.map(|intent| intent.holder));
-            // An edge also ends with its source.
+            // Deleting its source also deletes an edge.
             Vec::from_iter(edge.as_deref().map(rows::parse_edge_key).transpose()?.map(|(source, ..)| source))
         }
     };
@@ -430,7 +428,7 @@ fn lock_holders(
     Ok(Some(holders))
 }
 
-/// The transaction that is creating an edge. Nothing tells the edge's place yet, so all edge intents are searched.
+/// The transaction that is creating an edge. The edge's row is not known yet, so all edge intents are searched.
 fn creator_of_edge(view: &impl ReadView, group: GroupId, edge: Cid) -> Result<Option<Holder>, StoreError> {
     let mut found = None;
     view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[&[OUT]])), Order::Ascending, &mut |key, row| {
@@ -452,7 +450,7 @@ fn parse_attempt(key: &[u8]) -> Option<Attempt> {
     Some(Attempt { age: Timestamp(number(0)?), coordinator: number(8)?, number: number(16)? })
 }
 
-/// The first entry whose versions a reader at this number does not see, unless they have a number of their own.
+/// The first log index whose versions are invisible at this timestamp, unless they have a timestamp of their own.
 pub(super) fn first_unseen(
     view: &impl ReadView,
     group: GroupId,
@@ -477,7 +475,7 @@ pub(super) fn first_unseen(
     failure.map_or(Ok(first), Err)
 }
 
-/// Attempts sort as they are.
+/// Encodes an attempt so that keys sort like attempts.
 pub(super) fn attempt_part(attempt: Attempt) -> [u8; 24] {
     let mut part = [0; 24];
     for (at, number) in [attempt.age.0, attempt.coordinator, attempt.number].into_iter().enumerate() {
@@ -491,7 +489,7 @@ fn damaged<T>(parsed: Option<T>) -> Result<T, StoreError> {
 }
 
 impl<S: ReadView> Applying<'_, S> {
-    /// Who has locked a row.
+    /// The holder of the lock on a row.
     pub(super) fn holder_of(&mut self, row: &[u8]) -> Result<Option<Holder>, StoreError> {
         if *self.locked == 0 {
             return Ok(None);
@@ -506,7 +504,7 @@ impl<S: ReadView> Applying<'_, S> {
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
     }
 
-    /// Writes the version that a new entity has got from the transaction that has made it.
+    /// Writes the second version of an entity that one transaction has both created and changed.
     fn follow(&mut self, mut entity: Stored, then: Option<Vec<u8>>, when: When) -> Result<(), StoreError> {
         let Some(then) = then else { return Ok(()) };
         let (block, generation) = (Bytes::from(then), Generation::FIRST);
@@ -515,7 +513,7 @@ impl<S: ReadView> Applying<'_, S> {
         entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
     }
 
-    /// Removes a row that is there.
+    /// Removes a row, and returns its value if it existed.
     fn take(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let row = self.overlay.get(key)?;
         if let Some(row) = &row {

@@ -39,7 +39,7 @@ impl ConflictKey {
         Self(hash | Self::NARROW)
     }
 
-    /// Whether it is a narrow key.
+    /// Whether the key is narrow.
     #[must_use]
     pub const fn is_narrow(self) -> bool {
         self.0 & Self::NARROW != 0
@@ -76,7 +76,7 @@ impl Predicates {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -87,7 +87,7 @@ impl Predicates {
         self.0.iter().map(|predicate| &predicate[..])
     }
 
-    /// The same without narrow keys: few predicates, which match all that these do.
+    /// The set without narrow keys: few predicates, which match all that the original ones do.
     #[must_use]
     pub fn coarsened(&self) -> Self {
         let mut coarse = Self::default();
@@ -136,12 +136,12 @@ fn normalized(mut predicate: Predicate) -> Box<[ConflictKey]> {
     predicate.into()
 }
 
-/// The properties that a transaction has looked at, in any entity.
+/// The properties that a transaction has read, in any entity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PropertySet {
-    /// Those with these keys of their names.
+    /// The properties whose names have these keys.
     Named(BTreeSet<ConflictKey>),
-    /// It may have looked at any.
+    /// The transaction may have read any property.
     All,
 }
 
@@ -177,20 +177,20 @@ impl PropertySet {
 /// What a partition validates for a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReadKeys {
-    /// Which entities it has read, or would have if they existed.
+    /// The entities that the transaction has read, or would have if they existed.
     pub predicates: Predicates,
-    /// Which of their properties.
+    /// The properties that it has read of them.
     pub properties: PropertySet,
 }
 
 /// The keys of one new version, or of an intent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteKeys {
-    /// The sorted keys of the predecessor. Empty if the entity did not live.
+    /// The sorted keys of the predecessor. Empty if the entity was absent or deleted.
     pub before: Vec<ConflictKey>,
     /// The sorted keys of the version. Empty for a deletion.
     pub after: Vec<ConflictKey>,
-    /// If both versions live and have the same labels: the names of the properties that differ.
+    /// If both versions are live and have the same labels: the names of the properties that differ.
     pub updated: Option<Vec<ConflictKey>>,
 }
 

@@ -1,7 +1,7 @@
 //! The coordinator of one two-phase commit.
 //!
 //! ```text
-//! Locking ──(staged: EndingStaging)──> Drawing ──> Refreshing ──> Deciding ──> Ending ──> Ended
+//! Locking ──(staged: EndingStaging)──> Allocating ──> Validating ──> Committing ──> Ending ──> Ended
 //! ```
 //!
 //! A large write set is *staged*: it is locked in chunks and resolved in pages, a window of them at a time, so that no log entry
@@ -53,7 +53,7 @@ pub struct Staging<W> {
 /// An entry to be proposed until its outcome is known.
 #[derive(Clone, Debug)]
 pub struct Request<W, R> {
-    /// Names it in the coordinator's session: whoever gets it again answers as the first time.
+    /// The request number in the coordinator's session. A retry returns the first outcome.
     pub number: u64,
     /// The partition.
     pub to: GroupId,
@@ -61,7 +61,7 @@ pub struct Request<W, R> {
     pub entry: Entry<W, R>,
 }
 
-/// What the coordinator wants.
+/// An action that the coordinator asks its caller to take.
 #[derive(Clone, Debug)]
 pub enum Output<W, R> {
     /// Propose this, and tell [`Coordinator::on_outcome`].
@@ -76,7 +76,7 @@ pub enum Output<W, R> {
 
 /// Takes a transaction from its first lock to the last resolved intent.
 ///
-/// It may be lost at any moment: rows that it leaves locked are unlocked by whoever finds them.
+/// The coordinator may be lost at any moment: lock resolution removes the intents that it leaves.
 #[derive(Debug)]
 pub struct Coordinator<W, R> {
     attempt: Attempt,
@@ -86,7 +86,7 @@ pub struct Coordinator<W, R> {
     is_staged: bool,
     is_preempted: bool,
     window_bytes: usize,
-    /// The bytes of the chunks and pages that are proposed and not answered.
+    /// The bytes of the chunks and pages that are proposed and have no outcome yet.
     bytes_in_flight: usize,
     in_flight: BTreeMap<u64, Purpose>,
     next: u64,
@@ -224,12 +224,12 @@ impl<W: Clone, R> Coordinator<W, R> {
         coordinator
     }
 
-    /// What is to be done next.
+    /// The next action for the caller.
     pub fn poll_output(&mut self) -> Option<Output<W, R>> {
         self.outputs.pop_front()
     }
 
-    /// Whether nothing of it is left.
+    /// Whether the commit has ended, with no output or request left.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.phase == Phase::Ended && self.outputs.is_empty() && self.in_flight.is_empty()
@@ -253,7 +253,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         matches!(self.phase, Phase::Committing | Phase::Ending(Some(_))) && !(mutant!(M247) && is_one_phase())
     }
 
-    /// Whether another transaction, or the cleanup of abandoned locks, has aborted it.
+    /// Whether another transaction, or the cleanup of abandoned locks, has aborted this one.
     #[must_use]
     pub fn is_preempted(&self) -> bool {
         self.is_preempted
@@ -291,7 +291,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         }
     }
 
-    /// A request has this outcome.
+    /// Handles the outcome of a request.
     pub fn on_outcome(&mut self, number: u64, outcome: Outcome) {
         let Some(purpose) = self.in_flight.remove(&number) else { return };
         match (purpose, outcome) {
@@ -437,7 +437,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         }
     }
 
-    /// Takes an answered chunk out of the window.
+    /// Takes a completed chunk out of the window.
     fn release(&mut self, id: ChunkId) {
         let part = self.part(id.partition);
         part.pending -= 1;
@@ -494,7 +494,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.resolve_next();
     }
 
-    /// Resolves intents where no chunk is pending, as far as the window allows. When none are left, the record goes.
+    /// Resolves intents where no chunk is pending, as far as the window allows. When none are left, deletes the record.
     fn resolve_next(&mut self) {
         let Phase::Ending(decision) = self.phase else { return };
         let is_due = |part: &Part<W>| part.locked > 0 && part.pending == 0 && !part.is_resolving;

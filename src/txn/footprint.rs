@@ -56,7 +56,7 @@ impl Footprint {
         !wanted.is_empty()
     }
 
-    /// Whether its writes change what `reader` reads.
+    /// Whether this footprint's writes change what `reader` reads.
     #[must_use]
     pub fn invalidates(&self, reader: &Self) -> bool {
         reader.reads.iter().any(|predicate| self.matches(predicate))

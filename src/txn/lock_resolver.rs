@@ -1,37 +1,37 @@
-//! Readers that find a row locked.
+//! Lock resolution: what a reader does when it finds an intent.
 
 use super::{Attempt, Holder, Record, Timestamp};
 
-/// Who reads.
+/// The kind of reader that finds an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
     /// A query, or a transaction before it commits.
     Query {
-        /// It has waited for longer than a commit may take, or the node of the other's coordinator is gone.
+        /// The lock timeout has expired, or the node of the holder's coordinator is gone.
         is_impatient: bool,
     },
-    /// A transaction that has locked rows itself, and looks whether its reads still hold.
+    /// A transaction that holds locks itself, and is validating its read set.
     Committing(Attempt),
 }
 
-/// What is to be done at a locked row.
+/// What a reader does about an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockAction {
-    /// The transaction will not commit below the reader's timestamp: what is in the row counts.
+    /// The holder will not commit below the reader's timestamp: ignore the intent.
     Ignore,
-    /// It has committed with this number: what the row is to become counts for readers above it.
+    /// The holder has committed at this timestamp: the intent is visible to readers above it.
     Committed(Timestamp),
-    /// Read the row again, where it holds all that was acknowledged until now; then look at its home again.
+    /// Reread the row linearizably, then check the transaction record at the primary again.
     LookAgain,
-    /// It is not decided yet.
+    /// The holder is undecided: wait.
     Wait,
-    /// Abort it at its home, have what was decided carried out here, and read again.
+    /// Abort the holder at its primary, resolve its intents here as the primary has decided, and read again.
     Remove,
-    /// It is older. The reader gives up.
+    /// The holder is older: the reader aborts.
     GiveUp,
 }
 
-/// A reader at a row that was locked. Lives as long as it reads that row.
+/// One reader's resolution of a lock. Lives as long as the read of that row.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockResolver {
     forgotten: Option<Attempt>,
@@ -39,7 +39,7 @@ pub struct LockResolver {
 }
 
 impl LockResolver {
-    /// Whom a reader has met, where a row is locked. What a transaction has locked itself does not count.
+    /// The holder of a lock that blocks the reader. A transaction's own locks do not count.
     #[must_use]
     pub fn with(holder: Option<Holder>, reader: Reader) -> Option<Holder> {
         let is_own = |holder: &Holder| reader == Reader::Committing(holder.attempt);
@@ -52,12 +52,12 @@ impl LockResolver {
         core::mem::replace(&mut self.renewals, renewals) < renewals
     }
 
-    /// Decides. `record` is what the home of the transaction says, in a read that covers all that was acknowledged there.
+    /// Chooses the action. `record` is the holder's transaction record, from a linearizable read of its primary.
     #[must_use]
     pub fn judge(&mut self, holder: Holder, record: Option<&Record>, reader: Reader) -> LockAction {
         match record {
             Some(&Record::Committed { at, .. }) => LockAction::Committed(at),
-            // Aborted. Or it has ended everywhere meanwhile: then this row is not locked any more.
+            // The holder has aborted. Or it was cleaned up everywhere meanwhile, and then this intent is gone.
             None if self.forgotten == Some(holder.attempt) || mutant!(M188) => LockAction::Ignore,
             None => {
                 self.forgotten = Some(holder.attempt);

@@ -33,7 +33,7 @@ pub enum LockStatus {
     Waiting,
     /// The transaction may go on.
     Granted {
-        /// It has waited for a writer of what it reads, so its snapshot is probably stale.
+        /// The transaction has waited for a writer of its read set, so its snapshot is probably stale.
         is_stale: bool,
     },
 }
@@ -50,7 +50,7 @@ pub struct LockTable {
 struct Lock {
     owner: Attempt,
     footprint: Footprint,
-    /// Its owner has lost a conflict, so its keys stay hot while it lasts.
+    /// The owner has lost a conflict, so its keys stay hot while the lock lasts.
     is_retry: bool,
     renewed: Duration,
     is_granted: bool,
@@ -117,7 +117,7 @@ impl LockTable {
         }
     }
 
-    /// An owner that the table does not know may go on.
+    /// The state of an owner's request. An owner that the table does not know may go on.
     #[must_use]
     pub fn status(&self, owner: Attempt) -> LockStatus {
         match self.position(owner).map(|at| &self.locks[at]) {

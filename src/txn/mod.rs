@@ -3,7 +3,7 @@
 //!
 //! A transaction reads the versions below its start timestamp and buffers its writes. To commit, its coordinator locks the
 //! write set, gets a commit timestamp, validates the read set at that timestamp, and records the decision in the primary
-//! partition (`primary`).
+//! partition.
 //!
 //! | item | role |
 //! |---|---|
@@ -62,43 +62,43 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// One run of a transaction. Of two that want the same row the smaller one, which is older, wins.
+/// One run of a transaction. In a lock conflict the smaller attempt, which is older, wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Attempt {
     /// The start timestamp of the transaction's first attempt.
     pub age: Timestamp,
-    /// Who coordinates it.
+    /// The id of the coordinator.
     pub coordinator: u64,
     /// Tells the coordinator's attempts apart.
     pub number: u64,
 }
 
-/// Who has locked a row.
+/// The transaction that holds a row lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Holder {
     /// The transaction.
     pub attempt: Attempt,
-    /// The partition that decides whether it commits.
+    /// The primary partition, which decides whether the transaction commits.
     pub primary: GroupId,
 }
 
 /// A transaction's status, stored in its primary partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Record {
-    /// It has locked rows, and may still commit.
+    /// The transaction holds locks, and may still commit.
     Undecided,
-    /// It has committed.
+    /// The transaction has committed.
     Committed {
         /// The commit timestamp.
         at: Timestamp,
-        /// Where rows may still be locked.
+        /// The secondary partitions, which may still hold intents.
         others: Vec<GroupId>,
     },
-    /// It is undecided, and its coordinator has renewed its locks. From feature level 8.
+    /// The transaction is undecided, and its coordinator has renewed its locks. From feature level 8.
     Renewed {
-        /// How often. Waiters restart their lock timeout when this rises.
+        /// The count of renewals. Waiters restart their lock timeout when it rises.
         count: u64,
-        /// It has not asked for a commit timestamp yet.
+        /// The coordinator has not requested a commit timestamp yet.
         is_staging: bool,
     },
 }

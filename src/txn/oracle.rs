@@ -1,4 +1,4 @@
-//! Where numbers come from: the leader of one group, the only one that gives any out.
+//! The timestamp oracle: the meta group's leader, the only issuer of timestamps.
 
 use alloc::vec::Vec;
 use core::mem::take;
@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::Timestamp;
 use crate::raft::Index;
 
-/// Numbers of which none was given to a new leader of a partition. That stays true for ever, wherever it is told.
+/// A stable-leader window: a range of timestamps of which none was issued to a new partition leader. That stays true for ever, so any
+/// node may pass it on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderWindow {
-    /// They are above this one …
+    /// The exclusive lower bound.
     pub after: Timestamp,
-    /// … and this is the last of them.
+    /// The inclusive upper bound.
     pub through: Timestamp,
 }
 
@@ -23,40 +24,40 @@ const DRIFT_MICROS_MAX: u64 = 100_000;
 /// Two readings of one moment, in microseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
-    /// Since any fixed point. It never falls.
+    /// Since any fixed point. Never decreases.
     pub monotonic_micros: u64,
-    /// Since 1970. It may jump.
+    /// Since 1970. May jump.
     pub unix_micros: u64,
 }
 
-/// Gives out rising numbers. The group's state holds up to which they are *reserved*; a leader takes from what it has reserved
-/// itself, so no number is given out twice, and none costs an entry. `T` names whoever wants one.
+/// Issues increasing timestamps. The group's state records up to which they are *reserved*. A leader issues only from its own
+/// reservations, so no timestamp is issued twice, and none costs a log entry. `T` identifies a requester.
 #[derive(Clone, Debug)]
 pub struct Oracle<T> {
     /// Where the log of earlier leaders ends.
     inherited: Index,
-    /// How many numbers are reserved at a time.
+    /// How many timestamps are reserved at a time.
     share: u64,
-    /// The last number that was given out, or may have been. Nothing: earlier leaders' reservations are not all known.
+    /// The last timestamp that was issued, or may have been. `None` until all reservations of earlier leaders are known.
     last: Option<Timestamp>,
     reserved: Timestamp,
     /// The next timestamp is at least this one, which follows the monotonic clock.
     due: Timestamp,
     /// The last anchor: a timestamp, and the clocks when it was due.
     anchor: Option<(Timestamp, ClockReading)>,
-    /// The last number that a new leader of a partition got, or may have.
+    /// The last timestamp that was issued to a new partition leader, or may have been.
     succession: Timestamp,
-    /// The reservation that is on its way.
+    /// The upper bound of the latest proposed reservation.
     asked_for: Timestamp,
     waiting: Vec<T>,
-    /// Those who wait for the round of heartbeats that is under way.
+    /// Requesters that wait for the heartbeat round in progress.
     in_round: Vec<T>,
-    /// Those who waited when a round began that has confirmed the leader.
+    /// Requesters that were waiting at the start of a round that has confirmed leadership.
     confirmed: Vec<T>,
 }
 
 impl<T> Oracle<T> {
-    /// That of a leader whose log ended there when it was elected.
+    /// The oracle of a leader whose log ended at `inherited` when it was elected.
     #[must_use]
     pub const fn new(inherited: Index, share: u64) -> Self {
         Self {
@@ -74,13 +75,13 @@ impl<T> Oracle<T> {
         }
     }
 
-    /// The leader has applied its log up to there, and numbers are reserved up to this one.
+    /// The leader has applied its log up to `index`, and timestamps are reserved up to `reserved`.
     pub fn on_applied(&mut self, index: Index, reserved: Timestamp) {
         if index < self.inherited {
             return;
         }
         if self.last.is_none() {
-            // Any of these may have been given out.
+            // An earlier leader may have issued any reserved timestamp.
             let unsure = if mutant!(M198) { self.share } else { 0 };
             self.last = Some(Timestamp(reserved.0.saturating_sub(unsure)));
             self.asked_for = reserved;
@@ -101,12 +102,12 @@ impl<T> Oracle<T> {
         (self.anchor.is_none() || drift > DRIFT_MICROS_MAX).then(|| self.anchor.insert((self.due, now)).0)
     }
 
-    /// Somebody wants a number.
+    /// Queues a request for a timestamp.
     pub fn ask(&mut self, who: T) {
         self.waiting.push(who);
     }
 
-    /// Up to where numbers are to be reserved by an entry, if they are: before the last one is gone.
+    /// The upper bound of the next reservation to log, if one is due. It is due before the current range runs out.
     #[must_use]
     pub fn reservation(&mut self) -> Option<Timestamp> {
         let last = self.last?.max(self.due);
@@ -117,13 +118,13 @@ impl<T> Oracle<T> {
         Some(self.asked_for)
     }
 
-    /// The reservation that the next timestamp has to wait for, if it has to.
+    /// The reservation that the next timestamp has to wait for, if any.
     #[must_use]
     pub fn shortfall(&self) -> Option<Timestamp> {
         (Timestamp(self.last?.0 + 1).max(self.due) > self.reserved).then_some(self.asked_for)
     }
 
-    /// Whether the leader is to find out that it still leads. Whoever waits by now gets a number when it does.
+    /// Whether to start a heartbeat round. All requesters waiting now get a timestamp once it confirms leadership.
     #[must_use]
     pub fn begin_round(&mut self) -> bool {
         if !self.in_round.is_empty() || self.waiting.is_empty() {
@@ -133,18 +134,19 @@ impl<T> Oracle<T> {
         true
     }
 
-    /// A majority has answered in that round.
+    /// A majority has acknowledged the round.
     pub fn on_confirmed(&mut self) {
         self.confirmed.append(&mut self.in_round);
     }
 
-    /// A number, and all who get it. They asked before anybody else gave out numbers.
+    /// Issues one timestamp to all confirmed requesters. They asked before any later leader issued timestamps.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
         self.answer_telling(|_| true).map(|(window, askers)| (window.through, askers))
     }
 
-    /// The same, where it is known who may be a new leader of a partition. The number is the last one of the calm.
+    /// Like [`Self::answer`], where `may_lead` tells which requesters may be new partition leaders. The issued timestamp is the upper
+    /// bound of the returned window.
     #[must_use]
     pub fn answer_telling(&mut self, may_lead: impl Fn(&T) -> bool) -> Option<(LeaderWindow, Vec<T>)> {
         if mutant!(M197) {
@@ -161,7 +163,7 @@ impl<T> Oracle<T> {
         Some((LeaderWindow { after: self.succession, through: next }, take(&mut self.confirmed)))
     }
 
-    /// Those who get no number here any more, and are to ask another one.
+    /// The requesters that get no timestamp here any more, and must ask the next leader.
     pub fn into_waiting(self) -> impl Iterator<Item = T> {
         self.waiting.into_iter().chain(self.in_round).chain(self.confirmed)
     }

@@ -1,4 +1,4 @@
-//! What entries do to a partition's rows.
+//! The participant: applies transaction log entries to a partition's rows.
 
 use alloc::vec::Vec;
 
@@ -11,24 +11,24 @@ use crate::raft::GroupId;
 pub trait Rows {
     /// A change of one row.
     type Write;
-    /// What a transaction saw of a row, or of a range of them.
+    /// What a transaction has read of a row, or of a range of rows.
     type Read;
-    /// Why rows cannot be had.
+    /// A failure to access the rows.
     type Error;
 
-    /// The number that the next version gets, unless it brings its own. It never falls.
+    /// The partition clock: the timestamp of the next version, unless that has a commit timestamp. Never decreases.
     fn clock(&mut self) -> Result<Timestamp, Self::Error>;
 
     /// Sets the clock.
     fn set_clock(&mut self, to: Timestamp) -> Result<(), Self::Error>;
 
-    /// Who has locked the row of a change.
+    /// The holder of the lock on a write's row.
     fn holder(&mut self, write: &Self::Write) -> Result<Option<Holder>, Self::Error>;
 
-    /// Whether a change is one of the row as it is now.
+    /// Whether a write is based on the row's current version.
     fn fits(&mut self, write: &Self::Write) -> Result<bool, Self::Error>;
 
-    /// Whether a read would have the same answer now, and meets no locked row.
+    /// Whether a read would have the same result now, and meets no intent.
     fn is_as_read(&mut self, read: &Self::Read) -> Result<bool, Self::Error>;
 
     /// Checks reads at `since` against all later versions and against all intents.
@@ -37,16 +37,16 @@ pub trait Rows {
     /// Adds a version to a row.
     fn write(&mut self, write: Self::Write, at: Timestamp) -> Result<(), Self::Error>;
 
-    /// Locks a row. What it is to become is kept beside it: an intent.
+    /// Locks a row with an intent, which carries the new value.
     fn lock(&mut self, write: Self::Write, holder: Holder) -> Result<(), Self::Error>;
 
     /// Resolves one page of a transaction's intents: they become versions if it has committed. Returns whether none is left.
     fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<bool, Self::Error>;
 
-    /// What is known of a transaction whose home is here.
+    /// The record of a transaction whose primary is this partition.
     fn record(&mut self, attempt: Attempt) -> Result<Option<Record>, Self::Error>;
 
-    /// Replaces that.
+    /// Replaces or deletes a transaction record.
     fn set_record(&mut self, attempt: Attempt, record: Option<Record>) -> Result<(), Self::Error>;
 }
 
@@ -55,72 +55,72 @@ pub trait Rows {
 pub enum Validity {
     /// Nothing that the transaction has read has changed.
     Valid,
-    /// Something has.
+    /// Something in the read set has changed.
     Conflict,
-    /// An intent may change it, or there are too many versions to check in one entry.
+    /// An intent may change the read set, or there are too many versions to check in one entry.
     Unknown,
 }
 
 /// An entry of a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Entry<W, R> {
-    /// Nothing is written below this number any more.
+    /// Advances the partition clock: nothing is written below this timestamp any more.
     Advance(Timestamp),
-    /// One write that belongs to no transaction.
+    /// A single write, outside any transaction.
     Write {
         /// The change.
         write: W,
-        /// The largest number that its client has seen.
+        /// The highest timestamp that the client has seen.
         after: Timestamp,
     },
-    /// A transaction that needs no other partition.
+    /// A one-phase commit, validated by the versions that were read.
     Transact {
-        /// What it read at.
+        /// The start timestamp.
         from: Timestamp,
-        /// What it read.
+        /// The read set.
         reads: Vec<R>,
-        /// What it changes.
+        /// The write set.
         writes: Vec<W>,
     },
-    /// Locks rows for a transaction.
+    /// Writes a transaction's intents (prewrite).
     Lock {
-        /// For whom.
+        /// The transaction and its primary.
         holder: Holder,
-        /// What they are to become.
+        /// The new values.
         writes: Vec<W>,
     },
-    /// Commits a transaction at its home, unless somebody aborted it.
+    /// Commits a transaction at its primary, unless it was aborted.
     Commit {
         /// The transaction.
         attempt: Attempt,
-        /// Its number.
+        /// The commit timestamp.
         at: Timestamp,
-        /// The other partitions in which it has locked rows.
+        /// The secondary partitions, in which the transaction has intents.
         others: Vec<GroupId>,
     },
-    /// Aborts a transaction at its home, unless it has committed.
+    /// Aborts a transaction at its primary, unless it has committed.
     Abort(Attempt),
-    /// Unlocks a transaction's rows as its home has decided.
+    /// Resolves a transaction's intents as its primary has decided.
     Finish {
         /// The transaction.
         attempt: Attempt,
-        /// What was decided.
+        /// The primary's decision.
         decision: Decision,
     },
-    /// No rows of a committed transaction are locked any more: its home need not remember it.
+    /// Deletes the record of a committed transaction whose intents are resolved.
     Forget(Attempt),
     /// Locks a further chunk of a staged commit. Unlike `Lock`, it never creates the transaction record. From feature level 8.
     Stage {
-        /// For whom.
+        /// The transaction and its primary.
         holder: Holder,
-        /// What the rows are to become.
+        /// The new values.
         writes: Vec<W>,
     },
     /// Renews the locks of an undecided transaction at its primary. From feature level 8.
     Renew {
         /// The transaction.
         attempt: Attempt,
-        /// It has not asked for a commit timestamp, and will not before a renewal without this has been applied.
+        /// The coordinator has not requested a commit timestamp, and will not before a renewal without this flag is applied.
         is_staging: bool,
     },
     /// Validates and commits a transaction that has read and written only this partition. From feature level 9.
@@ -135,29 +135,29 @@ pub enum Entry<W, R> {
 }
 
 impl<W, R> Entry<W, R> {
-    /// Whether the coordinator of a transaction removes another one with it.
+    /// Whether the entry aborts or resolves a transaction other than `own`.
     #[must_use]
     pub fn ends_another(&self, own: Attempt) -> bool {
         matches!(self, Self::Abort(attempt) | Self::Finish { attempt, .. } if *attempt != own)
     }
 }
 
-/// What came of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It was carried out.
+    /// The entry took effect.
     Done,
     /// The rows are locked.
     Locked,
-    /// A row was locked already: nothing has changed.
+    /// Another transaction holds a lock on a row: nothing has changed.
     Met(Holder),
-    /// The write has this number.
+    /// The single write has this timestamp.
     Written(Timestamp),
-    /// The transaction within the partition has this number.
+    /// The one-phase commit has this commit timestamp.
     Committed(Timestamp),
-    /// What the transaction had read is not so any more, or somebody locked what it needs at once. It will never happen.
+    /// The read set has changed, or a row that a one-phase commit needs is locked. The request will never take effect.
     Refused,
-    /// What the home has decided.
+    /// The primary's decision.
     Decided(Decision),
     /// A page of intents was resolved, and others are left. From feature level 8.
     Unfinished,
@@ -166,7 +166,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Whether a repeat of the request gets this again. What met a locked row may be carried out yet.
+    /// Whether a retry of the request returns this outcome again. A request that a lock blocked may still execute.
     #[must_use]
     pub fn is_final(&self) -> bool {
         match self {
@@ -180,10 +180,10 @@ impl Outcome {
     }
 }
 
-/// Applies an entry. Whether its request was answered before is known to the session, and to be looked up first.
+/// Applies an entry. The caller must first check the session for a stored outcome of the request.
 ///
 /// # Errors
-/// Where the rows cannot be had.
+/// If the rows cannot be accessed.
 pub fn apply<R: Rows>(
     rows: &mut R,
     here: GroupId,
@@ -267,7 +267,7 @@ pub fn apply<R: Rows>(
                 unlock(rows, attempt, None)?;
                 Outcome::Decided(None)
             }
-            // Or it has committed and ended: then nothing of it is locked anywhere.
+            // Or the transaction has committed and was cleaned up: then it has no intents anywhere.
             None => Outcome::Decided(None),
         },
         Entry::Finish { attempt, decision } => match unlock(rows, attempt, decision)? {
@@ -340,7 +340,7 @@ fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
     Ok(clock.max(to))
 }
 
-/// What is written from now on comes after the transaction, as far as it committed.
+/// Resolves a page of intents. A commit also advances the clock, so that later writes are ordered after the transaction.
 fn unlock<R: Rows>(rows: &mut R, attempt: Attempt, decision: Decision) -> Result<bool, R::Error> {
     let Some(at) = decision else { return rows.unlock(attempt, None) };
     let number = if mutant!(M189) { rows.clock()? } else { at };

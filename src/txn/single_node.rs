@@ -1,7 +1,7 @@
-//! Commits by one entry, on a node that is the only voter of all partitions.
+//! Single-node commit: one log entry, on a node that is the only voter of all partitions.
 //!
-//! Every entry passes that node. So it can tell, at the moment at which it appends the transaction's own,
-//! that nothing has changed of what was read, and keep later writes above it. No row has to be locked for that.
+//! Every entry passes through that node. So when it appends the transaction's entry, it can tell that the read set is unchanged, and
+//! keep later writes above the commit. No locks are needed.
 
 use super::{ReadTracker, Timestamp};
 
@@ -12,7 +12,7 @@ pub enum Reach {
     Nodes,
     /// Edges, and no nodes.
     Edges,
-    /// Both, or nobody knows.
+    /// Both, or unknown.
     #[default]
     All,
 }
@@ -25,8 +25,8 @@ pub struct AppendCounts {
 }
 
 impl AppendCounts {
-    /// Entries are appended. One that only raises a clock for its gate is none. For less than [`Reach::All`] the node must
-    /// know their numbers.
+    /// Counts an append. An entry that only advances a clock for the read tracker does not count. To report less than [`Reach::All`],
+    /// the node must know the entries' timestamps.
     pub fn on_appended(&mut self, changes: Reach) {
         self.all += 1;
         self.nodes += u64::from(changes != Reach::Edges);
@@ -40,19 +40,20 @@ impl AppendCounts {
     }
 }
 
-/// A transaction whose writes lie in one partition, the home.
+/// A transaction whose writes lie in one partition, the primary.
 #[derive(Clone, Copy, Debug)]
 pub struct SingleNodeCommit {
-    /// As it was before the transaction drew its number.
+    /// The append counts before the start timestamp was allocated.
     pub since: AppendCounts,
-    /// What its reads depend on.
+    /// What the read set depends on.
     pub reads: Reach,
-    /// Then it has to lock: a single write of an edge looks at its target once, unless a larger number was drawn since.
+    /// Deleting a node needs locks: a single write of an edge checks its target only once, unless a higher timestamp was allocated
+    /// since.
     pub deletes_node: bool,
 }
 
 impl SingleNodeCommit {
-    /// Whether it needs no locks: its reads would be answered the same behind all entries that were appended until now.
+    /// Whether the commit needs no locks: its reads would have the same results after all entries appended so far.
     #[must_use]
     pub fn holds(&self, now: AppendCounts) -> bool {
         match self.reads {
@@ -64,9 +65,9 @@ impl SingleNodeCommit {
         }
     }
 
-    /// Its number, where it [holds](Self::holds). `known` is the largest one that the node knows. The home and all
-    /// partitions that it has read must [admit](ReadTracker::admit) it, and its [`Transact`](super::Entry::Transact) be appended,
-    /// before anything else happens. The entry is never proposed again.
+    /// The commit timestamp, if the commit [holds](Self::holds). `known` is the highest timestamp that the node knows. The primary and
+    /// all partitions that were read must [admit](ReadTracker::admit) it, and the [`Transact`](super::Entry::Transact) entry be
+    /// appended, before anything else happens. The entry is never proposed again.
     #[must_use]
     pub fn timestamp(&self, now: AppendCounts, known: Timestamp, primary: &ReadTracker) -> Option<Timestamp> {
         self.holds(now).then(|| known.max(primary.floor()))

@@ -19,7 +19,7 @@ fn commit(places: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
     Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: HOME, writes, reads })
 }
 
-/// What it proposes now, and where.
+/// The entries that the coordinator proposes now, and their partitions.
 fn proposed(commit: &mut Commit) -> Vec<(u64, GroupId, Entry<u32, u32>)> {
     let mut proposed = Vec::new();
     while let Some(output) = commit.poll_output() {
@@ -55,7 +55,7 @@ fn two_partitions_commit_at_a_number_drawn_behind_their_locks() {
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (OTHER, Entry::Finish { attempt: attempt(5), decision: Some(at) }));
     commit.on_outcome(number, Outcome::Done);
-    // Only now may the home forget it.
+    // Only now may the primary delete the record.
     let (number, to, entry) = only(&mut commit);
     assert_eq!((to, entry), (HOME, Entry::Forget(attempt(5))));
     commit.on_outcome(number, Outcome::Done);

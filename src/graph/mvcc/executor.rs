@@ -18,7 +18,7 @@ use crate::{
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
 };
 
-/// Rows that are looked at for one answer, at most.
+/// Rows that are examined for one response, at most.
 const EXAMINED_MAX: usize = 65_536;
 /// Rows that are read at once.
 const ROWS_AT_ONCE: usize = 512;
@@ -70,7 +70,7 @@ pub(super) struct Executor<'v, V> {
     answer: ReadResponse,
     bytes: usize,
     examined: usize,
-    /// The last node whose life was looked at: edges lie by their sources.
+    /// The last source node that was checked, with its live generation: edges are sorted by source.
     source: Option<(Cid, Option<Generation>)>,
 }
 
@@ -152,7 +152,7 @@ impl<V: ReadView> Executor<'_, V> {
         Ok(())
     }
 
-    /// Where nodes like these are.
+    /// The key prefix to scan for nodes that pass a filter.
     fn nodes_like(&self, Filter { labels, equal }: &Filter) -> Vec<u8> {
         let Some(label) = labels.first() else { return rows::key(self.group, NODE, &[]) };
         let valued = equal.iter().find_map(|(name, value)| index::valued(self.group, name, value));
@@ -232,7 +232,7 @@ impl<V: ReadView> Executor<'_, V> {
         }
     }
 
-    /// Whether the node lives from which an edge comes, in the life to which the edge belongs.
+    /// Whether an edge's source is live, in the generation that the edge belongs to.
     fn source_lives(&mut self, edge: &Stored) -> Result<bool, StoreError> {
         let (source, ..) = rows::parse_edge_key(&edge.key)?;
         let ends = edge.head.target.ok_or(StoreError::Damaged("an edge"))?;
@@ -305,13 +305,13 @@ impl<V: ReadView> Executor<'_, V> {
                 || self.examined >= bound!(EXAMINED_MAX, 3))
     }
 
-    /// With which part of the question the answer goes on.
+    /// The position of the filter or node at which the request resumes.
     fn begun(&self) -> usize {
         let begun = self.look.after.as_deref().and_then(|after| after.first_chunk());
         begun.map_or(0, |of| u32::from_be_bytes(*of) as usize)
     }
 
-    /// The edges of one node after the other.
+    /// Scans the edges of each node in turn.
     fn edges_of(
         &mut self,
         Ends { nodes, labels }: &Ends,
@@ -327,7 +327,7 @@ impl<V: ReadView> Executor<'_, V> {
                 .filter(|label| label.len() <= LABEL_BYTES_MAX)
                 .map(|label| rows::key(self.group, table, &[node, &label_part(label)]))
                 .collect();
-            // In the order in which the rows lie, and each of them once.
+            // In key order, and each row once.
             prefixes.sort_unstable();
             prefixes.dedup();
             if labels.is_empty() {
@@ -343,13 +343,13 @@ impl<V: ReadView> Executor<'_, V> {
         Ok(())
     }
 
-    /// Shows the rows of a prefix, from where the question goes on, until the answer is full.
+    /// Visits the rows of a prefix, from the request's resume point, until the response is full.
     fn scan(&mut self, of: u32, prefix: &[u8], show: Show<'_, Self>) -> Result<Flow, StoreError> {
         self.scan_via(of, prefix, prefix, show)
     }
 
-    /// The same for the nodes under `source`, an index prefix with less than a page of rows. They get keys under `prefix`, so
-    /// that any replica can resume, whichever index it reads.
+    /// Like [`Self::scan`], for the nodes under `source`, an index prefix with less than a page of rows. They get keys under `prefix`,
+    /// so that any replica can resume, whichever index it reads.
     fn scan_via(
         &mut self,
         of: u32,
@@ -362,7 +362,7 @@ impl<V: ReadView> Executor<'_, V> {
         if let Some(after) = &self.look.after {
             let after = after.get(4..).unwrap_or_default();
             let key = [&rows::group_prefix(self.group)[..], after].concat();
-            // Where it begins in an earlier row than these are, all of them follow.
+            // If the resume point is before this range, the whole range is scanned.
             if key >= range.start && self.look.after.as_deref() >= Some(&of.to_be_bytes()[..]) {
                 range = range.after(&key);
             }
@@ -413,8 +413,8 @@ impl<V: ReadView> Executor<'_, V> {
         }
     }
 
-    /// Puts the rows of nodes in the place of their label's, which are empty. Both lie in the same order, and passing a row costs
-    /// a tenth of seeking one: so this goes on while enough of the nodes have the label.
+    /// Replaces the empty rows of a label index by the nodes' rows. Both have the same order, and skipping a row costs a tenth of a
+    /// seek, so the scan goes on while enough of the nodes have the label.
     fn fetch_nodes(&self, page: &mut [(Vec<u8>, Bytes)]) -> Result<(), StoreError> {
         const PASSED_MAX: usize = 8;
         let first =

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl<V: ReadView> Executor<'_, V> {
-    /// The keys of the intents that may concern the question, and the prefixes of further ones.
+    /// The keys of the intents that may affect the read, and the prefixes of further ones.
     fn intent_places(&self, asked: &NamedEntities) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let of_named =
             |table| asked.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
@@ -32,7 +32,7 @@ impl<V: ReadView> Executor<'_, V> {
         }
     }
 
-    /// Who had locked something that the answer depends on, when the reader was let in.
+    /// The transactions that had intents which affect the result when the reader was admitted.
     pub(super) fn met(&self) -> Result<Vec<Holder>, StoreError> {
         let mut met = Vec::new();
         if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(M186) {
@@ -113,7 +113,7 @@ impl<V: ReadView> Executor<'_, V> {
     }
 }
 
-/// The entities that a question names.
+/// The entities that a read operation names.
 struct NamedEntities(BTreeSet<Identity>);
 
 impl NamedEntities {

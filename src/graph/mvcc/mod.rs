@@ -1,7 +1,7 @@
-//! What a transaction asks of a partition, and the answers: the graph as it was below a number.
+//! MVCC reads: a transaction's read requests to a partition, which see the versions below a timestamp, and their responses.
 //!
-//! Whoever asks looks after the rest: that nothing is written below the number any more, and what to do about rows that were
-//! locked before the reader was let in. Edges are shown while their sources live; their targets may lie elsewhere.
+//! The caller ensures that nothing is written below the timestamp any more, and resolves the intents that were written before the
+//! reader was admitted. Edges are returned while their sources are live; their targets may be in other partitions.
 
 mod executor;
 mod intents;
@@ -24,24 +24,24 @@ use crate::{
 /// Names an entity.
 pub type Identity = [u8; 32];
 
-/// What is asked.
+/// A read operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadOp {
-    /// Nodes by identity, those included that are deleted.
+    /// Nodes by identity, including deleted ones.
     Nodes(Vec<Identity>),
-    /// Edges by identity, likewise.
+    /// Edges by identity, including deleted ones.
     Edges(Vec<Identity>),
-    /// Living nodes that pass one of these filters: those of the first, then those of the next.
+    /// Live nodes that pass one of these filters: those of the first, then those of the next.
     NodesLike(Vec<Filter>),
-    /// Living edges with one of these labels, or with any where none is named.
+    /// Live edges with one of these labels, or with any if none is named.
     EdgesLike(Vec<String>),
-    /// Living edges that leave nodes.
+    /// Live outgoing edges of nodes.
     Out(Ends),
-    /// Living edges of this partition that enter nodes.
+    /// Live incoming edges of nodes, as far as this partition stores them.
     In(Ends),
-    /// What the partition knows of a transaction that it is the home of.
+    /// The record of a transaction whose primary is this partition.
     Record(Attempt),
-    /// Which labels living nodes have, or living edges, and which names their properties.
+    /// The labels and property names of live nodes, or of live edges.
     Names {
         /// Edges, not nodes.
         of_edges: bool,
@@ -50,12 +50,12 @@ pub enum ReadOp {
     Conflicts(ConflictQuery),
 }
 
-/// Which nodes.
+/// A filter on nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {
-    /// They have all of these labels.
+    /// A node must have all of these labels.
     pub labels: Vec<String>,
-    /// They have properties with these values.
+    /// A node must have these properties, with values of these hashes.
     pub equal: Vec<(String, Brief)>,
 }
 
@@ -68,27 +68,27 @@ pub struct Ends {
     pub labels: Vec<String>,
 }
 
-/// Who asks, when, and from where on.
+/// A read operation with its timestamp and range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRequest<Q = ReadOp> {
-    /// What is written below it is seen.
+    /// The snapshot timestamp: the read sees the versions below it.
     pub timestamp: Timestamp,
-    /// Where the log ended when the reader was let in: what was locked later is written above the number.
+    /// The end of the log when the reader was admitted: later intents commit above the timestamp.
     pub admitted: Index,
-    /// The question.
+    /// The read operation.
     pub question: Q,
-    /// Behind this place.
+    /// Resume after this position.
     pub after: Option<Vec<u8>>,
-    /// Everything up to this place, however much that is. Without it: as much as one answer holds.
+    /// Read everything up to this position, however much that is. `None`: as much as one response holds.
     pub until: Option<Until>,
-    /// So many entities are enough for one answer.
+    /// The count of entities at which a response may end.
     pub limit: u32,
-    /// Rows that these have locked are seen as they were.
+    /// Transactions whose intents the read ignores.
     pub ignored: Vec<Attempt>,
 }
 
 impl ReadRequest {
-    /// The same with a question that many partitions can share.
+    /// The request with a borrowed operation, which many partitions can share.
     #[must_use]
     pub fn borrowed(&self) -> ReadRequest<&ReadOp> {
         let (after, until, ignored) = (self.after.clone(), self.until.clone(), self.ignored.clone());
@@ -104,31 +104,31 @@ impl ReadRequest {
     }
 }
 
-/// Where an earlier answer to the same question ended.
+/// Where an earlier response to the same request ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Until {
-    /// There.
+    /// At this position.
     Place(Vec<u8>),
-    /// With the last one there was.
+    /// At the end of the results.
     End,
 }
 
-/// An answer.
+/// The response to a read request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadResponse {
-    /// What there is.
+    /// The entities that were found.
     pub found: Vec<Found>,
-    /// Where the rest begins; `None`: there is none.
+    /// Where the next page begins. `None`: this is the last.
     pub resume: Option<Vec<u8>>,
-    /// Who has locked what was asked for. There is no other answer then.
+    /// The holders of intents that block the read. If there are any, the response has no other content.
     pub met: Vec<Holder>,
-    /// What is known of a transaction that was asked about.
+    /// The transaction record, if one was requested.
     pub record: Option<Record>,
-    /// Names, where they were asked for.
+    /// The names, if they were requested.
     pub names: Names,
 }
 
-/// What things are called.
+/// The names that are in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names {
     /// Labels of nodes or of edges.
@@ -137,43 +137,43 @@ pub struct Names {
     pub properties: BTreeSet<String>,
 }
 
-/// An entity in the version that is seen.
+/// An entity in the version that is visible to the read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found {
-    /// Of which node or filter that was asked about: its place in the question.
+    /// The position in the operation of the node or filter that this result is for.
     pub of: u32,
-    /// Its identity.
+    /// The entity's identity.
     pub identity: Identity,
-    /// Its version.
+    /// The version's digest.
     pub version: Identity,
-    /// Its life.
+    /// The entity's generation.
     pub generation: u64,
-    /// Whether that is over.
+    /// Whether the entity is deleted.
     pub deleted: bool,
-    /// What it connects, where it is an edge.
+    /// The label and endpoints, if the entity is an edge.
     pub edge: Option<Edge>,
     /// The block of the version.
     pub block: Vec<u8>,
 }
 
-/// What an edge connects.
+/// An edge's label and endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edge {
-    /// What it means.
+    /// The label.
     pub label: String,
-    /// The node it leaves.
+    /// The source node.
     pub source: Identity,
-    /// The node it enters.
+    /// The target node.
     pub target: Identity,
-    /// The target's life that it belongs to.
+    /// The generation of the target that the edge belongs to.
     pub target_generation: u64,
 }
 
 impl ReadResponse {
-    /// Sixteen bytes that are the same for equal answers.
+    /// A 16-byte hash that is the same for equal results.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
-        // What most partitions answer.
+        // Most partitions return nothing.
         if self.found.is_empty() && self.names == Names::default() {
             return [0; 16];
         }
@@ -190,22 +190,22 @@ impl ReadResponse {
     }
 }
 
-/// Answers a question.
+/// Executes a read request.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn look(view: &impl ReadView, group: GroupId, look: &ReadRequest) -> Result<ReadResponse, StoreError> {
     read_with(view, group, &look.borrowed(), &Hints::default(), Quota::UNLIMITED)
 }
 
-/// Bounds the memory of one answer.
+/// Bounds the memory of one response.
 #[derive(Clone, Copy)]
 pub struct Quota<'a> {
-    /// An answer that can be resumed ends once it has this many bytes.
+    /// A response that can be resumed ends once it has this many bytes.
     pub page_bytes: usize,
     /// Whether entities come with their blocks. Validation only compares versions.
     pub wants_blocks: bool,
-    /// Reserves bytes for an entity. After `false` the answer is incomplete and must be discarded.
+    /// Reserves bytes for an entity. After `false` the response is incomplete and must be discarded.
     pub reserve: &'a dyn Fn(usize) -> bool,
 }
 
@@ -220,18 +220,18 @@ impl Quota<'_> {
     pub const UNLIMITED: Self = Self { page_bytes: ANSWER_BYTES_MAX, wants_blocks: true, reserve: &|_| true };
 }
 
-/// What is known of a view without reading it. The answer is the same without.
+/// What is known of a view without reading it. The response is the same without hints.
 #[derive(Debug, Default)]
 pub(crate) struct Hints {
-    /// The clock is below the reader's number.
+    /// The partition clock is below the reader's timestamp.
     pub(super) sees_all: bool,
-    /// There are no intents but under these keys, and those that the reader ignores.
+    /// The keys of all intents, except those that the reader ignores.
     pub(super) locked: Option<BTreeSet<Vec<u8>>>,
-    /// For each filter or node of the question, whether there are no rows for it.
+    /// For each filter or node of the operation, whether there are no rows for it.
     pub(super) lacking: Vec<bool>,
-    /// For each filter of the question, the only node that may have an index row for it.
+    /// For each filter of the operation, the only node that may have an index row for it.
     pub(super) only: Vec<Option<Identity>>,
-    /// The names that are asked for.
+    /// The requested names.
     pub(super) names: Option<Names>,
 }
 
@@ -240,7 +240,7 @@ pub(super) fn ends_life(block: &[u8]) -> bool {
     matches!(Block::decode(block), Ok(Block::Version(version)) if version.deleted)
 }
 
-/// Whether a node is wanted that has this block: it passes one of the filters.
+/// Whether a node with this block passes one of the filters.
 fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
     if filters.iter().any(|filter| filter.labels.is_empty() && filter.equal.is_empty()) {
         return Ok(true);

@@ -1,4 +1,4 @@
-//! Entities as a transaction sees them: the last version below its number.
+//! Entities as a transaction sees them: the last version below its timestamp.
 
 use std::ops::ControlFlow;
 
@@ -15,26 +15,26 @@ use crate::{
     txn::Timestamp,
 };
 
-/// What a reader at a number sees of a partition.
+/// A partition's snapshot at a timestamp.
 #[derive(Debug)]
 pub struct MvccReader<'v, V> {
     view: &'v V,
     group: GroupId,
     number: Timestamp,
-    /// Versions without a number of their own are seen up to there.
+    /// Versions without a timestamp of their own are visible below this log index.
     unseen: Index,
 }
 
 impl<'v, V: ReadView> MvccReader<'v, V> {
-    /// The partition below a number. Its clock must have come to there, or nothing may be written below it any more.
+    /// The snapshot below a timestamp. The partition clock must have reached it, or nothing may be written below it any more.
     ///
     /// # Errors
-    /// Where the store fails or holds a damaged row.
+    /// If the store fails or holds a damaged row.
     pub fn new(view: &'v V, group: GroupId, number: Timestamp) -> Result<Self, StoreError> {
         Ok(Self { view, group, number, unseen: first_unseen(view, group, number)? })
     }
 
-    /// The partition below a number that its clock has not come to.
+    /// The snapshot below a timestamp that the partition clock has not reached.
     pub(crate) fn latest(view: &'v V, group: GroupId, number: Timestamp) -> Self {
         Self { view, group, number, unseen: Index(u64::MAX) }
     }
@@ -43,28 +43,28 @@ impl<'v, V: ReadView> MvccReader<'v, V> {
         when.number.map_or(when.index < self.unseen, |own| own < self.number)
     }
 
-    /// A row as it was then; `None` where there was none.
+    /// The visible version of a row, if there is one.
     pub(crate) fn seen(&self, mut stored: Stored) -> Result<Option<Stored>, StoreError> {
         let is_there = self.sees(stored.head.when()) || self.go_back(&mut stored)?;
         Ok(is_there.then_some(stored))
     }
 
-    /// A node as it was then, deleted or not.
+    /// The visible version of a node, deleted or not.
     pub(crate) fn node(&self, identity: Cid) -> Result<Option<Stored>, StoreError> {
         let now = Stored::node(self.group, identity, |key| self.view.get(key))?;
         now.map_or(Ok(None), |now| self.seen(now))
     }
 
-    /// An edge as it was then, deleted or not. Whether its ends lived is not looked at.
+    /// The visible version of an edge, deleted or not. Its endpoints are not checked.
     pub(crate) fn edge(&self, identity: Cid) -> Result<Option<Stored>, StoreError> {
         let now = Stored::edge(self.group, identity, |key| self.view.get(key))?;
         now.map_or(Ok(None), |now| self.seen(now))
     }
 
-    /// An entity by its identity; `None` where there was none. An intent is not looked at.
+    /// The visible version of an entity, if there is one. Intents are ignored.
     ///
     /// # Errors
-    /// Where the store fails or holds a damaged row.
+    /// If the store fails or holds a damaged row.
     pub fn entity(&self, identity: Cid) -> Result<Option<Entity>, StoreError> {
         let Some(now) = Stored::any(self.view, self.group, identity)? else { return Ok(None) };
         let Some(stored) = self.seen(now)? else { return Ok(None) };
@@ -77,7 +77,7 @@ impl<'v, V: ReadView> MvccReader<'v, V> {
         Ok(Some(entity))
     }
 
-    /// Puts the last version that is seen in the place of the current one. Returns false where none is.
+    /// Replaces the current version by the last visible one. Returns false if none is visible.
     fn go_back(&self, stored: &mut Stored) -> Result<bool, StoreError> {
         let prefix = rows::history_prefix(&stored.key);
         let (mut found, mut failure) = (None, None);

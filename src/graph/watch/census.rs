@@ -1,7 +1,7 @@
-//! What labels, types and properties are called, without reading everything each time.
+//! The name catalogue: the names of labels, types and properties, without a full scan each time.
 //!
-//! A census has every name that entities have had since it was taken, with two that had it. A reader looks at those: if each
-//! name is still borne at its number, these are exactly the names that there are.
+//! The catalogue has every name that entities have had since it was started, each with two *bearers*, entities that had it. A reader
+//! checks those: if each name still has a bearer at its timestamp, these are exactly the names in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +18,9 @@ use crate::{
     txn::Timestamp,
 };
 
-/// Nodes, and edges, that one reader adds to a census.
+/// Nodes, and edges, that one reader adds to the catalogue.
 const ROWS_AT_ONCE: usize = 65_536;
-/// Names of one partition. A census that has come to so many is not used.
+/// Names of one partition. A catalogue that has reached this many is not used.
 const NAMES_MAX: usize = 2048;
 
 #[derive(Clone, Debug)]
@@ -29,9 +29,9 @@ pub(super) struct Census {
     bearers: BTreeMap<Name, [Vec<u8>; 2]>,
     /// Properties that a search by plain values would miss in the index.
     unindexed: BTreeSet<String>,
-    /// Of nodes, and of edges.
+    /// The ranges of nodes, and of edges, that are left to scan.
     unread: [Option<KeyRange>; 2],
-    /// Readers up to this number may see versions that were gone before it was taken.
+    /// Readers up to this timestamp may see versions that were gone before the catalogue was built.
     clock: Timestamp,
 }
 
@@ -43,17 +43,17 @@ struct Name {
 }
 
 impl Census {
-    /// Begins one. No batch may be under way.
+    /// Starts a catalogue. No batch may be in progress.
     pub(super) fn new(group: GroupId) -> Self {
         let unread = [NODE, OUT].map(|table| Some(KeyRange::prefix(&rows::key(group, table, &[]))));
         Self { bearers: BTreeMap::new(), unindexed: BTreeSet::new(), unread, clock: Timestamp::ZERO }
     }
 
-    /// A row is written.
+    /// Notes a written row.
     pub(super) fn note(&mut self, key: &[u8], row: &[u8]) -> Result<(), StoreError> {
         match rows::table_of(key) {
             Some(NODE | OUT) => self.add(key, Head::split(row)?.1),
-            // It may have come and gone within one batch.
+            // The version may have come and gone within one batch.
             Some(HISTORY) => {
                 let place = key.get(KEY_PREFIX..key.len().saturating_sub(8)).unwrap_or_default();
                 self.add(&[&key[..KEY_PREFIX - 1], place].concat(), rows::split_history_row(row)?.1)
@@ -75,7 +75,7 @@ impl Census {
         Ok(())
     }
 
-    /// Reads on, in a view that is no older than the census and has at most this clock. Returns whether something was left.
+    /// Continues the scan, in a view that is no older than the catalogue and has at most this clock. Returns whether rows were left.
     pub(super) fn read_on(
         &mut self,
         view: &impl ReadView,
@@ -106,7 +106,7 @@ impl Census {
     ) -> Result<(), StoreError> {
         let (head, block) = Head::split(row)?;
         if let Some(ends) = head.target {
-            // The edges of a life that has ended stay in the store, and bear nothing.
+            // The edges of a deleted generation stay in the store, and bear no names.
             let (source, ..) = rows::parse_edge_key(key)?;
             if !crate::graph::read::lives(view, group, source, ends.source_generation)? {
                 return Ok(());
@@ -115,7 +115,7 @@ impl Census {
         self.add(key, block)
     }
 
-    /// Takes what a reader has added to its copy.
+    /// Merges what a reader has added to its copy.
     pub(super) fn take(&mut self, copy: &Self) {
         for (name, bearers) in &copy.bearers {
             self.bearers.entry(name.clone()).or_insert_with(|| bearers.clone());
@@ -132,12 +132,12 @@ impl Census {
         self.covers(Timestamp(u64::MAX)) && !self.unindexed.contains(property)
     }
 
-    /// Whether it has every name that a reader at this number can see.
+    /// Whether the catalogue has every name that a reader at this timestamp can see.
     pub(super) fn covers(&self, number: Timestamp) -> bool {
         self.unread == [None, None] && self.clock < number && self.bearers.len() < bound!(NAMES_MAX, 4)
     }
 
-    /// The names at a number that it covers. `None`: for one of them no bearer is known.
+    /// The names at a timestamp that the catalogue covers. `None`: one of them has no known bearer.
     pub(super) fn names(
         &self,
         view: &impl ReadView,

@@ -2,7 +2,7 @@
 //!
 //! A read at R holds at S if R ≤ S and nothing that it depends on has a version from R up to S. So each [`Topic`] has a *stamp*
 //! that none of its known versions is above, and a read holds while the stamps of its topics are below R. That is sound once the
-//! reader is admitted to the partitions, so that nothing more is written below S, and their [`News`] are entered here. An intent
+//! reader is admitted to the partitions, so that nothing more is written below S, and their [`News`] are applied here. An intent
 //! may yet commit at any timestamp below S, so it is stamped S: its readers go to the partition, and meet the lock there.
 
 use super::{News, Topic};
@@ -14,10 +14,10 @@ use crate::{
 /// The latest known change of every topic.
 #[derive(Debug)]
 pub struct Invalidations {
-    /// Up to where the changes of each partition are in the stamps.
+    /// For each partition, the log index up to which its changes are in the stamps.
     positions: GroupMap<Index>,
     stamps: Vec<u64>,
-    /// The stamp of everything.
+    /// The stamp that applies to all topics.
     floor: Timestamp,
     /// The largest stamp.
     latest: Timestamp,
@@ -41,7 +41,7 @@ impl Invalidations {
         self.positions.get(&partition).copied().unwrap_or(Index::ZERO)
     }
 
-    /// Enters what a partition has reported to a reader.
+    /// Applies the invalidations that a partition has reported to a reader.
     pub fn enter(&mut self, partition: GroupId, news: &News, reader: Timestamp) {
         if news.changed.is_none() && !mutant!(M338) {
             self.floor = self.floor.max(news.clock);

@@ -1,7 +1,7 @@
 //! What a node knows of its partitions from memory, because it sees every batch on its way into the store.
 //!
 //! A range scan looks into every table of the store, also where it finds nothing, and most scans of a transaction find nothing:
-//! no later clock, no locked row, no node with that value in this partition. A *watch* spares them. It begins when a transaction
+//! no later clock, no intent, no node with that value in this partition. A *watch* spares them. It begins when a transaction
 //! first reads a partition, so batches cost only its lock until then, and nothing of it is ever stored.
 //!
 //! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
@@ -40,10 +40,10 @@ use crate::{
     txn::{Attempt, Holder, Timestamp},
 };
 
-/// Locked rows that are read one by one. More are found faster by a scan.
+/// Intents that are read one by one. More are found faster by a scan.
 const LOCKED_MAX: usize = 256;
 
-/// A store whose batches are watched. Nobody may write to the one within.
+/// A store whose batches are watched. Nothing may write to the inner store directly.
 #[derive(Clone, Debug)]
 pub struct Watched<S> {
     store: S,
@@ -52,25 +52,25 @@ pub struct Watched<S> {
 
 type Posts = GroupMap<Arc<Mutex<Post>>>;
 
-/// Where a group's batches pass.
+/// The state of one group, which all its batches pass through.
 #[derive(Debug, Default)]
 struct Post {
-    /// Batches that have passed, and may not be in the store yet. Whatever began to watch now would miss them.
+    /// Batches that have passed, and may not be in the store yet. A watch that began now would miss them.
     under_way: u32,
     /// How many watches have begun here.
     begun: u64,
     watch: Option<Watch>,
-    /// How many batches have locked or unlocked rows, or changed a record of a transaction …
+    /// How many batches have changed intents or transaction records.
     lockings: u64,
-    /// … how many had when a reader last found none locked …
+    /// The value of `lockings` when a reader last found no intent.
     unlocked_at: Option<u64>,
-    /// … and when there was no record either.
+    /// The value of `lockings` when there was last neither an intent nor a record.
     tidy_at: Option<u64>,
 }
 
 #[derive(Debug)]
 struct Watch {
-    /// No version has a larger number.
+    /// No version has a higher timestamp.
     clock: Timestamp,
     /// The [`HELD`] keys of all intents, which sort by transaction.
     locked: BTreeSet<Vec<u8>>,
@@ -89,7 +89,7 @@ impl<S: GraphStore> Watched<S> {
         Self { store, posts: Arc::default() }
     }
 
-    /// Whether it is known without the store that a reader who was let in finds nothing, and meets nobody.
+    /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
     pub fn finds_nothing(&self, group: GroupId, question: &ReadOp) -> bool {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(M265))
@@ -107,8 +107,7 @@ impl<S: GraphStore> Watched<S> {
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(has_many))
     }
 
-    /// Nodes among which a reader who was let in finds all that pass a filter, where that is known without the store and it
-    /// would meet nobody.
+    /// A superset of the nodes that pass a filter for an admitted reader, if that is known without the store and there are no intents.
     pub(crate) fn candidates(
         &self,
         groups: impl Iterator<Item = GroupId>,
@@ -125,7 +124,7 @@ impl<S: GraphStore> Watched<S> {
         Some(nodes)
     }
 
-    /// Answers a reader who was let in, like [`look`](super::look::look).
+    /// Executes an admitted reader's request, like [`look`](super::mvcc::look).
     pub fn look(
         &self,
         group: GroupId,
@@ -182,7 +181,7 @@ impl<S: GraphStore> Watched<S> {
             if wants_all && census.covers(look.timestamp) {
                 hints.names = census.names(&view, group, look.timestamp, *of_edges)?;
                 if hints.names.is_none() && hints.sees_all {
-                    // A name may be gone. Readers who are still counting must not add to the next census.
+                    // A name may be gone. Readers that are still scanning must not add to the next catalogue.
                     let mut post = lock(&post);
                     post.begun += 1;
                     post.watch.iter_mut().for_each(|watch| watch.census = None);
@@ -192,7 +191,7 @@ impl<S: GraphStore> Watched<S> {
         read_with(&view, group, look, &hints, quota)
     }
 
-    /// What has changed behind an entry, or is about to, for a reader who was let in. `None`: that cannot be told now.
+    /// The invalidations for an admitted reader: the changes after log index `since`, and the intents. `None`: not available now.
     pub fn news(&self, group: GroupId, since: Index) -> Result<Option<News>, StoreError> {
         let post = self.post(group);
         let mut post = lock(&post);
@@ -204,7 +203,7 @@ impl<S: GraphStore> Watched<S> {
         };
         let mut news = watch.journal.news(since, watch.clock);
         if !watch.locked.is_empty() {
-            // An intent that this view lacks was locked after the reader came, or the journal has what became of it.
+            // An intent that this view lacks was written after the reader's admission, or the journal has its resolution.
             let view = self.store.group_view(group);
             let Some(locked) = watch.intents(group, &[]) else { return Ok(None) };
             drop(post);
@@ -232,7 +231,7 @@ impl<S: GraphStore> Watched<S> {
         Ok(holders.unwrap_or_default())
     }
 
-    /// What transactions have left. Every leader asks twice a second, and nearly always there is nothing.
+    /// The records and lock holders that cleanup looks for. Every leader asks twice a second, and nearly always there are none.
     pub fn left(&self, group: GroupId) -> Result<Left, StoreError> {
         let post = self.post(group);
         let held = lock(&post);
@@ -263,7 +262,7 @@ impl<S: GraphStore> Watched<S> {
 }
 
 impl Post {
-    /// Begins to watch, where that is possible now. The view was taken under the post's lock.
+    /// Begins to watch, if that is possible now. The view was taken under the post's lock.
     fn begin(&mut self, view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
         if self.watch.is_some() || self.under_way > 0 {
             return Ok(());
@@ -314,7 +313,7 @@ impl Watch {
         Some(intents)
     }
 
-    /// `None`: the batch is not that of the log's next entries, and the watch is worth nothing any more.
+    /// Notes a batch. `None`: it is not that of the log's next entries, and the watch is invalid.
     fn note<'b>(
         &mut self,
         group: GroupId,
@@ -428,7 +427,7 @@ impl<S: GraphStore> GraphStore for Watched<S> {
     }
 }
 
-/// Shows the first rows of a range. Returns the rest of it, where there is one.
+/// Visits the first rows of a range. Returns the rest of the range, if any.
 fn read_some(
     view: &impl ReadView,
     range: &KeyRange,
@@ -448,7 +447,7 @@ fn read_some(
     Ok(rest)
 }
 
-/// What is left to read, where two have read from the same beginning. `None`: nothing.
+/// The range that is left after two scans from the same start. `None`: nothing is left.
 fn shorter(one: Option<&KeyRange>, other: Option<&KeyRange>) -> Option<KeyRange> {
     one.zip(other).map(|(one, other)| if one.start > other.start { one } else { other }).cloned()
 }

@@ -1,4 +1,4 @@
-//! What has changed in a partition lately, for whoever remembers its earlier answers.
+//! Invalidations: a partition's recent changes, for the nodes that cache its reads.
 
 use std::collections::VecDeque;
 
@@ -16,11 +16,11 @@ use crate::{
     txn::Timestamp,
 };
 
-/// Changes that a journal holds. Who has missed more forgets everything.
+/// Changes that a journal holds. A cache that has missed more invalidates everything.
 const JOURNAL_MAX: usize = 1024;
 
-/// Something that answers depend on. Different things may be one topic: then an answer is given up in vain. Nodes tell them to
-/// each other, so the numbers are a format.
+/// Something that cached reads depend on. Different things may share a topic, which only invalidates a read needlessly. Nodes exchange
+/// topics, so their values are a wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topic(pub(crate) u32);
 
@@ -31,28 +31,28 @@ impl Topic {
         Self::of(node, 0)
     }
 
-    /// Whether a node that has been there lives.
+    /// Whether an existing node is live.
     pub(crate) fn life(node: &Identity) -> Self {
         Self::of(node, 1)
     }
 
-    /// The edges that leave a node.
+    /// A node's outgoing edges.
     pub(crate) fn leaving(node: &Identity) -> Self {
         Self::of(node, 2)
     }
 
-    /// The edges that enter a node.
+    /// A node's incoming edges.
     pub(crate) fn entering(node: &Identity) -> Self {
         Self::of(node, 3)
     }
 
-    /// What the edges that leave a node depend on.
+    /// The topics that a node's outgoing edges depend on.
     #[must_use]
     pub fn of_outgoing(node: &Identity) -> [Self; 2] {
         [Self::leaving(node), Self::life(node)]
     }
 
-    /// What the edges that enter a node from these sources depend on.
+    /// The topics that a node's incoming edges from these sources depend on.
     pub fn of_incoming<'a>(
         node: &Identity,
         sources: impl Iterator<Item = &'a Identity>,
@@ -72,23 +72,23 @@ impl Topic {
     }
 }
 
-/// What has changed in a partition behind an entry.
+/// A partition's invalidations: what has changed after a log index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct News {
-    /// Up to this log index.
+    /// The log index up to which changes are included.
     pub(crate) index: u64,
-    /// No change has a larger number.
+    /// No change has a higher timestamp.
     pub(crate) clock: Timestamp,
-    /// `None`: anything may have.
+    /// The changed topics. `None`: anything may have changed.
     pub(crate) changed: Option<Vec<Topic>>,
-    /// What transactions have locked: it may change yet, at any number.
+    /// The topics with intents, which may still commit at any timestamp.
     pub(crate) locked: Vec<Topic>,
 }
 
 /// The last changes, each with the last entry of its batch.
 #[derive(Debug)]
 pub(super) struct Journal {
-    /// All changes behind this entry are here.
+    /// All changes after this log index are here.
     from: Index,
     to: Index,
     changes: VecDeque<(Index, Topic)>,
@@ -99,12 +99,12 @@ impl Journal {
         Self { from: applied, to: applied, changes: VecDeque::new() }
     }
 
-    /// The next batch ends at this entry. `None`: that cannot be.
+    /// The next batch ends at this log index. `None` if the index does not advance.
     pub(super) fn advance(&mut self, to: Index) -> Option<()> {
         (to > self.to).then(|| self.to = to)
     }
 
-    /// A row is written. `None`: it cannot be read.
+    /// Notes a written row. `None` if it cannot be parsed.
     pub(super) fn note(&mut self, group: GroupId, key: &[u8], row: &[u8]) -> Option<()> {
         let near = || key.get(KEY_PREFIX..)?.first_chunk();
         match rows::table_of(key)? {

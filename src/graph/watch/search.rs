@@ -1,4 +1,4 @@
-//! Searching all entities for a value. The index has only nodes with labels: a census tells whether those are all.
+//! Searches all entities for a value. The index has only nodes with labels: the name catalogue tells whether those are all.
 
 use super::{Census, Watched, lock, read_some};
 use crate::{
@@ -23,7 +23,7 @@ impl<S: GraphStore> Watched<S> {
         let is_among_nodes = page.after.as_ref().is_none_or(|after| rows::table_of(after) == Some(NODE));
         let prefix = index::brief(value, None).and_then(|value| index::valued(group, name, &value));
         let Some(prefix) = prefix.filter(|_| is_among_nodes) else { return Ok(None) };
-        // Where nothing is indexed a census would only cost.
+        // If nothing is indexed, building a name catalogue would be wasted.
         let any_value = KeyRange::prefix(&prefix[..prefix.len() - size_of::<index::Brief>()]);
         if read_some(&self.store, &any_value, 0, |_, _| {})?.is_none() {
             return Ok(None);

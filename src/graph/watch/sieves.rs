@@ -1,7 +1,7 @@
-//! What a partition does not hold: values of the properties that nodes are sought by, and nodes that its edges enter.
+//! Membership filters, which tell what a partition does not hold: values of the properties in seeks, and targets of its edges.
 //!
-//! Every partition is asked for these, and nearly all have nothing. A sieve keeps four bytes of each hash that there are index
-//! rows for. Readers fill it, a stretch of rows each, while batches add theirs; it is used once all rows were read. While values
+//! Such reads go to every partition, and nearly all have nothing. A membership filter keeps a four-byte fingerprint of each hash that
+//! has index rows. Readers fill it, a range of rows each, while batches add theirs; it is used once all rows were read. While values
 //! are few it also names their nodes, so that the one partition which has a value need not scan for it.
 
 use super::{read_some, shorter};
@@ -16,9 +16,9 @@ use crate::{
     storage::graph_store::{KeyRange, ReadView, StoreError},
 };
 
-/// Sieves of one partition.
+/// Membership filters of one partition.
 const SIEVES_MAX: usize = 64;
-/// Rows that one reader adds to a sieve.
+/// Rows that one reader adds to a membership filter.
 const ROWS_AT_ONCE: usize = 2048;
 
 #[derive(Debug, Default)]
@@ -26,16 +26,16 @@ pub(super) struct Sieves(Vec<Sieve>);
 
 #[derive(Debug)]
 struct Sieve {
-    /// What the keys of its rows begin with. A hash follows.
+    /// The key prefix of the covered rows. A hash follows it.
     prefix: Vec<u8>,
-    /// `None`: they were too many.
+    /// The fingerprints. `None`: there were too many.
     prints: Option<HashSet<u32>>,
-    /// The node of each print, where it has only one. `None`: they were too many, or are no values.
+    /// The node of each fingerprint, if it has only one. `None`: there were too many, or the subject is not a property.
     nodes: Option<HashMap<u32, Option<Identity>>>,
     unread: Option<KeyRange>,
 }
 
-/// Rows that a sieve lacks.
+/// Rows that a membership filter has not read yet.
 #[derive(Debug)]
 pub(super) struct Unsifted {
     sieve: usize,
@@ -43,7 +43,7 @@ pub(super) struct Unsifted {
     range: KeyRange,
 }
 
-/// The first of them.
+/// The first rows of an [`Unsifted`] range, once read.
 #[derive(Debug)]
 pub(super) struct Sifted {
     sieve: usize,
@@ -51,7 +51,7 @@ pub(super) struct Sifted {
     unread: Option<KeyRange>,
 }
 
-/// What a sieve is of.
+/// What a membership filter covers.
 #[derive(Clone, Copy)]
 enum Subject<'q> {
     Targets,
@@ -62,7 +62,7 @@ fn print(hash: &[u8]) -> u32 {
     hash.first_chunk().map_or(0, |print| u32::from_le_bytes(*print))
 }
 
-/// The print of an index row, and what its key ends with.
+/// The fingerprint of an index row, and the identity that its key ends with.
 fn row(key: &[u8], prefix_bytes: usize) -> (u32, Identity) {
     (print(&key[prefix_bytes..]), key.last_chunk().copied().unwrap_or_default())
 }
@@ -74,7 +74,7 @@ fn values(filter: &Filter) -> impl Iterator<Item = (Subject<'_>, u32)> {
     indexed.map(|(name, value)| (Subject::Property(name), print(value)))
 }
 
-/// The sieves that would help with a question. Its filters are alike, nearly always.
+/// The membership filters that would help a read operation. Its node filters are nearly always alike.
 fn subjects(question: &ReadOp) -> Vec<Subject<'_>> {
     match question {
         ReadOp::In(_) => vec![Subject::Targets],
@@ -90,7 +90,7 @@ fn subjects(question: &ReadOp) -> Vec<Subject<'_>> {
 }
 
 impl Sieves {
-    /// Begins those that would help. No batch may be under way.
+    /// Starts the membership filters that would help. No batch may be in progress.
     pub(super) fn begin_for(&mut self, group: GroupId, question: &ReadOp) {
         for subject in subjects(question) {
             if self.place(subject).is_none() && self.0.len() < bound!(SIEVES_MAX) {
@@ -105,7 +105,7 @@ impl Sieves {
         }
     }
 
-    /// For each filter or node of a question, whether there is nothing for sure.
+    /// For each filter or node of a read operation, whether it certainly has no rows.
     pub(super) fn lacking(&self, question: &ReadOp) -> Vec<bool> {
         match question {
             ReadOp::In(ends) => {
@@ -116,7 +116,7 @@ impl Sieves {
         }
     }
 
-    /// Whether that is so for all.
+    /// Whether all filters or nodes of a read operation certainly have no rows.
     pub(super) fn lack_all(&self, question: &ReadOp) -> bool {
         match question {
             ReadOp::In(ends) => ends.nodes.iter().all(|node| self.lack(Subject::Targets, print(node))),
@@ -130,7 +130,7 @@ impl Sieves {
         values(filter).find_map(|(subject, print)| *self.whole(subject)?.nodes.as_ref()?.get(&print)?)
     }
 
-    /// What to read next, so that questions like this one are helped.
+    /// The rows to read next, to help operations like this one.
     pub(super) fn unread_for(&self, question: &ReadOp) -> Option<Unsifted> {
         subjects(question).into_iter().find_map(|subject| {
             let sieve = self.place(subject)?;
@@ -145,7 +145,7 @@ impl Sieves {
         self.add(sifted.sieve, &sifted.rows);
     }
 
-    /// A row is written.
+    /// Notes a written row.
     pub(super) fn note(&mut self, key: &[u8]) {
         if matches!(rows::table_of(key), Some(IN | VALUED))
             && let Some(sieve) = self.0.iter().position(|sieve| key.starts_with(&sieve.prefix))
@@ -201,7 +201,7 @@ impl Sieves {
 }
 
 impl Unsifted {
-    /// Reads on, in a view that is no older than the sieve.
+    /// Continues the scan, in a view that is no older than the membership filter.
     pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
         let mut rows = Vec::new();
         let unread = read_some(view, &self.range, bound!(ROWS_AT_ONCE), |key, _| {

@@ -33,9 +33,9 @@ pub(super) struct GroupState {
     pub(super) digest: u128,
     /// Feature level there.
     pub(super) level: FeatureLevel,
-    /// The clock of transactions there.
+    /// The partition clock at `applied`.
     pub(super) clock: Timestamp,
-    /// What only the leader knows.
+    /// The read tracker and its waiting readers, while this node leads.
     pub(super) led: Option<Led>,
     /// A higher one that was proposed here: resolves when it is applied, or will not be.
     pub(super) raising: Option<oneshot::Receiver<ProposalResult>>,
@@ -142,8 +142,8 @@ impl GroupState {
         taken
     }
 
-    /// Whether entries that are proposed now can raise the clock. Partitions get the cluster's feature level a little after it,
-    /// and until then such an entry is malformed: a gate would take a number for written down that is not.
+    /// Whether entries that are proposed now can advance the clock. Partitions reach a feature level a little after the cluster, and
+    /// until then such an entry is malformed: the read tracker would wrongly take its timestamp for logged.
     pub(super) fn has_clock(&self) -> bool {
         self.level >= FeatureLevel::TRANSACTIONS
     }

@@ -1,5 +1,5 @@
-//! Letting readers of transactions into the partitions that this node leads, and keeping what is written later above what
-//! they see. [`ReadTracker`] has the rules, and `docs/transactions.md` the reasons.
+//! Admits transactions' readers to the partitions that this node leads, and keeps later writes above their timestamps. [`ReadTracker`]
+//! has the rules, and `docs/transactions.md` the reasons.
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -14,17 +14,17 @@ use crate::{
     txn::{LeaderWindow, Reach, ReadTracker, SingleNodeCommit, Timestamp},
 };
 
-/// Where the answer to a reader goes that wants to be let in.
+/// The reply channel of a reader that awaits admission.
 pub(super) type Entry = oneshot::Sender<Result<Index, RequestError>>;
 
-/// What this node remembers of a partition while it leads.
+/// The state that this node keeps for a partition while it leads.
 #[derive(Debug)]
 pub(super) struct Led {
     term: Term,
     pub(super) read_tracker: ReadTracker,
-    /// A number is being drawn.
+    /// The leader's timestamp has been requested.
     is_asked: bool,
-    /// Readers who come in as soon as the leader's own number is in the log.
+    /// Readers that are admitted as soon as the leader's own timestamp is in the log.
     waiting: Vec<(Timestamp, Entry)>,
 }
 
@@ -33,10 +33,10 @@ impl Led {
         Self { term, read_tracker: ReadTracker::new(inherited), is_asked: false, waiting: Vec::new() }
     }
 
-    /// Tells readers that another one leads.
+    /// Tells waiting readers that this node no longer leads.
     pub(super) fn end(self) {
         for (_, reader) in self.waiting {
-            // One who no longer waits does not want the answer.
+            // The reader may have stopped waiting.
             let _ = reader.send(Err(RequestError::Refused(Refusal::NotLeader(None))));
         }
     }
@@ -48,7 +48,7 @@ fn is_only_voter(replica: &Replica) -> bool {
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// This node leads a partition from now on, or goes on to.
+    /// This node has become the leader of a partition, or still is.
     pub(super) fn begin_to_lead(&mut self, group: GroupId, term: Term) {
         if group == GroupId::META {
             return;
@@ -67,7 +67,7 @@ impl<V: Send + 'static> Driver<V> {
         self.poll_read_tracker(group);
     }
 
-    /// The state of a partition has come further, or somebody waits at its gate.
+    /// Drives a partition's read tracker, after entries were applied or a reader began to wait.
     pub(super) fn poll_read_tracker(&mut self, group: GroupId) {
         let Some(state) = self.groups.get_mut(&group) else { return };
         let (applied, clock, has_clock) = (state.applied, state.clock, state.has_clock());
@@ -76,7 +76,7 @@ impl<V: Send + 'static> Driver<V> {
         let opens = has_clock && !led.waiting.is_empty() && led.read_tracker.takes_readers(applied);
         if led.read_tracker.needs_timestamp() && !led.is_asked {
             led.is_asked = true;
-            // A node that stops needs none.
+            // A stopping node needs no timestamp.
             let _ = self.shared.timestamps_wanted.send((group, led.term));
         }
         if opens {
@@ -86,7 +86,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// A number was drawn for the leader of a partition, or could not be.
+    /// Handles the timestamp of a partition's leader. `None`: the allocation failed.
     pub(super) fn on_timestamp(&mut self, group: GroupId, term: Term, timestamp: Option<Timestamp>) {
         let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(M258)) else { return };
         match timestamp {
@@ -104,7 +104,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// A reader wants to be let into partitions. Their leaderships are confirmed in one turn, so by one frame for each node.
+    /// Admits a reader to partitions. Their leaderships are confirmed in one turn, so by one frame for each node.
     pub(super) fn admit_all(
         &mut self,
         groups: &[GroupId],
@@ -121,7 +121,7 @@ impl<V: Send + 'static> Driver<V> {
         groups.iter().map(admit).collect()
     }
 
-    /// The only voter has nobody to ask whether it still leads, and a leader that the oracle vouches for need not.
+    /// Admits without a heartbeat round, if this node is the only voter or the stable-leader window vouches for it.
     fn admit_unconfirmed(
         &mut self,
         group: GroupId,
@@ -147,8 +147,7 @@ impl<V: Send + 'static> Driver<V> {
         Some(Admission::Later(admitted))
     }
 
-    /// A reader wants to be let in. Answered with an index once the state here includes it: what is locked behind it is
-    /// written above the reader's number.
+    /// Admits a reader. Replies with the admission index once it is applied here: later intents commit above the reader's timestamp.
     fn admit(&mut self, group: GroupId, timestamp: Timestamp, reader: Entry) {
         let refuse = |reader: Entry, why| drop(reader.send(Err(why)));
         let Some(state) = self.groups.get_mut(&group) else { return refuse(reader, RequestError::NotHere) };
@@ -172,7 +171,7 @@ impl<V: Send + 'static> Driver<V> {
         self.begin_read(group, ReadMode::Index, ReadUntil::Includes(last), admits, reader);
     }
 
-    /// Appends the only entry of a transaction in this very step, or refuses it.
+    /// Appends the entry of a single-node commit in this very step, or refuses it.
     pub(super) fn propose_single_node(
         &mut self,
         primary: GroupId,
@@ -182,9 +181,9 @@ impl<V: Send + 'static> Driver<V> {
         read: &[GroupId],
         reply: oneshot::Sender<ProposalResult>,
     ) {
-        // What waits there would stand before it in the log.
+        // Gathered proposals would precede the commit in the log.
         self.propose_for(primary);
-        // Also those that were not read: one may be the home of a lock that was met.
+        // Also the partitions that were not read: one may be the primary of an intent that was met.
         let mut partitions =
             self.meta.map.groups.iter().map(|placed| placed.group).filter(|group| *group != GroupId::META);
         let leads_all = partitions.all(|group| {
@@ -206,7 +205,7 @@ impl<V: Send + 'static> Driver<V> {
         self.propose_for(primary);
     }
 
-    /// A majority has answered in the round that a reader came in with.
+    /// A majority has acknowledged the heartbeat round of a reader's admission.
     pub(super) fn on_confirmed(&mut self, group: GroupId, term: Term, timestamp: Timestamp) {
         if let Some(led) = self.led(group).filter(|led| led.term == term) {
             led.read_tracker.on_confirmed(timestamp);
@@ -217,12 +216,12 @@ impl<V: Send + 'static> Driver<V> {
         self.groups.get_mut(&group)?.led.as_mut()
     }
 
-    /// Enters what the gate wants in the log, though nobody writes.
+    /// Schedules the read tracker's `Advance` for the log, although there is no write.
     fn propose_nothing(&mut self, group: GroupId) {
         self.proposals.gathered.entry(group).or_default();
     }
 
-    /// What was refused on the way is tried again.
+    /// Retries each refused `Advance` that readers wait for.
     pub(super) fn retry_read_trackers(&mut self) {
         let is_stuck = |led: &Led| led.read_tracker.before_write().is_some() && !led.waiting.is_empty();
         let stuck = self.groups.iter().filter(|(_, state)| state.led.as_ref().is_some_and(is_stuck));

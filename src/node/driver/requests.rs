@@ -39,7 +39,7 @@ impl Proposals {
 struct Proposed {
     payload: PayloadId,
     responders: Vec<Responder>,
-    /// The number that the entry writes down.
+    /// The timestamp that the entry advances the clock to.
     timestamp: Option<Timestamp>,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct PendingRead {
     group: GroupId,
     until: ReadUntil,
     asked: Instant,
-    /// The number of a reader that this node lets in as the leader of this term.
+    /// The timestamp of a reader that this node admits as the leader of this term.
     admits: Option<(Term, Timestamp)>,
     reply: oneshot::Sender<Result<Index, RequestError>>,
 }
@@ -121,7 +121,7 @@ impl<V: Send + 'static> Driver<V> {
         let mut next = self.proposals.gathered.first_key_value().map(|(&group, _)| group);
         while let Some(group) = next {
             self.propose_for(group);
-            // One that may not write yet keeps what it has.
+            // A leader that may not write yet keeps its proposals.
             let behind = (Bound::Excluded(group), Bound::Unbounded);
             next = self.proposals.gathered.range(behind).next().map(|(&group, _)| group);
         }
@@ -168,7 +168,7 @@ impl<V: Send + 'static> Driver<V> {
         Some(&self.groups.get(&group)?.led.as_ref()?.read_tracker)
     }
 
-    /// `number` is what the first entry raises the clock to.
+    /// `timestamp` is what the first entry raises the clock to.
     fn propose(&mut self, group: GroupId, gathered: Gathered, timestamp: Option<Timestamp>) {
         let count = u32::try_from(gathered.entries.len()).expect("bounded by one message");
         let bytes = gathered.bytes;

@@ -55,8 +55,8 @@ pub(crate) use crate::limits::COMMANDS_WAITING_MAX;
 pub(crate) enum Command {
     /// Append an entry to a group's log; answered when it is applied here, or cannot be.
     Propose { group: GroupId, entry: Bytes, responder: Responder },
-    /// The same for an entry of a transaction of this node. With `single_node` it is refused unless that holds, and this node is
-    /// the only voter of all partitions. Those that the transaction has read are named with it.
+    /// Like `Propose`, for an entry of a transaction that this node coordinates. With `single_node`, which names the partitions that
+    /// were read, it is refused unless that commit holds and this node is the only voter of all partitions.
     Enter {
         group: GroupId,
         entry: Bytes,
@@ -73,15 +73,15 @@ pub(crate) enum Command {
     },
     /// Answered once the local state of a group includes `index`.
     WaitApplied { group: GroupId, index: Index, reply: oneshot::Sender<Result<Index, RequestError>> },
-    /// Let a reader of a transaction into partitions, who sees what is below a number; answered at once, for each of them.
-    /// Without a calm the reader finds all that was acknowledged until now.
+    /// Admit a transaction's reader to partitions at a timestamp; answered immediately, for each of them. Without a stable-leader
+    /// window the reader sees all that was acknowledged so far.
     Admit {
         groups: Vec<GroupId>,
         timestamp: Timestamp,
         window: Option<LeaderWindow>,
         reply: oneshot::Sender<Vec<Admission>>,
     },
-    /// The number that the leader of a partition wanted in this term; `None`: there was none to be had.
+    /// The timestamp that a partition's leader requested in this term; `None`: the allocation failed.
     LeaderTimestamp { group: GroupId, term: Term, timestamp: Option<Timestamp> },
     /// Hand leadership of a group over, to this replica or to the best one; answered when that has
     /// ended, within an election time-out and a heartbeat.
@@ -106,12 +106,12 @@ pub(crate) enum Command {
     Stop(oneshot::Sender<()>),
 }
 
-/// From which index on a partition's state answers a reader. The local state includes it.
+/// A reader's admission index, from which on a partition's state can serve it. The local state includes it.
 #[derive(Debug)]
 pub(crate) enum Admission {
-    /// This node has applied its whole log, and is the only voter or vouched for by the calm.
+    /// This node has applied its whole log, and is the only voter or vouched for by the stable-leader window.
     Now(Index),
-    /// It will be told.
+    /// The index follows on this channel.
     Later(oneshot::Receiver<Result<Index, RequestError>>),
 }
 
@@ -172,7 +172,7 @@ pub(crate) enum AppliedOutcome {
     Meta(Result<MetaOutcome, LevelRefusal>),
     /// A marker: members keep their state at its index for a comparison.
     Verify,
-    /// What came of an entry of a transaction.
+    /// The outcome of a transaction's entry.
     Transaction(Answer),
 }
 
@@ -200,13 +200,13 @@ pub(crate) struct Shared {
     pub(crate) absent: RwLock<BTreeSet<PeerId>>,
     /// The cluster's feature level, as far as it is known here. It only rises.
     pub(crate) level: AtomicU32,
-    /// Up to where numbers for transactions are reserved. It only rises.
+    /// The upper bound of the reserved timestamps. It only rises.
     pub(crate) reserved: AtomicU64,
-    /// The largest number of which this node knows that it was given out.
+    /// The highest timestamp that this node knows to have been issued.
     pub(crate) known: AtomicU64,
     /// The meta group's registers, as far as they are known here. Their version only rises.
     pub(crate) registers: watch::Sender<Arc<Registers>>,
-    /// Partitions whose leader, which is this node in that term, wants a number.
+    /// Partitions whose leader, which is this node in that term, needs a timestamp.
     pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
     /// Per group: who leads, as far as this node knows.
     pub(crate) hints: RwLock<GroupMap<Arc<GroupHint>>>,
@@ -334,12 +334,12 @@ impl Shared {
         FeatureLevel::common(self.level.load(Ordering::Acquire))
     }
 
-    /// The largest number of which this node knows that it was given out.
+    /// The highest timestamp that this node knows to have been issued.
     pub(crate) fn known(&self) -> Timestamp {
         Timestamp(self.known.load(Ordering::Acquire))
     }
 
-    /// The oracle or a partition has named a number. What a client says is no such thing.
+    /// Notes a timestamp from the oracle or a partition. A client's timestamp must not be trusted for this.
     pub(crate) fn learn_timestamp(&self, timestamp: Timestamp) {
         if timestamp > self.known() {
             self.known.fetch_max(timestamp.0, Ordering::AcqRel);
@@ -417,7 +417,7 @@ impl NodeHandle {
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 
-    /// Lets a reader of a transaction into partitions that this node leads: see [`Command::Admit`].
+    /// Admits a transaction's reader to partitions that this node leads: see [`Command::Admit`].
     pub(crate) async fn admit(
         &self,
         groups: Vec<GroupId>,
@@ -436,7 +436,7 @@ impl NodeHandle {
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 
-    /// The same for an entry of a transaction: see [`Command::Enter`].
+    /// Like [`Self::propose`], for an entry of a transaction: see [`Command::Enter`].
     pub(crate) async fn enter(
         &self,
         group: GroupId,

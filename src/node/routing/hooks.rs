@@ -1,4 +1,4 @@
-//! What single reads and writes ask of the node's transactions, which are built on top of them.
+//! Transaction hooks: what single reads and writes request from the node's transactions, which are built on top of them.
 
 use std::collections::BTreeSet;
 
@@ -14,24 +14,24 @@ use crate::{
     txn::Holder,
 };
 
-/// What is asked.
+/// A request to the node's transactions.
 #[derive(Debug)]
 pub(crate) enum TransactionHook {
-    /// Learn up to where numbers were given out.
+    /// Learn how far the oracle has issued timestamps.
     LearnTimestamp,
-    /// Carry out what a partition has handed back. Its session tells afterwards whether that was done.
+    /// Commit a constrained write that a partition has returned. Its session tells afterwards whether that succeeded.
     Commit(PartitionId, Bytes),
-    /// Turn the locks of those transactions into versions that have committed. The others are not waited for.
+    /// Resolve the intents of those of these transactions that have committed. The others are not waited for.
     Finish(PartitionId, BTreeSet<Holder>),
 }
 
-/// Where the answer goes.
+/// The reply channel of a hook.
 pub(crate) type Reply = oneshot::Sender<Result<(), ClusterError>>;
 
 impl Coordinator {
-    /// Returns once this node's replica answers linearizably about what concerns a reader.
+    /// Returns once this node's replica can serve a linearizable read of `concern`.
     ///
-    /// A transaction is acknowledged when its home has committed it, and its other rows may still be locked then.
+    /// A transaction is acknowledged when its primary has committed it, and may then still have intents in other partitions.
     pub(crate) async fn fresh(
         &self,
         partition: PartitionId,
@@ -51,7 +51,7 @@ impl Coordinator {
         .await
     }
 
-    /// Has it done. There are no more of them than requests under way.
+    /// Runs a hook. The queue is bounded by the requests in progress.
     pub(crate) async fn hook(&self, hook: TransactionHook) -> Result<(), ClusterError> {
         let (reply, answer) = oneshot::channel();
         let stopping = || ClusterError::Unavailable("this node is starting or stopping".into());

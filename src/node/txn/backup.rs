@@ -1,4 +1,4 @@
-//! A backup is a reader: the snapshots that follow it hold one state of all partitions below its number.
+//! A backup is a reader: the snapshots that follow it hold one state of all partitions below its timestamp.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Transactions {
-    /// Returns when everything below a new number is written, and nothing more will be.
+    /// Returns when everything below a fresh timestamp is written, and nothing more will be.
     pub(crate) async fn begin_backup(self: &Arc<Self>) -> Result<v1::BeginBackupResponse, ClusterError> {
         let shared = &self.coordinator.handle.shared;
         let is_latest = self.hears_meta_group().await?;
@@ -25,12 +25,12 @@ impl Transactions {
         if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
             return Ok(v1::BeginBackupResponse::default());
         }
-        // Before the number: a constraint that is ready by now holds below it.
+        // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
         self.allocate_timestamp(self.deadline()).await?;
         let registers = shared.registers().encode().into();
         let mut reader = self.begin().await?;
         reader.only_reads();
-        // Every locked row is in the way of one of these.
+        // Every intent blocks one of these two reads.
         for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
             let ask =
                 |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
@@ -39,7 +39,7 @@ impl Transactions {
         Ok(v1::BeginBackupResponse { number: reader.timestamp.0, registers })
     }
 
-    /// Whether this node knows all that the meta group has decided. One that may have missed transactions must.
+    /// Whether this node knows all that the meta group has decided. A node that may have missed transactions waits until it does.
     async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
         let until = self.deadline();
         loop {

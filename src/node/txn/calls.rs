@@ -52,7 +52,7 @@ pub(super) enum Reply {
     TooLarge,
 }
 
-/// Serves other nodes for as long as this one coordinates.
+/// Serves other nodes' calls for as long as this node coordinates transactions.
 pub(super) struct Server(pub(super) Weak<Transactions>);
 
 impl CallHandler for Server {

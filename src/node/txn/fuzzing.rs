@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{placement::PartitionId, query::Value};
 
-/// What the receiver makes of a message.
+/// A message as its receiver decodes it.
 #[derive(Debug, Default)]
 pub struct DecodedMessage {
     /// The message, encoded again.
@@ -62,7 +62,7 @@ pub fn decode_read_response(bytes: &[u8]) -> Option<DecodedMessage> {
     Some(DecodedMessage { bytes: write_answer(Ok((index, response))).looked.into(), values, fragment: None })
 }
 
-/// Decodes an errand.
+/// Decodes a remote request.
 #[must_use]
 pub fn decode_errand(bytes: &[u8]) -> Option<DecodedMessage> {
     let (errand, message) = decode(bytes)?;
@@ -70,7 +70,7 @@ pub fn decode_errand(bytes: &[u8]) -> Option<DecodedMessage> {
     Some(DecodedMessage { values: apply.parameters.into_values()?, fragment: Some(apply.text), ..message })
 }
 
-/// Decodes the response to an errand that runs a fragment.
+/// Decodes the response to a remote request that runs a fragment.
 #[must_use]
 pub fn decode_fragment_rows(bytes: &[u8]) -> Option<DecodedMessage> {
     let (applied, message) = decode::<Applied>(bytes)?;
@@ -78,19 +78,19 @@ pub fn decode_fragment_rows(bytes: &[u8]) -> Option<DecodedMessage> {
     Some(DecodedMessage { values: rows.concat(), ..message })
 }
 
-/// Decodes the response to an errand that asks for cache invalidations.
+/// Decodes the response to a remote request that asks for cache invalidations.
 #[must_use]
 pub fn decode_invalidations(bytes: &[u8]) -> Option<DecodedMessage> {
     decode::<Vec<Told>>(bytes).map(|(_, message)| message)
 }
 
-/// Decodes the response to an errand that lists transactions.
+/// Decodes the response to a remote request that lists transactions.
 #[must_use]
 pub fn decode_listings(bytes: &[u8]) -> Option<DecodedMessage> {
     decode::<Vec<Listing>>(bytes).map(|(_, message)| message)
 }
 
-/// Decodes the response to an errand that terminates transactions.
+/// Decodes the response to a remote request that terminates transactions.
 #[must_use]
 pub fn decode_terminations(bytes: &[u8]) -> Option<DecodedMessage> {
     decode::<Terminations>(bytes).map(|(_, message)| message)

@@ -1,8 +1,7 @@
-//! Transactions: carries out what [`txn`](crate::txn) decides.
+//! Transactions: drives the protocol of [`txn`](crate::txn).
 //!
-//! Any node coordinates the transactions that its clients begin. It reads from the nodes that lead the partitions, keeps what
-//! a transaction changes until the commit, and enters the commit's steps into the partitions' logs. `docs/transactions.md` has
-//! the protocol.
+//! Any node coordinates the transactions that its clients begin. It reads from the partitions' leaders, buffers the write set until
+//! the commit, and proposes the commit's entries to the partitions. `docs/transactions.md` has the protocol.
 
 mod backoff;
 mod backup;
@@ -64,18 +63,18 @@ use crate::{
 const LOCK_TIMEOUT_MS: u64 = 3000;
 /// Concurrent proposals that resolve a page of another transaction's intents. Other requests wait behind them in the applier.
 const PAGES_IN_FLIGHT: usize = 4;
-/// The pause before something is tried again.
+/// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A node's transactions.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     coordinator: Arc<Coordinator>,
-    /// Of the entries of all transactions that are coordinated here.
+    /// The session for the entries of all transactions that this node coordinates.
     session: OwnSession,
-    /// Asks this node for a number, which it has while it leads the meta group.
+    /// Requests a timestamp from the local oracle, which issues them while this node leads the meta group.
     oracle: mpsc::UnboundedSender<Waiter>,
-    /// Tells this node's attempts from those of others, and of its earlier lives.
+    /// The coordinator id: tells this node's attempts from those of other nodes, and from its own before a restart.
     own: u64,
     next: AtomicU64,
     page_permits: Semaphore,
@@ -96,10 +95,10 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// Begins to coordinate, and to look after the partitions that this node leads.
+    /// Starts the coordinator, and the background tasks for the partitions that this node leads.
     ///
     /// # Errors
-    /// Where the system gives no random bytes.
+    /// If the system provides no random bytes.
     pub(crate) fn start(
         coordinator: Arc<Coordinator>,
         timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
@@ -147,10 +146,10 @@ impl Transactions {
         Ok(transactions)
     }
 
-    /// Begins a transaction of the node's own, which sees everything that was acknowledged before.
+    /// Begins an internal transaction, which sees everything that was acknowledged before.
     ///
     /// # Errors
-    /// Where the cluster cannot give a number now, or has members that know no transactions.
+    /// If the cluster cannot issue a timestamp now, or has members that do not support transactions.
     pub(crate) async fn begin(self: &Arc<Self>) -> Result<Transaction, ClusterError> {
         self.begin_again(&self.internal_activity(), None).await
     }
@@ -242,7 +241,7 @@ impl Transactions {
         self.coordinator.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
     }
 
-    /// A cluster that has just begun, or was upgraded, gets there by itself.
+    /// Waits for a feature level, which a new or upgraded cluster reaches by itself.
     async fn await_level(&self, needed: FeatureLevel, until: Instant) -> Result<(), ClusterError> {
         while self.coordinator.handle.shared.level() < needed {
             if Instant::now() >= until {
@@ -259,7 +258,7 @@ impl Transactions {
     }
 }
 
-/// A transaction under way. Dropped, it has changed nothing.
+/// An open transaction. Dropping it rolls it back.
 #[derive(Debug)]
 pub(crate) struct Transaction {
     shell: Arc<Transactions>,
@@ -272,9 +271,9 @@ pub(crate) struct Transaction {
     statements: u32,
     /// The start timestamp: reads see the versions below it.
     timestamp: Timestamp,
-    /// What this node had appended before that was drawn.
+    /// This node's append counts before the start timestamp was allocated.
     since: Option<AppendCounts>,
-    /// From which index on the partitions' states answer.
+    /// Each partition's admission index: a replica that has applied it can serve the reads.
     admitted: GroupMap<Index>,
     reads: Reads,
     /// In a statement with `IN TRANSACTIONS`: the snapshot that its input comes from, or the next batch while that is read.
@@ -289,7 +288,7 @@ pub(crate) struct Transaction {
 /// Whether a transaction writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// It never will, so its reads are not recorded.
+    /// The transaction never writes, so its reads are not recorded.
     ReadOnly,
     /// None of its statements so far can write.
     Reading,
@@ -305,7 +304,7 @@ enum Scope {
     Autocommit,
 }
 
-/// Whether a reader has the invalidations that the read cache needs.
+/// Whether a reader has fetched the invalidations that the read cache needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CacheUse {
     Untried,
@@ -316,11 +315,11 @@ pub(crate) enum CacheUse {
 /// What a transaction can read from this node alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Locality {
-    /// Nothing is known: it asks the partitions' leaders.
+    /// Nothing is known to be local: the transaction reads from the partitions' leaders.
     Distributed,
-    /// This node has admitted it to all partitions.
+    /// This node has admitted the transaction to all partitions.
     Admitted,
-    /// The same as the only voter, for a snapshot that read-only transactions share.
+    /// Like `Admitted`, as the only voter, for a snapshot that read-only transactions share.
     SharedSnapshot,
 }
 
@@ -345,7 +344,7 @@ impl Transaction {
         Reservation::new(&self.activity, Purpose::Page)
     }
 
-    /// Says that nothing will be changed.
+    /// Marks the transaction as read-only.
     pub(crate) fn only_reads(&mut self) {
         self.access = Access::ReadOnly;
     }
@@ -368,13 +367,13 @@ impl Transaction {
         self.locality == Locality::SharedSnapshot
     }
 
-    /// The number it began with, when it was begun first.
+    /// The start timestamp of the first attempt.
     pub(crate) fn age(&self) -> Timestamp {
         self.attempt.age
     }
 }
 
-/// Another transaction was in the way.
+/// The error for a conflict with another transaction.
 fn conflict() -> ClusterError {
     let what = "another transaction has changed what this one has read, or wants to change the same";
     ClusterError::new(ErrorCode::Conflict, what)

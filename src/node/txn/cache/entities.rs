@@ -17,30 +17,30 @@ use crate::{
     txn::Timestamp,
 };
 
-/// Topics share so many stamps.
+/// Invalidation stamps, which all topics share.
 const STAMPS: usize = 1 << 18;
-/// Where there is no room, one of so many shelves is cleared: that keeps nobody waiting for long.
+/// Shards of the cache. A full cache clears one at a time, which blocks nobody for long.
 const SHELVES: usize = 256;
-/// Bytes of an entry beside what it holds.
+/// The overhead of an entry, in bytes.
 const ENTRY_BYTES: usize = 192;
 
-/// A node that lives, and in which life.
+/// A live node, with its generation.
 #[derive(Clone, Debug)]
 pub(crate) struct Living {
     pub(crate) node: Arc<Node>,
     pub(crate) generation: u64,
 }
 
-/// A relationship whose source lives. It counts while its target is in this life.
+/// A relationship whose source is live. It is visible while its target is in `target_generation`.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) relationship: Arc<Relationship>,
     pub(crate) target_generation: u64,
-    /// The end that it is not seen from. It stands here, too, since a relationship is far away in memory.
+    /// The far endpoint, copied here because reading the relationship would be a CPU cache miss.
     pub(crate) far: Identity,
 }
 
-/// Names the relationships of a node.
+/// The cache key of a node's relationships.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LinksOf {
     pub(crate) node: Identity,
@@ -48,7 +48,7 @@ pub(crate) struct LinksOf {
     pub(crate) kinds: Arc<[String]>,
 }
 
-/// Names a page of the nodes with some labels.
+/// The cache key of a page of the nodes with some labels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PageOf {
     pub(crate) partition: PartitionId,
@@ -83,7 +83,7 @@ impl ReadCache {
 pub(crate) struct CacheEntries {
     pub(crate) invalidations: Invalidations,
     shelves: Vec<Shelf>,
-    /// The one that was cleared last.
+    /// The shard that was cleared last.
     cleared: usize,
     bytes: usize,
     bytes_max: usize,
@@ -114,7 +114,7 @@ impl CacheEntries {
         }
     }
 
-    /// A node for an informed reader: `Some(None)` where it does not live.
+    /// A cached node, for a reader that has fetched its invalidations. `Some(None)`: the node is absent or deleted.
     pub(crate) fn node(&self, node: &Identity, timestamp: Timestamp) -> Option<&Option<Living>> {
         self.valid(self.shelves[shelf_of(node)].nodes.get(node)?, timestamp, [Topic::node(node)])
     }
@@ -184,8 +184,7 @@ impl CacheEntries {
     }
 }
 
-/// Brings what is about to be cloned into the processor's cache. Plain reads wait for memory together; counting a reference
-/// waits alone.
+/// Prefetches what is about to be cloned into the CPU cache. Plain loads overlap their cache misses; reference count updates do not.
 pub(crate) fn warm<'a, T: 'a>(shared: impl Iterator<Item = &'a Arc<T>>) {
     std::hint::black_box(shared.map(Arc::strong_count).fold(0, usize::wrapping_add));
 }

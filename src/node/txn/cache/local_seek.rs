@@ -1,6 +1,6 @@
-//! Look-ups by value in a cluster of one node, whose watches know which nodes may have a value.
+//! Seeks by value in a one-node cluster, whose watches know which nodes may have a value.
 //!
-//! Only those are read. All other partitions are asked when a commit needs answers to compare.
+//! Only those nodes are read. The other partitions are read only if a commit needs results to compare.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Transaction {
-    /// The nodes that pass a filter, where they can be found that way.
+    /// The nodes that pass a filter, if a local seek can find them.
     pub(crate) async fn seek(&mut self, filter: &NodeFilter) -> Result<Option<Vec<Arc<Node>>>, ClusterError> {
         if filter.equal.is_empty() || filter.labels.is_empty() || !self.admit_everywhere().await {
             return Ok(None);
@@ -33,7 +33,7 @@ impl Transaction {
             match living {
                 _ if self.write_set.nodes.contains_key(id) => {}
                 Some(living) if values::passes(&living.node, filter) => nodes.push(living.node),
-                // One of another label, say. It may change as it likes: the filter is asked again.
+                // A false candidate, say of another label. It leaves the read set: validation covers the filter itself.
                 _ if !was_read => {
                     self.reads.remove_node(self.partition_of_node(id), id);
                     self.write_set.forget_base(id);
@@ -52,7 +52,7 @@ impl Transaction {
         self.shell.partition_of_node(&Cid::from_digest(*node))
     }
 
-    /// Returns whether this node has let the reader into all partitions, and holds what it is to see.
+    /// Returns whether this node has admitted the reader to all partitions, and holds its snapshot.
     async fn admit_everywhere(&mut self) -> bool {
         if self.locality != Locality::Distributed || !self.shell.is_alone() {
             return self.locality != Locality::Distributed;

@@ -1,4 +1,4 @@
-//! Spares reads of the partitions.
+//!  Avoids reads of the partitions.
 //!
 //! | module | role |
 //! |---|---|

@@ -1,7 +1,7 @@
-//! Readers on a cluster of one node share a snapshot until something is written.
+//! Readers on a one-node cluster share a snapshot until something is written.
 //!
-//! Nothing can be committed without the logs of a node that is the only voter everywhere. While they do not grow, the state at a
-//! number that was drawn after they last did is the latest one. So the next reader needs no number, admission or news.
+//! Nothing can commit without the logs of a node that is the only voter everywhere. While they do not grow, the snapshot at a
+//! timestamp allocated after the last append is the latest. So the next reader needs no timestamp, admission or invalidations.
 
 use std::sync::{Arc, Mutex, MutexGuard, atomic::Ordering::Acquire};
 
@@ -24,12 +24,12 @@ pub(crate) struct SharedSnapshot(Mutex<SnapshotState>);
 struct SnapshotState {
     /// What [`Shared::stirred`](crate::node::handle::Shared::stirred) was when the last reader came.
     since: u64,
-    /// A number that was drawn after that, and where it was let in.
+    /// A timestamp allocated after that, and its admission index in each partition.
     snapshot: Option<(Timestamp, GroupMap<Index>)>,
 }
 
 impl Transactions {
-    /// Begins a transaction that only reads. `after` is the number of one that its client has had.
+    /// Begins a read-only transaction. `after` is the timestamp of an earlier transaction of its client.
     pub(crate) async fn begin_reading(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
@@ -55,7 +55,7 @@ impl Transactions {
         };
         let mut reader = Box::pin(self.begin_again(activity, None)).await?;
         reader.only_reads();
-        // A reader between two writes would enter all partitions for nobody else.
+        // Sharing begins with the second reader since a write: a lone one would be admitted to all partitions in vain.
         if is_second && self.is_alone() && Box::pin(reader.admit_alone()).await {
             let mut still = self.still();
             if still.since == since {
@@ -71,7 +71,7 @@ impl Transactions {
 }
 
 impl Transaction {
-    /// Returns whether this node is the only voter of each partition, has let the reader in, and has told it the news.
+    /// Returns whether this node is the only voter of each partition, has admitted the reader, and has fetched its invalidations.
     async fn admit_alone(&mut self) -> bool {
         let groups: Vec<_> = self.shell.partitions().map(PartitionId::group).collect();
         let admissions = self.shell.coordinator.handle.admit(groups.clone(), self.timestamp, None).await;
@@ -87,7 +87,7 @@ impl Transaction {
         self.uses_cache()
     }
 
-    /// Whether a partition has to be asked.
+    /// Whether a partition has to be read.
     pub(crate) fn may_find(&self, partition: PartitionId, question: &ReadOp) -> bool {
         !self.is_shared_snapshot() || !self.shell.coordinator.reads.finds_nothing(partition, question)
     }

@@ -1,4 +1,4 @@
-//! The blocks that a transaction makes: first ones of new entities, and the versions that its commit writes.
+//! Encodes a transaction's blocks: the first blocks of new entities, and the versions that its commit writes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +28,7 @@ use crate::{
 
 /// Copies of a write that exist while it commits: in the coordinator, its log entry, the log and the messages to replicas.
 const COMMIT_COPIES: usize = 6;
-/// Of a staged commit, only so many bytes have all those copies at a time.
+/// Of a staged commit, only this many bytes have all those copies at a time.
 const COPIED_BYTES_MAX: usize = 4 << 20;
 
 impl Transaction {
@@ -73,9 +73,9 @@ impl Transaction {
         Ok(edge)
     }
 
-    /// The lives in which nodes are that a new edge connects.
+    /// The generations of a new edge's endpoints.
     async fn lives_of(&mut self, nodes: [NodeId; 2]) -> Result<[Generation; 2], ClusterError> {
-        // That they live is a part of what the transaction rests on: it has read them, or does so now.
+        // The transaction depends on the endpoints being live, so it reads those that it has not read yet.
         let is_known = |this: &Self, node: &NodeId| {
             this.write_set.has_created(&node.0) || this.write_set.base(&node.0).is_some()
         };
@@ -135,7 +135,7 @@ impl Transaction {
         Ok(writes)
     }
 
-    /// Finds out which versions are to be followed, where that was forgotten.
+    /// Rereads the base versions that the write set has not kept.
     async fn read_bases(&mut self) -> Result<(), ClusterError> {
         let lacks = |first: &Option<Bytes>, identity: &Identity| {
             first.is_none() && self.write_set.base(identity).is_none()
@@ -182,7 +182,7 @@ impl Transaction {
         };
         let write = |block, then| Some(Write { place: place.clone(), block, then });
         match (first, now) {
-            // It came and went.
+            // Created and deleted within the transaction.
             (Some(_), None) => Ok(None),
             (Some(first), Some(_)) if is_first => Ok(write(first.to_vec(), None)),
             (Some(first), now) => {
@@ -198,7 +198,7 @@ impl Transaction {
     }
 }
 
-/// Tells entities apart that are equal otherwise.
+/// A random key, which tells otherwise equal entities apart.
 fn fresh_key() -> Result<String, ClusterError> {
     let bytes: [u8; 15] = random_bytes()?;
     Ok(data_encoding::BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())

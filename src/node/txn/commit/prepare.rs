@@ -22,7 +22,7 @@ use crate::{
 /// Why a transaction did not commit.
 #[derive(Debug)]
 pub(crate) enum CommitError {
-    /// It was refused before the commit began.
+    /// The transaction was refused before the commit began.
     Refused(Failure),
     Cluster(ClusterError),
 }
@@ -71,15 +71,15 @@ struct Prepared {
 }
 
 impl Transaction {
-    /// Makes all changes, or none.
+    /// Commits all writes, or none.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] where another transaction was in the way: nothing has changed, and it can be run again. See
+    /// [`ErrorCode::Conflict`] after a conflict with another transaction: nothing has changed, and a retry is safe. See
     /// [`ClusterError`] for others.
     pub(crate) async fn commit(mut self) -> Result<(), CommitError> {
         let activity = Arc::clone(&self.activity);
         let Some(prepared) = activity.within(pin!(self.prepare())).await? else { return Ok(()) };
-        // Counted before it is past aborting, so that a drain either aborts it or waits for it.
+        // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
         let _work = self.shell.drain.guard();
         activity.begin_commit()?;
         let committed = self.commit_writes(prepared.writes, prepared.terms).await;
@@ -140,7 +140,7 @@ impl Transaction {
                 return Err(ClusterError::new(ErrorCode::TooLarge, what));
             }
         }
-        // Most writes need one entry fewer there.
+        // The primary needs one entry fewer, so choose the partition with the most writes.
         let primary =
             writes.iter().max_by_key(|(_, writes)| writes.len()).map(|(partition, _)| partition.group());
         let primary = primary.expect("there is a partition with writes");

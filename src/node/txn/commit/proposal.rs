@@ -1,4 +1,4 @@
-//! Entering a transaction's entries into the logs of partitions, until their outcome is known.
+//! Proposes a transaction's entries to partitions, until their outcome is known.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::{
     txn::{Outcome, Reach},
 };
 
-/// How long one answer is waited for.
+/// How long to wait for one response.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);
 
 /// A step of a large commit may take this many times `request_timeout`: giving up costs much, and after a change of leader the
@@ -40,14 +40,14 @@ impl Transactions {
         Instant::now() + self.coordinator.deadline * LARGE_STEP_FACTOR
     }
 
-    /// The place of an entry in the session.
+    /// Reserves a request number in the session.
     pub(crate) async fn turn(&self, until: Instant) -> Result<Turn<'_>, ClusterError> {
         let what = "too many steps of transactions are under way behind one that has no answer";
         let turn = timeout(left(until), self.session.turn()).await;
         turn.map_err(|_| ClusterError::new(ErrorCode::Busy, what))?
     }
 
-    /// Enters an entry under a session of its own.
+    /// Proposes an entry as a new request of the session.
     pub(crate) async fn propose_once(
         &self,
         partition: PartitionId,
@@ -63,7 +63,7 @@ impl Transactions {
             .await
     }
 
-    /// Enters an entry as often as it takes to learn its outcome: whoever gets it again answers as the first time.
+    /// Proposes an entry until its outcome is known. A retry returns the first outcome.
     pub(crate) async fn propose(
         &self,
         partition: PartitionId,
@@ -113,14 +113,14 @@ impl Transactions {
                 tokio::select! {
                     biased;
                     answer = Step::Proposal.run(partition.group(), answer) => answer,
-                    // Another node leads: it may tell sooner.
+                    // The leader has changed, and the new one may respond sooner.
                     () = moved => None,
                 }
             });
             match answer.await {
                 Ok(Some(Ok(outcome))) => return Ok(outcome),
                 Ok(Some(Err(error))) => return Err(refused(&error, partition)),
-                // An answer may be lost with the connection that it was to come by.
+                // A response may be lost with its connection.
                 Ok(None) | Err(_) => {}
             }
             if timeout(left(until), sleep(backoff::polling(began.elapsed()))).await.is_err() {
@@ -153,12 +153,12 @@ impl Transactions {
     }
 }
 
-/// The bytes of an entry.
+/// Encodes an entry as a request of the session.
 pub(crate) fn in_session(session: &Session, entry: &Entry) -> bytes::Bytes {
     entry_bytes(&session.client_id, RequestId(session.request_id), RequestId(session.acked_below), entry)
 }
 
-/// Why a partition does not look at an entry.
+/// The error for an entry that a partition has rejected without applying it.
 fn refused(error: &GraphError, partition: PartitionId) -> ClusterError {
     let code = match error {
         GraphError::TooManyClients => ErrorCode::Busy,

@@ -1,4 +1,4 @@
-//! Committing by one entry in a cluster of one node: [`SingleNodeCommit`] has the rules.
+//! Single-node commit: one entry, in a one-node cluster. [`SingleNodeCommit`] has the rules.
 
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Transaction {
-    /// Returns the number at which it has committed. `None`: nothing has happened, and it has to lock its rows.
+    /// Returns the commit timestamp. `None`: nothing has happened, and the caller falls back to the ordinary commit.
     pub(crate) async fn commit_on_single_node(
         &self,
         plan: &Plan<Write, Seen>,
@@ -59,7 +59,7 @@ impl Transaction {
                 ..
             })) => Ok(Some(timestamp)),
             Ok(Ok(_) | Err(RequestError::Refused(_) | RequestError::NotHere)) => Ok(None),
-            // Its reads may not hold any more, so it cannot be entered again to find out.
+            // The read set may no longer be valid, so the entry cannot be proposed again to learn its outcome.
             Ok(Err(_)) | Err(_) => {
                 let what = format!("what became of a transaction in {} is not known", plan.primary);
                 Err(ClusterError::new(ErrorCode::UnknownOutcome, what))

@@ -1,6 +1,6 @@
-//! What transactions do for single operations. Writes that a constraint is about are carried out here.
+//! Runs the transaction hooks of single operations, and commits the single writes that a constraint covers.
 //!
-//! All that wait for one partition make one transaction with its home there, whose commit gives them their outcomes.
+//! The writes that wait for one partition form one transaction with that primary, whose commit records their outcomes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -26,10 +26,10 @@ use crate::{
 
 /// Operations of one transaction, at most.
 const OPERATIONS_MAX: usize = 256;
-/// Transactions at a time. Each looks at what the others have locked.
+/// Concurrent transactions. Each examines the intents of the others.
 const AT_ONCE: usize = 4;
 
-/// Runs errands as long as the node does. What arrives meanwhile is done together.
+/// Runs hooks as long as the node runs. Hooks that arrive meanwhile are batched.
 pub(crate) async fn run(
     transactions: Weak<Transactions>,
     mut asked: mpsc::UnboundedReceiver<(TransactionHook, Reply)>,
@@ -99,12 +99,12 @@ fn is_one_chunk<'a>(blocks: impl Iterator<Item = &'a [u8]>) -> bool {
 }
 
 fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError>) {
-    // One who no longer waits does not want the answer.
+    // The requester may have stopped waiting.
     replies.into_iter().for_each(|reply| _ = reply.send(done.clone()));
 }
 
 impl Transactions {
-    /// A memory error refuses a queued write for good, so only a write gets it that fails alone, on a node with memory to spare.
+    /// A memory error rejects a queued write for good, so a write gets one only if it fails alone, on a node with memory to spare.
     async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<(Deferred, Reply)>) {
         let mut batches = vec![batch];
         while let Some(mut batch) = batches.pop() {
@@ -123,7 +123,7 @@ impl Transactions {
         }
     }
 
-    /// Answers those that cannot be a part of the transaction, and commits the rest.
+    /// Rejects the writes that cannot join the transaction, and commits the rest.
     async fn carry_out(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -131,14 +131,14 @@ impl Transactions {
     ) -> Result<(), ClusterError> {
         batch.retain(|(_, reply)| !reply.is_closed());
         let mut transaction = self.begin().await?;
-        // It writes, so it does not use the read cache.
+        // The transaction writes, so it does not use the read cache.
         transaction.make_deferred_reads().await?;
         let catalogue = self.catalogue()?;
         let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
         let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
         for (Deferred { operation, block }, _) in batch.iter() {
             nodes.push(values::node_of(operation.identity, block)?);
-            // Of two that want the same, the second comes again.
+            // Of two writes with the same node or request id, the second is retried.
             let is_first = identities.insert(operation.identity) && requests.insert(operation.name());
             refusals.push((!is_first).then(conflict));
         }

@@ -61,13 +61,13 @@ enum Completion<'a> {
 }
 
 impl TwoPhaseCommit {
-    /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would be in everybody's way.
+    /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would block other transactions.
     pub(crate) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
         let ((client, result), work) = (oneshot::channel(), self.shell.drain.guard());
         tokio::spawn(async move {
             let mut client = Some(client);
             self.drive(plan, can_stage, &mut |result| {
-                // A client that no longer waits does not want it.
+                // The client may have stopped waiting.
                 let _ = client.take().map(|client| client.send(result));
             })
             .await;
@@ -93,7 +93,7 @@ impl TwoPhaseCommit {
         let next_renewal = || can_stage.then(|| Instant::now() + lock_timeout() / 6);
         let mut coordinator =
             if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
-        // The session gives no turns far ahead of its oldest one: only requests that may come again keep theirs.
+        // The session issues no request ids far ahead of its oldest open one, so only requests that may be retried keep their turn.
         let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
         let (mut renewal, mut is_answered) = (next_renewal(), false);
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
@@ -165,7 +165,7 @@ impl TwoPhaseCommit {
                 Err(error) => break error,
             }
         };
-        // Its locks are removed by those who find them.
+        // Lock resolution removes the intents that are left.
         let is_known = !coordinator.may_be_committed() || error.code().effect() == Effect::Nothing;
         let code = if is_known { ErrorCode::Unavailable } else { ErrorCode::UnknownOutcome };
         answer(Err(ClusterError::new(code, error.what())));

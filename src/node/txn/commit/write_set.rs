@@ -1,4 +1,4 @@
-//! What a transaction has changed and not committed: its own reads see it, and nobody else's.
+//! The write set: a transaction's uncommitted changes, which only its own reads see.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,11 +18,11 @@ use crate::{
     },
 };
 
-/// Entities whose versions are remembered in case that they are needed. Others are read again when they are.
+/// Entities whose base versions are kept in case a write needs them. Others are read again on demand.
 const BASES_MAX: usize = 1 << 22;
-/// Bytes of such a version in its hash table.
+/// Bytes of a base version in its hash table.
 const BASE_BYTES: usize = 192;
-/// Bytes of a change beside its entity, with the version that it follows.
+/// The overhead of a change in bytes, including its base version.
 const CHANGE_BYTES: usize = 384;
 
 /// The version of an entity that a transaction has read.
@@ -42,13 +42,13 @@ impl From<&Found> for Base {
 /// An entity that was changed, created or deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct Changed<T> {
-    /// Its first block, where the transaction has created it.
+    /// The entity's first block, if this transaction has created it.
     pub(crate) first: Option<Bytes>,
-    /// Whether that is what it still is.
+    /// Whether the entity still equals its first block.
     pub(crate) is_first: bool,
-    /// What it is now; `None`: deleted.
+    /// The current value. `None`: deleted.
     pub(crate) now: Option<Arc<T>>,
-    /// The node it leaves, and its label, where it is an edge: that is where it lies.
+    /// For an edge, its source and label, which locate its row.
     pub(crate) place: Option<(Identity, Arc<str>)>,
 }
 
@@ -57,15 +57,15 @@ pub(crate) struct Changed<T> {
 pub(crate) struct WriteSet {
     pub(crate) nodes: BTreeMap<Identity, Changed<Node>>,
     pub(crate) edges: BTreeMap<Identity, Changed<Relationship>>,
-    /// New edges by the nodes that they leave or enter.
+    /// New edges by their endpoints.
     touching: BTreeMap<Identity, BTreeSet<Identity>>,
-    /// Living nodes of the above by the hashes of their values, for the properties that nodes were sought by.
+    /// The live nodes of `nodes` by the hashes of their values, for the properties that were used in seeks.
     by_value: BTreeMap<Arc<str>, BTreeSet<(u64, Identity)>>,
-    /// The same by label, for the labels that were scanned.
+    /// The live nodes of `nodes` by label, for the labels that were scanned.
     by_label: BTreeMap<Arc<str>, BTreeSet<Identity>>,
     bases: HashMap<Identity, Base>,
     bases_max: usize,
-    /// Where edges lie that were read.
+    /// The source and label of each edge that was read.
     places: HashMap<Identity, (Identity, Arc<str>)>,
     memory: Share,
     /// Bytes that the share does not count yet.
@@ -148,7 +148,7 @@ impl WriteSet {
         &mut self.pending_deletes
     }
 
-    /// Refuses what a clause has just changed, where there is no room for it.
+    /// Fails the clause whose latest changes do not fit in memory.
     pub(crate) fn check(&mut self, clause: &str) -> Result<(), Failure> {
         self.memory.hold(std::mem::take(&mut self.grown)).map_err(|more| Failure {
             code: Error::MEMORY,
@@ -158,7 +158,7 @@ impl WriteSet {
         })
     }
 
-    /// Remembers a version that was read, while there is room.
+    /// Keeps a version that was read as a base, while there is room.
     pub(crate) fn read(&mut self, found: &Found) {
         let before = self.bases.len();
         if before < self.bases_max {
@@ -169,17 +169,17 @@ impl WriteSet {
         }
     }
 
-    /// The read of a node no longer counts.
+    /// Drops the base of a node that has left the read set.
     pub(crate) fn forget_base(&mut self, node: &Identity) {
         self.bases.remove(node);
     }
 
-    /// The transaction has moved to another snapshot.
+    /// Drops all bases, because the transaction has moved to another snapshot.
     pub(crate) fn forget_bases(&mut self) {
         self.bases.clear();
     }
 
-    /// Remembers a version that a change needs.
+    /// Keeps a base version that a change needs.
     pub(crate) fn rest_on(&mut self, found: &Found) {
         self.bases.insert(found.identity, found.into());
         if let Some(edge) = &found.edge {
@@ -191,7 +191,7 @@ impl WriteSet {
         }
     }
 
-    /// Whether a node is one of the transaction's own.
+    /// Whether this transaction has created the node.
     pub(crate) fn has_created(&self, node: &Identity) -> bool {
         self.nodes.get(node).is_some_and(|changed| changed.first.is_some())
     }
@@ -225,7 +225,7 @@ impl WriteSet {
             let hash = hash_of(value);
             self.by_value[name].range((hash, [0; 32])..=(hash, [u8::MAX; 32]))
         };
-        // Side by side, so that finding the rarest value takes no longer than going through its nodes.
+        // The ranges advance in lockstep, so that finding the rarest value takes no longer than going through its nodes.
         let mut ranges: Vec<_> = filter.equal.iter().map(having).collect();
         let rarest = (0..ranges.len()).cycle().find(|place| ranges[*place].next().is_none()).unwrap_or(0);
         let nodes = having(&filter.equal[rarest]).filter_map(|(_, node)| self.nodes.get(node)?.now.clone());
@@ -242,12 +242,12 @@ impl WriteSet {
         self.nodes.is_empty() && self.edges.is_empty() && self.pending_deletes.is_empty()
     }
 
-    /// A node that was read, as the transaction has left it.
+    /// A node that was read, with this transaction's changes applied.
     pub(crate) fn node(&self, read: Arc<Node>) -> Option<Arc<Node>> {
         self.nodes.get(&read.id.0).map_or(Some(read), |changed| changed.now.clone())
     }
 
-    /// The same of an edge.
+    /// An edge that was read, with this transaction's changes applied.
     pub(crate) fn edge(&self, read: Arc<Relationship>) -> Option<Arc<Relationship>> {
         self.edges.get(&read.id.0).map_or(Some(read), |changed| changed.now.clone())
     }
@@ -304,7 +304,7 @@ impl WriteSet {
         self.put_node(node, None);
     }
 
-    /// Where it lies may not be known until it is read for the commit.
+    /// Deletes an edge. Its row may be unknown until the commit reads it.
     pub(crate) fn delete_edge(&mut self, edge: RelationshipId) {
         self.put_edge(edge, None);
     }
@@ -362,7 +362,7 @@ fn entry_of(node: &Node, name: &str) -> Option<(u64, Identity)> {
     Some((hash_of(node.properties.get(name)?), node.id.0))
 }
 
-/// The same for values that are equal.
+/// A hash that is the same for equal values.
 pub(crate) fn hash_of(value: &Value) -> u64 {
     let mut hasher = Fixed::default();
     Same(value.clone()).hash(&mut hasher);

@@ -27,7 +27,7 @@ pub(super) struct Lease(mpsc::UnboundedSender<Acquisition>);
 struct Acquisition {
     footprint: Footprint,
     is_retry: bool,
-    /// Told whether the snapshot is probably stale.
+    /// Receives whether the snapshot is probably stale.
     granted: oneshot::Sender<bool>,
 }
 

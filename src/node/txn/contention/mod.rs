@@ -25,7 +25,7 @@ use crate::{
     txn::{Attempt, Footprint},
 };
 
-/// What a client's transaction knows of contention, across its retries.
+/// The contention state of a client's transaction, across its retries.
 #[derive(Debug, Default)]
 pub(crate) struct Contention {
     state: Mutex<State>,
@@ -91,7 +91,7 @@ impl Transaction {
         if is_stale && self.is_autocommit() { Err(conflict()) } else { Ok(()) }
     }
 
-    /// Makes the keys of a transaction hot that has lost a conflict.
+    /// Reports a lost conflict, which makes the transaction's keys hot.
     pub(super) fn report_conflict(&self, reads: &Reads) {
         // The node's own transactions carry single writes, which do not queue.
         if self.activity.registration.is_none() {

@@ -77,7 +77,7 @@ impl Transaction {
     /// Moves the transaction to a fresh start timestamp.
     ///
     /// # Errors
-    /// A conflict, if what it has read has changed since its old one.
+    /// A conflict, if the read set has changed since the old start timestamp.
     async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
         self.make_deferred_seeks().await?;
         let shell = Arc::clone(&self.shell);

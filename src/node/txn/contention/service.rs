@@ -75,7 +75,7 @@ pub(crate) fn read_hot_keys(metadata: &MetadataMap) -> HotKeys {
 }
 
 impl LockService {
-    /// This node has issued a timestamp to itself.
+    /// Takes the hot keys from the local table, after this node has issued a timestamp to itself.
     pub(crate) fn learn_own(&self) {
         let hot = self.table().hot_keys(self.epoch.elapsed());
         self.learn(hot);

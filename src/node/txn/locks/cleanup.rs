@@ -61,7 +61,7 @@ pub(crate) async fn run(transactions: Weak<Transactions>) {
             if is_expired && cleanup.task.as_ref().is_none_or(JoinHandle::is_finished) {
                 let (transactions, (partition, leftover)) = (Arc::clone(&transactions), key.clone());
                 cleanup.task = Some(tokio::spawn(async move {
-                    // After a failure the next scan finds it again.
+                    // After a failure the next scan finds the leftover again.
                     let outcome = transactions.clean_up(partition, &leftover).await;
                     tracing::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
                 }));

@@ -1,4 +1,4 @@
-//! Readers that meet rows which other transactions have locked.
+//! Drives lock resolution for readers that meet other transactions' intents.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,15 +34,15 @@ pub(crate) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
     random & !PEER_MASK | peer.0 & PEER_MASK
 }
 
-/// Whom a reader has met while it asks one question.
+/// The lock holders that one read request has met.
 #[derive(Clone, Debug)]
 pub(crate) struct LockResolutions {
     begun: Instant,
-    /// Each with the start of its lock timeout.
+    /// Each holder's resolver, with the start of its lock timeout.
     of: BTreeMap<Attempt, (LockResolver, Instant)>,
-    /// Their locks mean nothing to the reader.
+    /// Transactions whose intents the reader ignores.
     pub(crate) ignored: Vec<Attempt>,
-    /// The rows have to be read again behind everything that was acknowledged until now.
+    /// The rows have to be reread linearizably.
     pub(crate) looks_again: bool,
 }
 
@@ -62,7 +62,7 @@ impl Transactions {
         if is_orphan { ORPHAN_TIMEOUT } else { lock_timeout() }
     }
 
-    /// Finds out what a lock means that was met in a partition. Then the question is to be asked again.
+    /// Resolves a lock that a read has met in a partition. The caller then repeats the read.
     pub(crate) async fn resolve_lock(
         &self,
         partition: PartitionId,
@@ -83,7 +83,7 @@ impl Transactions {
             None => Reader::Query { is_impatient: since.elapsed() > self.lock_timeout(holder.attempt) },
         };
         let verdict = resolver.judge(holder, record.as_ref(), reader);
-        tracing::debug!(%partition, ?holder, ?reader, ?verdict, "a locked row was met");
+        tracing::debug!(%partition, ?holder, ?reader, ?verdict, "a read met an intent");
         match verdict {
             LockAction::Ignore => resolutions.ignored.push(holder.attempt),
             LockAction::Committed(at) if at >= timestamp => resolutions.ignored.push(holder.attempt),
@@ -96,7 +96,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// For a reader without a number: what has committed becomes visible, and what is undecided is not there yet.
+    /// For a read without a timestamp: resolves the intents of committed transactions. Undecided ones stay invisible.
     pub(crate) async fn finish_committed(
         &self,
         partition: PartitionId,
@@ -114,7 +114,7 @@ impl Transactions {
         try_join_all(finishing).await.map(drop)
     }
 
-    /// What the home of a transaction knows of it.
+    /// Reads a transaction's record from its primary.
     pub(crate) async fn record(
         &self,
         holder: Holder,
@@ -127,7 +127,7 @@ impl Transactions {
         Ok(looked.record)
     }
 
-    /// Has the home of a transaction abort it, and does in this partition what the home has decided.
+    /// Asks a transaction's primary to abort it, and resolves its intents in this partition as the primary has decided.
     pub(crate) async fn remove(
         &self,
         partition: PartitionId,
@@ -144,7 +144,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Unlocks a transaction's rows in a partition as its home has decided.
+    /// Resolves a transaction's intents in a partition as its primary has decided.
     pub(crate) async fn finish(
         &self,
         partition: PartitionId,
@@ -168,7 +168,7 @@ impl Transactions {
         }
     }
 
-    /// The same for a transaction that is known to be large. Pages take turns, and each has a deadline of its own.
+    /// Like [`Self::resolve`], for a transaction that is known to be large. Pages take turns, and each has its own deadline.
     pub(crate) async fn resolve_many(
         &self,
         partition: PartitionId,
@@ -183,7 +183,7 @@ impl Transactions {
     }
 }
 
-/// What became of another's transaction leaves nobody in doubt about their own.
+/// An unknown outcome of resolving another transaction must not put the caller's own outcome in doubt.
 fn of_another(error: ClusterError) -> ClusterError {
     match error.code() {
         ErrorCode::UnknownOutcome => ClusterError::new(ErrorCode::Unavailable, error.what()),
@@ -191,7 +191,7 @@ fn of_another(error: ClusterError) -> ClusterError {
     }
 }
 
-/// The partition that a group is of.
+/// The partition of a group.
 pub(crate) fn partition_of(group: GroupId) -> Result<PartitionId, ClusterError> {
     PartitionId::of_group(group).ok_or_else(|| {
         ClusterError::new(ErrorCode::Internal, format!("{group} is the home of a transaction"))

@@ -1,4 +1,4 @@
-//! One step from many nodes: their relationships in one request a node, and the nodes behind them in another.
+//! Expands many nodes by one hop: one request per cluster node for their relationships, and another for the far nodes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,23 +25,23 @@ use crate::{
     query::{Direction, Expansion, Hop, Node, NodeFilter, NodeId, Page, Relationship},
 };
 
-/// Relationships of a page, about.
+/// The approximate count of relationships in a page.
 const PAGE: usize = 32_768;
-/// What a partition may answer at least, however many are asked.
+/// The lowest limit of one partition's response, however many partitions are read.
 const PART_MIN: usize = 64;
-/// From so many nodes on it pays to be let into all partitions.
+/// From this many nodes on, admission to all partitions pays off.
 const MANY: usize = 8;
 
-/// Where an expansion goes on. Nodes are named by their places in it.
+/// The resume point of an expansion. Nodes are named by their positions in it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Rest {
-    /// The first node that nothing was done for.
+    /// The first node that is not expanded yet.
     next: usize,
-    /// It is noted that some of it comes from memory.
+    /// The expansion is already recorded as a cached read.
     is_owed: bool,
-    /// Edges lie with the nodes that they leave: each partition is asked for its own.
+    /// Outgoing edges are stored with their source, so each partition is read for its own nodes.
     leaving: Vec<(Part, Vec<usize>)>,
-    /// Those that enter nodes may lie anywhere.
+    /// Incoming edges may be in any partition.
     entering: Vec<Part>,
     entered: Vec<usize>,
 }
@@ -52,7 +52,7 @@ impl Rest {
     }
 }
 
-/// A relationship, as seen from the node at a place.
+/// A relationship, as seen from the node at position `from`.
 struct Step {
     from: usize,
     is_incoming: bool,
@@ -65,7 +65,7 @@ impl Transaction {
         expansion: &Expansion,
         after: Option<&[u8]>,
     ) -> Result<Page<Hop>, ClusterError> {
-        // Who began at a few nodes by their names does not depend on other partitions.
+        // A read that began at a few nodes by identity must not depend on other partitions.
         if expansion.direction != Direction::Out
             || expansion.from.len() >= bound!(MANY)
             || self.admitted.len() == self.shell.partitions().count()
@@ -91,7 +91,7 @@ impl Transaction {
         if expansion.to != NodeFilter::default() {
             items.retain(|hop| values::passes(&hop.node, &expansion.to));
         }
-        // Whoever asked goes through the nodes in their order.
+        // The caller goes through the source nodes in order.
         items.sort_by_key(|hop| hop.from);
         Ok(Page {
             items,
@@ -99,7 +99,7 @@ impl Transaction {
         })
     }
 
-    /// The steps of the next nodes that are remembered. Notes which partitions have the others.
+    /// The steps of the next nodes that are in the read cache. Notes in `rest` which partitions have the others.
     fn cached_steps(&self, expansion: &Expansion, kinds: &Arc<[String]>, rest: &mut Rest) -> Vec<Step> {
         // A node's cached relationships come all at once, which is too many for small pages.
         let memory = (self.uses_cache() && self.page_shift == 0).then(|| self.shell.cache.read());
@@ -142,7 +142,7 @@ impl Transaction {
         steps
     }
 
-    /// One answer of each partition that is left.
+    /// Reads one page from each remaining partition.
     async fn ask_steps(
         &mut self,
         from: &[NodeId],
@@ -171,7 +171,7 @@ impl Transaction {
         let mut steps = Vec::new();
         for (parts, places, is_incoming) in leaving.chain([(&mut rest.entering[..], &rest.entered, true)]) {
             let mut links = vec![Vec::new(); places.len()];
-            // The first so many nodes have all their relationships in these answers.
+            // The first `whole` nodes have all their relationships in these responses.
             let is_first = parts.first().is_some_and(|part| part.after.is_none());
             let mut whole = if is_first && self.uses_cache() { places.len() } else { 0 };
             for (part, answer) in parts.iter_mut().zip(&mut answers) {
@@ -202,9 +202,9 @@ impl Transaction {
         Ok(steps)
     }
 
-    /// The nodes at the other ends, where both ends live.
+    /// Reads the far nodes, and keeps the steps whose endpoints are both live.
     async fn follow(&mut self, expansion: &Expansion, steps: Vec<Step>) -> Result<Vec<Hop>, ClusterError> {
-        // Partitions know whether the sources of their edges live, and nothing of the targets.
+        // A partition knows whether the sources of its edges are live, but not the targets.
         let entered = if steps.iter().any(|step| step.is_incoming) { &expansion.from[..] } else { &[] };
         let ids: Vec<_> =
             steps.iter().map(|step| step.link.far).chain(entered.iter().map(|node| node.0)).collect();

@@ -1,4 +1,4 @@
-//! Finding nodes and relationships by their names and values: what the partitions hold, and what the transaction has made of it.
+//! Looks up nodes and relationships by identity or value: the partitions' data, with the write set applied.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,11 +26,11 @@ use crate::{
     query::{Monitor as _, Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema},
 };
 
-/// Nodes of one partition's answer to look-ups.
+/// Nodes in one partition's response to lookups.
 const FOUND_MAX: u32 = 1024;
 
 impl Transaction {
-    /// Nodes by identity, as the partitions hold them: those that live.
+    /// Reads live nodes by identity from the partitions, without the write set.
     pub(crate) async fn living(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
         let mut by_partition: BTreeMap<PartitionId, Vec<Identity>> = BTreeMap::new();
         for id in ids {
@@ -47,14 +47,14 @@ impl Transaction {
         Ok(found.filter(|found| !found.deleted).collect())
     }
 
-    /// The same in the order of their names, and from memory where that is allowed. The caller owes them then.
+    /// Like [`Self::living`], in the order of `ids`, and from the read cache if allowed. The caller must record the cached reads.
     pub(crate) async fn stored_nodes(
         &mut self,
         ids: &[Identity],
     ) -> Result<Vec<Option<Living>>, ClusterError> {
         let (mut nodes, missed): (Vec<_>, Vec<_>) = {
             let memory = self.uses_cache().then(|| self.shell.cache.read());
-            // All are looked up before one is cloned: counting a reference would wait for each look-up.
+            // Look all up before cloning any: a reference count update would stall on each lookup.
             let known: Vec<_> = ids.iter().map(|id| memory.as_ref()?.node(id, self.timestamp)).collect();
             warm(known.iter().flatten().copied().flatten().map(|living| &living.node));
             let missed = (0..ids.len()).filter(|place| known[*place].is_none()).collect();
@@ -81,7 +81,7 @@ impl Transaction {
         Ok(nodes)
     }
 
-    /// The same, for who owes nothing else that covers them.
+    /// Like [`Self::stored_nodes`], and records the cached reads, for a caller whose other reads do not cover them.
     async fn recorded_nodes(&mut self, ids: Vec<Identity>) -> Result<Vec<Option<Living>>, ClusterError> {
         let nodes = self.stored_nodes(&ids).await?;
         if self.uses_cache() {
@@ -90,7 +90,7 @@ impl Transaction {
         Ok(nodes)
     }
 
-    /// Edges by identity. Nothing tells where they are, so every partition is asked.
+    /// Edges by identity. An identity does not locate an edge, so every partition is read.
     pub(crate) async fn edges(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
         let (mut found, mut memory) = (Vec::new(), self.page_memory());
         for named in Vec::from_iter(ids).chunks(bound!(NAMED_MAX)) {
@@ -107,7 +107,7 @@ impl Transaction {
         partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()
     }
 
-    /// The edges of some answers whose targets live, in the life that they belong to.
+    /// The edges in the responses whose targets are live, in the generation that the edge belongs to.
     pub(crate) async fn with_living_targets(
         &mut self,
         answers: Vec<ReadResponse>,
@@ -125,7 +125,7 @@ impl Transaction {
             .collect())
     }
 
-    /// For each filter, the nodes that pass it: many questions at once.
+    /// For each filter, the nodes that pass it, in batched requests.
     pub(crate) async fn nodes_like_each(
         &mut self,
         filters: &[NodeFilter],
@@ -164,11 +164,11 @@ impl Transaction {
         Ok(found)
     }
 
-    /// What labels, types and properties are called.
+    /// The names of all labels, types and properties.
     pub(crate) async fn names(&mut self) -> Result<Schema, ClusterError> {
         let mut schema = Schema::default();
         for of_edges in [false, true] {
-            // At first a partition reads much for its answer.
+            // The first such request makes a partition read many rows.
             let all = self.everywhere(ReadOp::Names { of_edges });
             for mut requests in all.chunks(16).map(<[PartitionRead]>::to_vec) {
                 while !requests.is_empty() {
@@ -226,7 +226,7 @@ impl Transaction {
     }
 }
 
-/// The questions whose answers go on, from there.
+/// The requests for the next pages of the responses that have more.
 fn rest_of(requests: Vec<PartitionRead>, answers: Vec<ReadResponse>) -> Vec<PartitionRead> {
     requests
         .into_iter()

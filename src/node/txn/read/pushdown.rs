@@ -1,6 +1,6 @@
-//! What a node asks another about many partitions at once, from feature level 4 on.
+//! Remote requests, which cover many partitions of another node at once: pushdown and invalidations, from feature level 4.
 //!
-//! Errands only save work. Where one fails, for whatever reason, the reader asks the partitions plain questions.
+//! These only save work. If one fails, for whatever reason, the reader falls back to plain read requests.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -36,27 +36,28 @@ use crate::{
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteRequest {
-    /// Answered with a list of [`Told`].
+    /// Returns a list of [`Told`].
     News { timestamp: Timestamp, partitions: Vec<Since> },
-    /// Answered with [`Applied`].
+    /// Returns [`Applied`].
     Apply(Apply),
-    /// Answered with a list of [`Listing`](crate::node::txn::supervision::registry::Listing). Earlier versions refuse this and the next as unreadable.
+    /// Returns a list of [`Listing`](crate::node::txn::supervision::registry::Listing). Earlier versions refuse this and the next as
+    /// unreadable.
     List,
-    /// Answered with [`Terminations`](crate::node::txn::supervision::registry::Terminations).
+    /// Returns [`Terminations`](crate::node::txn::supervision::registry::Terminations).
     Terminate(Vec<u64>),
-    /// Answered with an optional [`LockStatus`](crate::txn::LockStatus). Earlier versions refuse it too.
+    /// Returns an optional [`LockStatus`](crate::txn::LockStatus). Earlier versions refuse it too.
     Lock(LockRequest),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Since {
     partition: u32,
-    /// 0: the reader has to be let in.
+    /// The admission index. 0: the reader is not admitted yet.
     admitted: Index,
     heard: Index,
 }
 
-/// Where the reader was let in, and the news, as far as there are any.
+/// The reader's admission index and the invalidations, as far as they are available.
 pub(crate) type Told = Option<(Index, Option<News>)>;
 
 /// Applies a fragment to one page of each part.
@@ -72,18 +73,18 @@ pub(crate) struct Apply {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Applied {
     pub(crate) rows: Vec<WireValues>,
-    /// For each part, where the reader was let in and where the next page begins.
+    /// For each part, the admission index and the start of the next page.
     parts: Vec<(Index, Option<Vec<u8>>)>,
 }
 
-/// What came of a fragment at another node.
+/// The result of a fragment that was pushed down to another node.
 pub(crate) struct Outcome {
     pub(crate) rows: Vec<Vec<Value>>,
     pub(crate) parts: Vec<(Index, Option<Vec<u8>>)>,
 }
 
 impl Transaction {
-    /// Whether the transaction may use what this node remembers. One that writes would have to ask for all of it anyway.
+    /// Whether the transaction may use the read cache. A writer would have to read all of it from the partitions anyway.
     pub(crate) fn uses_cache(&self) -> bool {
         self.cache_use == CacheUse::Enabled && !self.may_write()
     }
@@ -92,7 +93,7 @@ impl Transaction {
         self.access == Access::Writing || !self.write_set.is_empty()
     }
 
-    /// Gets the news of all partitions, once.
+    /// Fetches the invalidations of all partitions, once.
     pub(crate) async fn fetch_invalidations(&mut self) {
         if self.cache_use == CacheUse::Untried && !self.may_write() {
             let mut view = View {
@@ -112,7 +113,7 @@ impl Transactions {
         self.coordinator.handle.shared.level() >= FeatureLevel::CATALOGUE
     }
 
-    /// Lets a reader into partitions, and enters their news. Returns whether all had some.
+    /// Admits a reader to partitions, and applies their invalidations to the cache. Returns whether all of them reported.
     pub(crate) async fn fetch_invalidations(
         &self,
         partitions: Vec<PartitionId>,
@@ -239,7 +240,7 @@ impl Transactions {
         self.send_at_any_level(peer, errand, within).await
     }
 
-    /// `None`: the node is down, or does not know the errand.
+    /// `None`: the node is down, or does not know the remote request.
     pub(crate) async fn send_at_any_level<T: DeserializeOwned>(
         &self,
         peer: PeerId,
@@ -253,11 +254,11 @@ impl Transactions {
         };
         let answers = self.request(peer, request, size, self.window.get(), within).await;
         let answers =
-            answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "an errand failed")).ok()?;
+            answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "a request failed")).ok()?;
         postcard::from_bytes(&answers.first()?.looked).ok()
     }
 
-    /// Does what another node asks.
+    /// Serves another node's remote request.
     pub(crate) async fn serve_remote_request(
         self: &Arc<Self>,
         errand: &[u8],

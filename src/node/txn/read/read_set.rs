@@ -24,7 +24,7 @@ use crate::{
 
 /// Predicates of a read set that a savepoint copies.
 const SAVED_PREDICATES_MAX: usize = 4096;
-/// Change rows in the first page of a validation request, which is answered without a change of thread.
+/// Change rows in the first page of a validation request, which is served without a change of thread.
 pub(crate) const FIRST_PAGE_CHANGES: u32 = 64;
 
 /// A read that the cache or a pushed-down fragment has served.
@@ -60,7 +60,7 @@ impl Reads {
         }
     }
 
-    /// Records answered requests.
+    /// Records completed read requests.
     pub(crate) fn add(&mut self, answered: Vec<(PartitionRead, &ReadResponse)>) {
         self.add_questions(&Vec::from_iter(answered.iter().map(|(ask, _)| ask)));
         for (ask, answer) in answered {
@@ -73,7 +73,7 @@ impl Reads {
     }
 
     fn add_questions(&mut self, requests: &[&PartitionRead]) {
-        // Many partitions get the same question, which is hashed once.
+        // Many partitions get the same read operation, which is hashed once.
         for same in requests.chunk_by(|one, next| Arc::ptr_eq(&one.question, &next.question)) {
             self.keys.add(same.iter().map(|ask| ask.partition.group()), &same[0].question);
         }
@@ -180,7 +180,7 @@ impl Transaction {
         }
     }
 
-    /// Records a seek that this node's value map has answered for all partitions.
+    /// Records a seek that this node's value map has served for all partitions.
     pub(crate) fn record_seek(&mut self, filter: Filter) {
         if let Some(repeated) = &mut self.reads.repeated {
             repeated.defer_seek(filter.clone());
@@ -198,7 +198,7 @@ pub(crate) struct ReadValidation<'a> {
     pub(crate) reads: &'a Reads,
     pub(crate) start_ts: Timestamp,
     pub(crate) properties: &'a PropertySet,
-    /// The transaction, if it holds row locks: it then gives way to older ones, and waits for none.
+    /// The transaction, if it holds row locks: it then gives way to older transactions, and waits for none.
     pub(crate) committing: Option<Attempt>,
 }
 

@@ -22,13 +22,13 @@ use crate::{
 
 /// Nodes that a one-phase commit may have read.
 const SEEN_MAX: usize = 1000;
-/// Questions that are repeated at a time.
+/// Read requests that are repeated at a time.
 const REPEATED_MAX: usize = 256;
-/// Entities that the questions of one round of validation have returned, about. The round has one deadline.
+/// The approximate count of entities that the reads of one validation round have returned. The round has one deadline.
 const REPEATED_ENTITIES_MAX: usize = 32_768;
 /// Nodes of a read set that a savepoint copies.
 const SAVED_NODES_MAX: usize = 4096;
-/// What it takes to remember that a node or a value was asked for.
+/// The bytes needed to record the read of one node or value.
 const NOTE_BYTES: usize = 112;
 
 /// A read that validation repeats.
@@ -43,15 +43,15 @@ struct Repeat {
 /// The requests that a transaction has made, with their results.
 #[derive(Debug)]
 pub(crate) struct RepeatedReads {
-    /// The versions of nodes that were asked for by name. `None`: there was none.
+    /// The versions of nodes that were read by identity. `None`: there was none.
     nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
-    /// Other questions, with what their answers add up to.
+    /// The other read requests, with the digests of their results.
     others: Vec<Repeat>,
     deferred: Vec<CachedRead>,
-    /// Deferred too, unless it commits on a single node.
+    /// Deferred seeks, which a single-node commit never has to make.
     seeks: Vec<Filter>,
     memory: Share,
-    /// Why all of it was forgotten. The transaction can read on, and not write.
+    /// Why the read set was dropped. The transaction can go on reading, but cannot write.
     lost: Option<String>,
 }
 
@@ -137,7 +137,7 @@ impl RepeatedReads {
         Err(ClusterError::new(ErrorCode::TooLarge, what))
     }
 
-    /// The rows that were read, where all of them lie in one partition and are few: then one entry is enough.
+    /// The versions that were read, if they are few and all in one partition: a one-phase commit then suffices.
     pub(crate) fn versions_within(&self, primary: PartitionId) -> Option<Vec<Seen>> {
         if self.lost.is_some()
             || !self.others.is_empty()
@@ -177,7 +177,7 @@ impl RepeatedReads {
         self.others.iter().map(|read| read.entities).chain(self.nodes.values().map(BTreeMap::len)).sum()
     }
 
-    /// The same questions again, as few as they can be.
+    /// The reads to repeat, in as few requests as possible.
     fn again(&self) -> Vec<Repeat> {
         let mut reads = self.others.clone();
         for (&partition, nodes) in &self.nodes {
@@ -191,7 +191,7 @@ impl RepeatedReads {
         reads
     }
 
-    /// Whether the answer to one of them is that of before.
+    /// Whether a repeated read has the same result as before.
     fn is_same(&self, Repeat { ask, digest, .. }: &Repeat, answer: &ReadResponse) -> bool {
         let ReadOp::Nodes(named) = &*ask.question else { return *digest == Some(answer.digest()) };
         let now: BTreeMap<Identity, Identity> =
@@ -214,8 +214,7 @@ impl RepeatedReads {
         self.hold(size_of::<CachedRead>() + bytes);
     }
 
-    /// Whether everything that was read would be answered the same at this number, and, if it is `committing`, nobody older is
-    /// about to change it.
+    /// Whether every read has the same result at this timestamp and, if `committing`, no older transaction is about to change it.
     pub(crate) async fn is_unchanged(
         &self,
         shell: &Transactions,
@@ -260,7 +259,7 @@ impl Transaction {
     /// Makes the deferred reads at the start timestamp, so that validation has results to compare.
     pub(crate) async fn make_deferred_reads(&mut self) -> Result<(), ClusterError> {
         self.expect_writes();
-        // A read leaves the list only when it is answered: this future may be dropped while the transaction lives on.
+        // A read leaves the list only when it has completed: this future may be dropped while the transaction lives on.
         while let Some(read) =
             self.reads.repeated.as_ref().and_then(|repeated| repeated.deferred.last().cloned())
         {
@@ -279,7 +278,7 @@ impl Transaction {
         self.reads.repeated.as_ref().map_or(Ok(()), RepeatedReads::check)
     }
 
-    /// The same, with the seeks that only a two-phase commit needs.
+    /// Like [`Self::make_deferred_reads`], including the seeks that only a two-phase commit needs.
     pub(crate) async fn make_deferred_seeks(&mut self) -> Result<(), ClusterError> {
         while let Some(filters) = self.reads.repeated.as_ref().and_then(RepeatedReads::next_seeks) {
             let (count, question) = (filters.len(), Arc::new(ReadOp::NodesLike(filters)));

@@ -1,4 +1,4 @@
-//! What a transaction reads: asked of the nodes that lead the partitions, again and again until nobody stands in the way.
+//! A transaction's read requests: sent to the partitions' leaders, and retried until no lock blocks them.
 
 use std::sync::Arc;
 
@@ -17,22 +17,22 @@ use crate::{
     wire::errors,
 };
 
-/// Entities that are asked for by name in one question.
+/// Entities that one request reads by identity.
 pub(crate) const NAMED_MAX: usize = 512;
 
-/// A question, and where in the partition it begins.
+/// A read request to one partition, with its resume point.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PartitionRead {
     pub(crate) partition: PartitionId,
     pub(crate) question: Arc<ReadOp>,
     pub(crate) after: Option<Vec<u8>>,
-    /// Where an earlier answer to it ended.
+    /// Where an earlier response to this request ended.
     pub(crate) until: Option<Until>,
     pub(crate) limit: u32,
 }
 
 impl PartitionRead {
-    /// From the beginning, as much as one answer holds.
+    /// A request from the beginning, for as much as one response holds.
     pub(crate) fn new(partition: PartitionId, question: impl Into<Arc<ReadOp>>) -> Self {
         Self { partition, question: question.into(), after: None, until: None, limit: u32::MAX }
     }
@@ -41,17 +41,17 @@ impl PartitionRead {
 /// How a partition is read.
 #[derive(Debug)]
 pub(crate) struct View<'a> {
-    /// Whom the answers are charged to.
+    /// The activity that the responses are charged to.
     pub(crate) activity: &'a Arc<Activity>,
     pub(crate) timestamp: Timestamp,
-    /// Who looks whether its reads still hold.
+    /// The committing transaction, if the read validates its read set.
     pub(crate) committing: Option<Attempt>,
-    /// From which index on the partitions' states answer.
+    /// Each partition's admission index: a replica that has applied it can serve the reads.
     pub(crate) admitted: &'a mut GroupMap<Index>,
 }
 
 impl Transaction {
-    /// Asks partitions, all at once, and remembers what they answered.
+    /// Reads partitions in parallel, and records the reads in the read set.
     pub(crate) async fn ask(
         &mut self,
         requests: Vec<PartitionRead>,
@@ -74,14 +74,14 @@ impl Transaction {
     }
 }
 
-/// A question on its way to an answer.
+/// A read request that has no result yet.
 struct Pending {
     place: usize,
     resolutions: LockResolutions,
 }
 
 impl Transactions {
-    /// Asks partitions, all at once, until each has answered.
+    /// Reads partitions in parallel, and retries until each has returned a result.
     pub(crate) async fn ask(
         &self,
         requests: &[PartitionRead],
@@ -112,7 +112,7 @@ impl Transactions {
                 }
             });
             let looked = self.read_all(visits.collect(), reading, &memory, attempt).await;
-            // A second look at a locked row must not be at a deposed leader.
+            // A deposed leader must not serve the reread of a locked row.
             if !mutant!(M248) {
                 reading.window = None;
             }
@@ -120,7 +120,7 @@ impl Transactions {
             for (mut one, looked) in std::mem::take(&mut pending).into_iter().zip(looked) {
                 let partition = requests[one.place].partition;
                 if let Ok((index, _)) = looked {
-                    // Another question to the partition must not undo a second look.
+                    // Another request to the partition must not lower the admission index of a reread.
                     let admitted = view.admitted.get_or_insert_with(partition.group(), || index);
                     *admitted = index.max(*admitted);
                 }
@@ -161,7 +161,7 @@ impl Transactions {
         Ok(answers.into_iter().flatten().collect())
     }
 
-    /// Asks one partition for what nothing hides.
+    /// Reads one partition linearizably, for data that no intent hides.
     pub(crate) async fn read_latest(
         &self,
         partition: PartitionId,

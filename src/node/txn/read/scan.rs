@@ -1,4 +1,4 @@
-//! Reading through all partitions, a page at a time.
+//! Scans all partitions, a page at a time.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,13 +26,13 @@ use crate::{
 /// Entities of a partition's first page, and of its later ones.
 const FIRST_PAGE: u32 = 256;
 const PAGE: u32 = 1024;
-/// Entities that a scan asks for at first, since that may be enough, and at a time from then on.
+/// Entities that a scan requests in its first round, which may be enough, and in each later one.
 const FIRST_ROUND: u32 = 4 * FIRST_PAGE;
 const ROUND: u32 = 64 * FIRST_PAGE;
-/// Rounds whose nodes are remembered: a long scan must not push out everything else.
+/// Rounds whose nodes are cached: a long scan must not push out everything else.
 const ROUNDS_KEPT: u32 = 3;
 
-/// What is left of a partition.
+/// The part of a partition that is left to scan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) partition: u32,
@@ -70,14 +70,14 @@ impl Scan {
     }
 }
 
-/// Where a scan goes on.
+/// The resume point of a scan.
 #[derive(Debug, Serialize, Deserialize)]
 struct Rest {
     rounds: u32,
     parts: Vec<Part>,
 }
 
-/// A part, and where the page ends that was read of it.
+/// A part, and the end of the page that was read from it.
 type Read = (Part, Option<Vec<u8>>);
 
 impl Rest {
@@ -104,7 +104,7 @@ impl Rest {
     }
 }
 
-/// Reads where a page has ended.
+/// Decodes a resume point.
 pub(crate) fn resumed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClusterError> {
     postcard::from_bytes(bytes)
         .map_err(|_| ClusterError::new(ErrorCode::Internal, "a page's end is malformed"))
@@ -146,7 +146,7 @@ impl Transaction {
             return Ok(Page { items, resume: None });
         }
         let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
-        // An index answers at once, wherever the nodes are.
+        // An index seek is quick, so all partitions are read in one round.
         let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();
         let mut parts = rest.take(
             if is_indexed && self.page_shift == 0 { u32::MAX } else { bound!(FIRST_ROUND, 2) },
@@ -176,7 +176,7 @@ impl Transaction {
                 answers.into_iter().map(|answer| page_of(answer, &mut memory)).collect::<Result<_, _>>()?,
             )
         };
-        // The partitions have looked at the labels.
+        // The partitions have already filtered by label.
         items.retain(|node| {
             !self.write_set.nodes.contains_key(&node.id.0)
                 && (filter.equal.is_empty() || values::passes(node, filter))
@@ -188,7 +188,7 @@ impl Transaction {
         Ok(Page { items, resume })
     }
 
-    /// Sends a fragment to the other nodes. Of this node's partitions, and where that fails, the nodes themselves come.
+    /// Pushes a fragment down to the other nodes. For local partitions, and where pushdown fails, returns the graph nodes instead.
     pub(crate) async fn nodes_through(
         &mut self,
         labels: &[Arc<str>],
@@ -217,7 +217,7 @@ impl Transaction {
             }
         }
         if !routes.is_empty() {
-            // Other nodes do not report which properties the fragment has looked at.
+            // Other nodes do not report which properties the fragment has read.
             self.activity.reads_all_properties();
         }
         let (scan, mut memory) = (rest.scan(labels), self.page_memory());
@@ -289,7 +289,7 @@ impl Transaction {
 }
 
 impl Transactions {
-    /// The next page of each part, from memory where the reader is informed. `None`: it has not tried to be.
+    /// The next page of each part, from the read cache if the reader has its invalidations. With `Untried`, fetches them first.
     pub(crate) async fn pages(
         &self,
         scan: &Scan,

@@ -1,4 +1,4 @@
-//! Brings questions to the nodes that lead their partitions, one request a node, and answers them there.
+//! Sends read requests to the partitions' leaders, batched per node, and serves them there.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -40,28 +40,28 @@ use crate::{
     wire::errors,
 };
 
-/// How long a leader may take to let a reader in. Then it may not be one any more.
+/// How long a leader may take to admit a reader. After that it may have been deposed.
 pub(crate) const ADMISSION: Duration = Duration::from_secs(1);
 /// Rows that are read without going to another thread, about.
 const ROWS_IN_PLACE: usize = 128;
 /// Bytes that are read without going to another thread.
 const BYTES_IN_PLACE: usize = 1 << 20;
-/// What a short range counts for among them.
+/// The rows that a short range scan counts for.
 const RANGE_ROWS: usize = 16;
 /// Threads that one request keeps busy.
 const THREADS: usize = 4;
 
-/// What all questions of a request have in common.
+/// The options that all reads of a batch share.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadOptions {
     pub(crate) timestamp: Timestamp,
-    /// Who compares versions does not.
+    /// Validation only compares versions, and needs no blocks.
     pub(crate) wants_blocks: bool,
-    /// `None` for who has to find all that was acknowledged until now, not only what is below the number.
+    /// `None` for a linearizable read, which must see all that was acknowledged so far, not only what is below the timestamp.
     pub(crate) window: Option<LeaderWindow>,
 }
 
-/// The memory of the answers to one request, which several threads fill.
+/// The memory of the responses to one request, which several threads fill.
 #[derive(Clone)]
 pub(crate) struct ResponseMemory(Arc<Mutex<Share>>);
 
@@ -89,11 +89,11 @@ impl ResponseMemory {
     }
 }
 
-/// A question, and what the reader knows of its partition.
+/// A read request, with the reader's admission index and the transactions that it ignores.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AdmittedRead {
     pub(crate) ask: PartitionRead,
-    /// 0: the reader has to be let in.
+    /// The admission index. 0: the reader is not admitted yet.
     pub(crate) admitted: Index,
     pub(crate) ignored: Vec<Attempt>,
 }
@@ -105,10 +105,10 @@ pub(crate) enum ResponseSize {
     Any,
 }
 
-/// An answer, and from which index on the partition's state gives it.
+/// A read response, with the admission index from which on a replica returns it.
 type Answer = Result<(Index, ReadResponse), ClusterError>;
 
-/// Writes and reads the [`ReadRequest`]s of a request. Most have the question of the one before, which may be large.
+/// Encodes and decodes the [`ReadRequest`]s of a batch. Most share their predecessor's operation, which may be large.
 #[derive(Default)]
 pub(crate) struct Codec {
     last: Option<(Arc<ReadOp>, Vec<u8>)>,
@@ -153,7 +153,7 @@ impl Codec {
 }
 
 impl AdmittedRead {
-    /// How many rows it will read, about.
+    /// An estimate of the rows that the request will read.
     fn rows(&self) -> usize {
         match &*self.ask.question {
             ReadOp::Record(_) => 1,
@@ -169,7 +169,7 @@ impl AdmittedRead {
         }
     }
 
-    /// Whether its response is likely to be small: it is the first page of a search by identity, value or endpoint.
+    /// Whether the response is likely to be small: it is the first page of a search by identity, value or endpoint.
     fn is_selective(&self) -> bool {
         let is_hop = matches!(&*self.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
         self.ask.after.is_none() && (is_hop || self.rows() <= ROWS_IN_PLACE)
@@ -222,7 +222,7 @@ impl Transactions {
         self.coordinator.handle.shared.peer
     }
 
-    /// Looks at partitions, each at the node that leads it.
+    /// Reads partitions, each at its leader.
     pub(crate) async fn read_all(
         &self,
         visits: Vec<AdmittedRead>,
@@ -266,8 +266,8 @@ impl Transactions {
         leaders.iter().map(answer).collect()
     }
 
-    /// Lets a reader into partitions that this node leads, with one message to the driver. Where it has an index, it was let in
-    /// before. Tells from which index on each state answers, once it does.
+    /// Admits a reader to partitions that this node leads, with one message to the driver. A nonzero index means that it was admitted
+    /// before. Returns each admission index once it is applied.
     pub(crate) async fn admit(
         &self,
         partitions: &[(PartitionId, Index)],
@@ -312,7 +312,7 @@ impl Transactions {
             };
             indexes.push(match index {
                 Some(Ok(index)) => Ok(index),
-                // Another node may answer.
+                // Another node may be able to serve the read.
                 None | Some(Err(RequestError::NotHere | RequestError::Faulted(_))) => {
                     Err(ClusterError::NoLeader)
                 }
@@ -322,7 +322,7 @@ impl Transactions {
         indexes
     }
 
-    /// Looks at partitions that this node leads.
+    /// Reads partitions that this node leads.
     async fn read_here(
         &self,
         visits: Vec<AdmittedRead>,
@@ -475,7 +475,7 @@ impl Transactions {
         Ok(self.coordinator.unless_silent(peer, answer).await?.into_inner().answers)
     }
 
-    /// Answers another node.
+    /// Serves another node's batch of read requests.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         request: Request<v1::LookRequest>,
@@ -514,11 +514,11 @@ impl Transactions {
         let answers = self.read_here(visits, reading, memory).await;
         let found = answers.iter().flatten().flat_map(|(_, looked)| &looked.found);
         let size: usize = found.map(|found| size_of_val(found) + found.block.len()).sum();
-        // The encoded answers, and the message that they are copied into.
+        // The encoded responses, and the message that they are copied into.
         memory.hold(2 * size.min(ANSWER_MESSAGE_BYTES_MAX / 2))?;
         let mut bytes = 0;
         let answers = answers.into_iter().map(move |looked| {
-            // What does not fit is asked for again.
+            // The reader retries what does not fit.
             let answer = write_answer(match bytes < ANSWER_MESSAGE_BYTES_MAX / 2 {
                 true => looked,
                 false => Err(ClusterError::new(

@@ -1,4 +1,4 @@
-//! Values of statements on their way between nodes.
+//! The codec for query values that travel between nodes.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use crate::query::{
     Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Node, NodeId, Point, Time, Value, Zone,
 };
 
-/// Lists and maps within each other.
+/// The deepest nesting of lists and maps.
 const DEPTH_MAX: usize = 64;
 
 /// Values as a flat list, so that reading it takes no deeper stack than [`WireValues::into_values`] allows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WireValues(Vec<Piece>);
 
-/// What a list, map or node holds follows it.
+/// One element of the flat list. The contents of a list, map or node follow it.
 #[derive(Debug, Serialize, Deserialize)]
 enum Piece {
     Null,
@@ -37,7 +37,7 @@ enum Piece {
 }
 
 impl WireValues {
-    /// `None`: there are relationships or paths among them.
+    /// `None` if the values contain a relationship or path.
     pub(crate) fn of(values: &[Value]) -> Option<Self> {
         let mut sent = Self(Vec::with_capacity(values.len()));
         values.iter().try_for_each(|value| sent.add(value))?;
@@ -84,7 +84,7 @@ impl WireValues {
         }
     }
 
-    /// `None`: they are incomplete, or nested too deeply.
+    /// `None` if the values are incomplete, or nested too deeply.
     pub(crate) fn into_values(self) -> Option<Vec<Value>> {
         let (mut pieces, mut values) = (self.0.into_iter(), Vec::new());
         while pieces.len() > 0 {

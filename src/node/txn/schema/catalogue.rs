@@ -1,8 +1,8 @@
-//! Creating and dropping indexes and constraints while the cluster is written to.
+//! Creates and drops indexes and constraints while the cluster takes writes.
 //!
-//! A constraint enters the catalogue, and from then on coordinators check it. Then every partition is told, and takes nothing
-//! unchecked any more. When all that was locked before has ended, one snapshot shows whether it holds. Each step may be done twice,
-//! so the meta group's leader goes on where a coordinator has died.
+//! A constraint enters the catalogue, and from then on coordinators check it. Then every partition logs it, and rejects unchecked
+//! writes. When all earlier intents are resolved, one snapshot scan shows whether it holds. Each step is idempotent, so the meta
+//! group's leader resumes where a coordinator has died.
 
 use std::{
     sync::{Arc, Weak},
@@ -25,12 +25,12 @@ use crate::{
     types::catalogue::{Catalogue, Rule},
 };
 
-/// What is unfinished and has not changed for so long is taken up by the meta group's leader.
+/// The meta group's leader resumes an unfinished change that has stalled for this long.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Partitions that are told at a time.
+/// Partitions that are told of a change at a time.
 const AT_ONCE: usize = 64;
 
-/// Finishes what others have begun, as long as the node runs.
+/// Resumes stalled schema changes, as long as the node runs.
 pub(crate) async fn keep(transactions: Weak<Transactions>) {
     let mut before = None;
     loop {
@@ -54,12 +54,12 @@ pub(crate) async fn keep(transactions: Weak<Transactions>) {
 }
 
 impl Transactions {
-    /// The catalogue as of the last number that was drawn here, or a later one.
+    /// The catalogue as of the last timestamp that this node has allocated, or a later one.
     pub(crate) fn catalogue(&self) -> Result<Catalogue, ClusterError> {
         Catalogue::decode(self.coordinator.handle.shared.registers().get(Register::Catalogue))
     }
 
-    /// Makes a change, and returns when it holds. Tells whether it made a difference.
+    /// Changes the schema, and returns when the change is in force. The result tells whether anything changed.
     pub(crate) async fn change_schema(self: &Arc<Self>, change: SchemaChange) -> Result<bool, Failure> {
         let mut is_needed = Ok(false);
         let changing = self.change_catalogue(|catalogue| {
@@ -70,7 +70,7 @@ impl Transactions {
         });
         let catalogue = changing.await.map_err(failure)?;
         let is_changed = is_needed?;
-        // Also one that somebody else has begun: whoever asks relies on it afterwards.
+        // Also finish a matching constraint that another client has begun: the caller relies on it afterwards.
         let is_meant = |rule: &&Rule| {
             matches!(change, SchemaChange::Create { .. }) && change.is_needed(&[rule.index()]) != Ok(true)
         };
@@ -93,7 +93,7 @@ impl Transactions {
         })
     }
 
-    /// Returns what it has become.
+    /// Changes the catalogue, and returns the new one.
     async fn change_catalogue(
         &self,
         mut change: impl FnMut(&mut Catalogue) + Send,

@@ -1,7 +1,6 @@
-//! Checking nodes against constraints.
+//! Checks nodes against constraints.
 //!
-//! That no other node has a value is a read like any other: it is validated at the commit, so of two transactions that want the
-//! same value one is aborted.
+//! A uniqueness check is an ordinary read: it is validated at the commit, so of two transactions that write the same value one aborts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,13 +24,13 @@ use crate::{
 const PASSES_MAX: u64 = 4096;
 
 impl Transaction {
-    /// Checks what the transaction has changed.
+    /// Checks the write set against the constraints.
     pub(crate) async fn check(&mut self, catalogue: &Catalogue) -> Result<(), ClusterError> {
         for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
             let has_label = |node: &&Arc<Node>| node.labels.contains(&constraint.label);
             let mut nodes: Vec<_> = self.write_set.living_nodes().filter(has_label).cloned().collect();
             if constraint.is_unique {
-                // Who keeps its values asks one partition for that, not all of them for others.
+                // A node that keeps its values costs a read of one partition, instead of a search of all for duplicates.
                 let is_old = |node: &&Arc<Node>| self.write_set.nodes[&node.id.0].first.is_none();
                 let old: BTreeSet<_> = nodes.iter().filter(is_old).map(|node| node.id.0).collect();
                 let (mut before, mut memory) = (BTreeMap::new(), self.page_memory());
@@ -50,7 +49,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// For each node why it cannot be in the graph that the transaction sees.
+    /// For each node, its violation of the constraint in the graph that the transaction sees.
     pub(crate) async fn breaches(
         &mut self,
         constraint: &Index,
@@ -99,8 +98,8 @@ impl Transaction {
         Ok(breaches)
     }
 
-    /// Reads all nodes that a constraint is about. Where their values do not fit in memory it makes several passes, each for a
-    /// part of the hashes.
+    /// Reads all nodes that a constraint covers. If their values do not fit in memory, makes several passes, each for a part of the
+    /// hashes.
     pub(crate) async fn first_breach(
         &mut self,
         constraint: &Index,
@@ -151,7 +150,7 @@ impl Transaction {
     }
 }
 
-/// The values that a node must have to itself.
+/// The values that must be unique to a node.
 pub(crate) fn unique(constraint: &Index, node: &Node) -> Option<Key> {
     constraint.values_of(node).filter(|_| constraint.is_unique).map(|values| Key(values.into()))
 }

@@ -1,6 +1,6 @@
 //! Reading and changing the meta group's [`Registers`] from any node.
 //!
-//! Every node follows the meta group, and `Shared::registers` has what it knows. A number that is drawn brings the latest along.
+//! Every node follows the meta group, and `Shared::registers` has what it knows. Each timestamp comes with the latest registers.
 
 use std::sync::Arc;
 
@@ -23,10 +23,10 @@ use crate::{
 };
 
 impl Transactions {
-    /// The registers with every change that was answered before.
+    /// The registers with every change that was acknowledged before the call.
     ///
     /// # Errors
-    /// Where the meta group has no leader, or the cluster no registers yet.
+    /// If the meta group has no leader, or the cluster no registers yet.
     pub(crate) async fn latest_registers(&self) -> Result<Arc<Registers>, ClusterError> {
         let until = self.deadline();
         self.await_level(FeatureLevel::CATALOGUE, until).await?;
@@ -34,17 +34,17 @@ impl Transactions {
         Ok(self.coordinator.handle.shared.registers())
     }
 
-    /// Replaces a register by what `change` makes of it, which is asked again where somebody came between. Returns false
-    /// where it wants nothing changed.
+    /// Replaces a register by compare-and-set. `change` is called again after a concurrent change. Returns false if it changes
+    /// nothing.
     ///
     /// # Errors
-    /// That of `change`, or where the meta group does not answer.
+    /// That of `change`, or if the meta group does not respond.
     pub(crate) async fn change_register(
         &self,
         register: Register,
         mut change: impl FnMut(&[u8]) -> Result<Option<Vec<u8>>, ClusterError> + Send,
     ) -> Result<bool, ClusterError> {
-        // Each turn that is lost was won by another change.
+        // Each lost round was won by another change, so there is progress.
         loop {
             let known = self.latest_registers().await?;
             let Some(value) = change(known.get(register))? else { return Ok(false) };
@@ -62,12 +62,12 @@ impl Transactions {
         }
     }
 
-    /// Proposes a change until the registers tell what became of it.
+    /// Proposes a change until the registers show its outcome.
     async fn is_made(&self, change: &RegisterChange) -> Result<bool, ClusterError> {
         let request = v1::SetRegisterRequest { change: LevelCommand::Set(change.clone()).encode().into() };
         let (until, mut attempt) = (self.deadline(), 0);
         while !left(until).is_zero() {
-            // Its answer may be lost, and says less than the registers do.
+            // The response may be lost, and says less than the registers do.
             let _ = timeout(ANSWER, self.propose_change(request.clone(), attempt)).await;
             if let Some(is_made) = self.latest_registers().await.ok().and_then(|now| now.has(change)) {
                 return Ok(is_made);

@@ -43,7 +43,7 @@ impl Transactions {
             return Box::pin(self.run_writing(activity, terms, &statement, parameters, waiting)).await;
         }
         let transaction = if statement.only_calls("dbms.transactions.") {
-            // It reads no data, so it needs neither a new timestamp nor a quorum.
+            // The statement reads no data, so it needs neither a new timestamp nor a quorum.
             self.at(activity, self.known().max(terms.after.unwrap_or(Timestamp::ZERO)), None)
         } else {
             self.begin_on(activity, BeginOptions { only_reads: true, ..terms }, None).await?
@@ -112,7 +112,7 @@ impl Transactions {
         }
     }
 
-    /// Begins a transaction on a client's terms.
+    /// Begins a transaction with a client's options.
     pub(crate) async fn begin_on(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
@@ -131,7 +131,7 @@ impl Transactions {
         Ok(transaction)
     }
 
-    /// Until when something that is begun now may be tried again.
+    /// The deadline for retrying an operation that begins now.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.coordinator.deadline
     }
@@ -144,7 +144,7 @@ pub(crate) fn reserve_parameters(activity: &Arc<Activity>, parameters: &Map) -> 
     Ok(memory.into_share())
 }
 
-/// Where and when a statement runs.
+/// The context of a statement: its time, random seed and limits.
 pub(crate) fn context(activity: &Activity) -> Result<Context, Error> {
     let now = clock::time_of_day();
     let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -158,7 +158,7 @@ pub(crate) fn context(activity: &Activity) -> Result<Context, Error> {
     })
 }
 
-/// What a statement's error is to those who know codes of this database.
+/// Converts a statement's error to this database's error codes.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(crate) fn to_cluster_error(error: Error) -> ClusterError {
     of_statement(error.code, &error.message)

@@ -1,4 +1,4 @@
-//! The graph as a statement sees it: that of one transaction.
+//! One transaction's view of the graph, as the query engine sees it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,7 +21,7 @@ use crate::{
     runtime::Step,
 };
 
-/// What a driver is told.
+/// Converts an error to the failure that a driver gets.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(crate) fn failure(error: ClusterError) -> Failure {
     Failure { code: statement_code(&error), message: error.to_string() }

@@ -8,21 +8,21 @@ use crate::{
     txn::Timestamp,
 };
 
-/// A bookmark is not one that this cluster has given out.
+/// The status code for a bookmark that this cluster has not issued.
 pub(crate) const INVALID_BOOKMARK: &str = "Neo.ClientError.Transaction.InvalidBookmark";
 
-/// The terms of one transaction. By default there are none.
+/// The options of one transaction. By default none is set.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BeginOptions {
-    /// How long it may take until its commit begins. `None`: the node's default. Zero: no limit.
+    /// How long the transaction may take until its commit begins. `None`: the node's default. Zero: no limit.
     pub(crate) timeout: Option<Duration>,
-    /// It may change nothing.
+    /// The transaction is read-only.
     pub(crate) only_reads: bool,
-    /// It may terminate transactions although it only reads: tools do so in the database `system`.
+    /// The transaction may terminate other transactions although it only reads: tools do so in the database `system`.
     pub(crate) is_administrative: bool,
-    /// The number of a transaction that came before it.
+    /// The timestamp of an earlier transaction, from a bookmark.
     pub(crate) after: Option<Timestamp>,
-    /// What the client was told of an earlier run of its one statement. Only one that counts the same may commit.
+    /// The counters that the client got from an earlier run of the only statement. A rerun may commit only with the same counters.
     pub(crate) told: Option<Counters>,
 }
 
@@ -38,7 +38,7 @@ impl BeginOptions {
         Ok(())
     }
 
-    /// Refuses a number that was never given out. There is nothing to wait for: a transaction sees all that was acknowledged.
+    /// Refuses a bookmark that was never issued. There is nothing to wait for: a transaction sees all that was acknowledged.
     pub(crate) fn check_order(&self, transaction: &Transaction) -> Result<(), Failure> {
         if self.after > Some(transaction.timestamp) {
             let message = "A bookmark names a transaction that this cluster has not had: begin without it.";

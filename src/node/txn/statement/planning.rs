@@ -1,5 +1,4 @@
-//! What a node keeps so that statements begin soon: their texts as they were read, the indexes, and how many there are of
-//! labels and types.
+//! Caches that let statements start quickly: parsed statements, the indexes, and cardinality estimates for labels and types.
 
 use std::{
     collections::BTreeMap,
@@ -24,9 +23,9 @@ use crate::{
     query::{Counted, Error, Index, Monitor as _, Share, Statement},
 };
 
-/// Statements that are kept, and estimates.
+/// The cached statements, and the cached estimates, at most.
 const KEPT_MAX: usize = 512;
-/// A longer text has its data in it, and does not come again.
+/// A longer text has its data inline and will not recur, so it is not cached.
 const TEXT_BYTES_MAX: usize = 4096;
 /// Memory that a token takes on its way to a plan.
 const TOKEN_BYTES: usize = 320;
@@ -42,9 +41,9 @@ pub(crate) struct Planning(Mutex<Kept>);
 struct Kept {
     statements: HashMap<String, Arc<Statement>>,
     statement_bytes: usize,
-    /// With a version of the registers that they are no older than.
+    /// The indexes, with a version of the registers that they are no older than.
     indexes: Option<(u64, Vec<Index>)>,
-    /// Of nodes, and of edges.
+    /// Cardinality estimates of nodes, and of edges.
     estimates: [BTreeMap<String, (Instant, u64)>; 2],
 }
 
@@ -87,7 +86,7 @@ impl Transactions {
         Ok(indexes)
     }
 
-    /// About how many there are in the cluster, by this node's replicas.
+    /// Estimates a cluster-wide count from this node's replicas.
     pub(crate) fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
         let (kind, place, label) = match counted {
             Counted::Nodes(label) => (Kind::Node, 0, label),

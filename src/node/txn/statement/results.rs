@@ -37,7 +37,7 @@ pub(crate) struct Stream {
 /// The rows of a statement that has run to its end. Memory for sending them is reserved, so that cannot fail after a commit.
 #[derive(Debug)]
 pub(crate) struct Buffer {
-    /// Each with the bytes reserved for it.
+    /// Each row with the bytes reserved for it.
     rows: VecDeque<(Vec<Value>, usize)>,
     columns: Vec<Arc<str>>,
     pub(crate) summary: Summary,
@@ -49,13 +49,13 @@ pub(crate) struct Buffer {
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) rows: Vec<Vec<Value>>,
-    /// Encoding them is a long step.
+    /// Encoding the rows is a long step.
     pub(crate) is_large: bool,
-    /// To be kept until they are sent.
+    /// The reservation, to be kept until the rows are sent.
     pub(crate) memory: Option<Arc<Share>>,
 }
 
-/// What encoding takes. `None`: rows are handed over as they are, or the encoder has a bound of its own.
+/// The memory cost of encoding. `None`: rows are handed over as they are, or the encoder has a bound of its own.
 fn encoding_cost(protocol: Protocol) -> Option<Cost> {
     match protocol {
         Protocol::Bolt => Some(Cost { per_value: 20, per_byte: 3 }),
@@ -104,7 +104,7 @@ impl Buffer {
         Ok(Self::fill_up_to(cursor, activity, usize::MAX).await?.expect("no result has more rows"))
     }
 
-    /// The same, but abandons a statement that has more than `rows_max` rows.
+    /// Like [`Self::fill`], but abandons a statement that has more than `rows_max` rows.
     pub(crate) async fn fill_up_to<G: Graph>(
         mut cursor: Cursor<G>,
         activity: &Arc<Activity>,

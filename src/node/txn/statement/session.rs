@@ -1,7 +1,7 @@
-//! What one client has open: a transaction, and results whose rows it takes as it likes.
+//! A client's session: its open transaction, and results whose rows it pulls at its own pace.
 //!
-//! The latest statement runs only as far as its rows are taken, and has the transaction meanwhile. The next one must see all
-//! that it does, and it nothing of the next one: so before that begins it runs to its end, and its rows wait.
+//! The latest statement runs only as far as its rows are pulled, and owns the transaction meanwhile. The next statement must see all
+//! its writes, and it must see none of the next one's: so it first runs to its end, and its rows are buffered.
 
 use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 
@@ -33,7 +33,7 @@ pub(crate) struct Session {
     open: Open,
     /// Why the transaction was aborted while its client was silent.
     failure: Option<Failure>,
-    /// The timestamp of its latest transaction.
+    /// The timestamp of the client's latest transaction.
     pub(crate) timestamp: Option<Timestamp>,
 }
 
@@ -42,10 +42,10 @@ pub(crate) struct Session {
 struct Open {
     /// Present while there is something to abort.
     activity: Option<Arc<Activity>>,
-    /// The explicit transaction, while no result has it.
+    /// The explicit transaction, while no result owns it.
     idle: Option<Transaction>,
     terms: BeginOptions,
-    /// By the names that the client has for them.
+    /// Open results, by the client's ids for them.
     results: BTreeMap<u64, Rows>,
     /// A stop waits until the client has the result of a statement that has committed.
     committed: Option<WorkGuard>,
@@ -97,13 +97,13 @@ impl Session {
         let work = self.transactions.drain.guard();
         let (rows, timestamp) = self.transactions.run_on(&activity, terms, text, parameters).await?;
         self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
-        // What is committed cannot be given up any more.
+        // A statement that has committed can no longer be aborted.
         self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
         self.timestamp = Some(timestamp);
         Ok(self.keep(result, rows))
     }
 
-    /// The same as a part of the transaction.
+    /// Runs a statement in the explicit transaction. Returns the names of its columns.
     pub(crate) async fn run(
         &mut self,
         result: u64,
@@ -131,7 +131,7 @@ impl Session {
             .keep(result, Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory }))))
     }
 
-    /// The next rows of a result, at most so many. With a summary they are the last ones, and the result is closed.
+    /// The next rows of a result, at most `most`. With a summary they are the last ones, and the result is closed.
     pub(crate) async fn next(&mut self, result: u64, most: usize) -> Result<(Batch, Option<Summary>), Error> {
         let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
         let batch = rows.next(most).await?;
@@ -152,7 +152,7 @@ impl Session {
             Rows::Streaming(stream) => stream,
         };
         if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
-            // Finishing frees all of it.
+            // Finishing frees all of that memory.
             stream.activity.check_before_long_step()?;
         }
         let (summary, transaction) = stream.activity.within(pin!(stream.cursor.finish())).await?;
@@ -167,7 +167,7 @@ impl Session {
     /// Commits the transaction. Its results end with it.
     ///
     /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
-    /// that the client has seen is how much was changed, the statement is repeated here: it cannot tell the runs apart.
+    /// that the client has seen is the update counters, the statement is repeated here: the client cannot tell the runs apart.
     pub(crate) async fn commit(&mut self) -> Result<(), Error> {
         let open: Vec<u64> = self.open.results.keys().copied().collect();
         for result in open {
@@ -192,7 +192,7 @@ impl Session {
         Ok(())
     }
 
-    /// Gives up all that is open.
+    /// Rolls back the transaction, and drops the open results.
     pub(crate) fn roll_back(&mut self) {
         self.release();
         (self.is_in_transaction, self.failure, self.timestamp) = (false, None, None);
@@ -221,7 +221,7 @@ impl Session {
     /// A statement of the explicit transaction has run to its end.
     fn end_statement(&mut self, summary: &Summary, transaction: Transaction) {
         transaction.activity.end_statement();
-        // Of this kind there are no rows.
+        // A write-only statement returns no rows.
         self.open.terms.told =
             (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
         self.open.idle = Some(transaction);

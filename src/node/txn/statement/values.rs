@@ -1,7 +1,7 @@
-//! Entities as partitions hold them, and as statements see them.
+//! Converts between stored blocks and query values.
 //!
-//! Statements have values that blocks lack: times, places, and numbers that are none. They are stored as texts and lists that
-//! tell people what they are, and the block says beside its properties which ones stand for what.
+//! Queries have types that blocks lack: temporal values, points and non-finite floats. These are stored as readable strings and lists,
+//! and the block's metadata records the type of each such property.
 
 use std::{
     cell::RefCell,
@@ -22,18 +22,18 @@ use crate::{
     },
 };
 
-/// A number that has no canonical bytes.
+/// The type tag of a non-finite float, which has no canonical encoding.
 const FLOAT: &str = "float";
 const POINT: &str = "point";
-/// What a link is among the values of statements: a map that no property can be.
+/// The key of the map that represents a link among query values. No property can have this name.
 const LINK: &str = "/";
 
 fn damaged() -> ClusterError {
     ClusterError::new(ErrorCode::DataDirDamaged, "a block of an entity cannot be read")
 }
 
-/// A label, type or property's name. All entities have the same few, and comparing them is fast only while they lie in the
-/// processor's cache.
+/// Interns the name of a label, type or property. All entities share the same few, and comparing them is fast only while they are in
+/// the CPU cache.
 fn shared(name: &str) -> Arc<str> {
     const NAMES_MAX: usize = 1024;
     const NAME_BYTES_MAX: usize = 128;
@@ -52,12 +52,12 @@ fn shared(name: &str) -> Arc<str> {
     })
 }
 
-/// A node as it was found.
+/// Decodes a node of a read response.
 pub(crate) fn node(found: &Found) -> Result<Arc<Node>, ClusterError> {
     node_of(found.identity, &found.block)
 }
 
-/// A node with this block.
+/// Decodes a node from its block.
 pub(crate) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, ClusterError> {
     let (block, marks) = Block::decode_with_marks(block).map_err(|_| damaged())?;
     let labels = marks.labels.iter().map(|label| shared(label)).collect();
@@ -65,7 +65,7 @@ pub(crate) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, Clu
     Ok(Arc::new(Node { id: NodeId(identity), labels, properties }))
 }
 
-/// A relationship as it was found.
+/// Decodes a relationship of a read response.
 pub(crate) fn relationship(found: &Found) -> Result<Arc<Relationship>, ClusterError> {
     let edge = found.edge.as_ref().ok_or_else(damaged)?;
     let (block, marks) = Block::decode_with_marks(&found.block).map_err(|_| damaged())?;
@@ -86,7 +86,7 @@ fn properties_of(properties: Properties, types: &BTreeMap<String, String>) -> Ma
     properties.into_iter().map(value).filter(|(_, value)| *value != Value::Null).collect()
 }
 
-/// What a property stands for.
+/// Converts a stored property to a query value, by its type tag.
 fn value_of(value: graph::Value, kind: Option<&str>) -> Value {
     match (value, kind) {
         (graph::Value::Null, _) => Value::Null,
@@ -135,10 +135,10 @@ fn point_of(items: &[graph::Value]) -> Option<Value> {
     Some(Value::Point(Point { srid, x: number(1)?, y: number(2)?, z: number(3) }))
 }
 
-/// Properties as a block has them.
+/// Converts properties to their stored form, with their type tags.
 ///
 /// # Errors
-/// Where a value cannot be a property.
+/// If a value cannot be a property.
 pub(crate) fn to_properties(
     properties: &Map,
 ) -> Result<(Properties, BTreeMap<String, String>), ClusterError> {
@@ -224,7 +224,7 @@ fn to_value(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static 
     })
 }
 
-/// What an entity's block says beside its properties.
+/// The metadata that an entity's block has beside its properties.
 pub(crate) fn marks(labels: &BTreeSet<Arc<str>>, types: BTreeMap<String, String>) -> Marks {
     Marks { labels: labels.iter().map(ToString::to_string).collect(), types, edge_key: None }
 }
@@ -244,7 +244,7 @@ pub(crate) fn brief_of(name: &str, value: &Value) -> Option<Brief> {
     brief(&value, kind)
 }
 
-/// Bytes that a node keeps alive, about.
+/// An estimate of the bytes that a node keeps alive.
 pub(crate) fn node_bytes(node: &Node) -> usize {
     const SET: usize = 224;
     size_of::<Node>()
@@ -253,7 +253,7 @@ pub(crate) fn node_bytes(node: &Node) -> usize {
         + map_bytes(&node.properties)
 }
 
-/// The same of a relationship.
+/// An estimate of the bytes that a relationship keeps alive.
 pub(crate) fn relationship_bytes(relationship: &Relationship) -> usize {
     size_of::<Relationship>() + 48 + relationship.kind.len() + map_bytes(&relationship.properties)
 }

@@ -45,7 +45,7 @@ pub(crate) struct Client {
     pub(crate) username: String,
     pub(crate) connection_id: String,
     pub(crate) address: Option<SocketAddr>,
-    /// Tells whether its credentials are still valid.
+    /// Tells whether the client's credentials are still valid.
     pub(crate) is_authorized: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
@@ -115,20 +115,20 @@ pub(crate) struct Activity {
     pub(crate) client: Arc<Client>,
     pub(crate) metadata: Map,
     pub(crate) began: Instant,
-    /// Its part of the node's query memory.
+    /// The activity's part of the node's query memory.
     pub(crate) pool: Pool,
     pub(crate) statement_bytes_max: usize,
     /// Conflicts since its last commit.
     pub(crate) conflicts: AtomicU32,
     pub(crate) contention: Contention,
-    /// The properties that its statements have looked at, in any of its attempts.
+    /// The properties that its statements have read, in any of its attempts.
     properties: Mutex<PropertySet>,
     deadline: Option<Instant>,
     pub(crate) abort: OnceLock<Abort>,
     aborted: Notify,
-    /// Its final commit has begun and cannot be stopped.
+    /// The final commit has begun and cannot be stopped.
     is_committing: AtomicBool,
-    /// It has begun a change of the schema, which an abort does not undo.
+    /// The activity has begun a change of the schema, which an abort does not undo.
     is_changing_schema: AtomicBool,
     statement: Mutex<CurrentStatement>,
 }
@@ -137,7 +137,7 @@ pub(crate) struct Activity {
 pub(crate) struct CurrentStatement {
     /// Statements begun so far.
     pub(crate) count: u64,
-    /// The start of its text, and when it began.
+    /// The start of the running statement's text, and when it began.
     pub(crate) running: Option<(String, Instant)>,
 }
 
@@ -161,7 +161,7 @@ impl Transactions {
             activity.metadata = metadata;
         }
         let activity = self.registry.register(activity);
-        // The users may have changed before it was listed.
+        // The users may have changed before the activity was listed.
         activity.authorize();
         if self.drain.is_refusing() {
             activity.abort(Abort::Stopping);

@@ -28,7 +28,7 @@ use crate::{
 const ID_PREFIX: &str = "neo4j-transaction-";
 /// More than the members that a cluster can remember.
 const PEERS: u64 = 10_000;
-/// How long another node may take to answer.
+/// How long another node may take to respond.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const SHARDS: usize = 16;
 
@@ -182,7 +182,7 @@ impl Listing {
 }
 
 impl Transactions {
-    /// The transactions of all nodes that answer, oldest first.
+    /// The transactions of all nodes that respond, oldest first.
     pub(crate) async fn list(&self) -> Vec<TransactionInfo> {
         let asking = self.members().into_iter().map(|(peer, node)| async move {
             let listings = match peer == self.peer() {

@@ -19,7 +19,7 @@ pub(crate) const LARGE_ENCODED_BYTES: usize = 128 << 10;
 /// The ids of a node or relationship, written out.
 const ENTITY_BYTES: usize = 256;
 
-/// What a copy of values takes, in which nothing is shared any more.
+/// The memory cost of a deep copy of values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
     pub(crate) per_value: usize,
@@ -135,7 +135,7 @@ impl Reservation {
         self.share
     }
 
-    /// Charges the answers of partitions, before they are decoded.
+    /// Charges the responses of partitions, before they are decoded.
     pub(crate) fn add_answers(&mut self, answers: &[ReadResponse]) -> Result<(), ClusterError> {
         self.add_found(answers.iter().flat_map(|answer| &answer.found))
     }
@@ -181,7 +181,7 @@ impl Reservation {
     }
 }
 
-/// A failure on its way through code that returns errors of the cluster.
+/// Converts a failure for code that returns [`ClusterError`].
 pub(crate) fn cluster_error(failure: Failure) -> ClusterError {
     match failure.code {
         Error::MEMORY => ClusterError::new(ErrorCode::TooLarge, failure.message),

@@ -1,4 +1,4 @@
-//! How nodes tell each other of a [`LeaderWindow`]: in the metadata of their calls, which earlier versions neither send nor read.
+//! How nodes exchange a [`LeaderWindow`]: in the metadata of their calls, which earlier versions neither send nor read.
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -6,17 +6,17 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::txn::{LeaderWindow, Timestamp};
 
-/// Both of its numbers, 8 bytes each, big-endian.
+/// The metadata key of a window: both its timestamps, 8 bytes each, big-endian.
 const CALM: &str = "kotoba-calm-bin";
-/// Says that a number is not drawn for a new leader.
+/// The metadata key which says that a timestamp is not requested for a new leader.
 const READER: &str = "kotoba-reader";
 
-/// Who draws a number.
+/// The kind of caller that requests a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// A new leader of a partition, or somebody who does not say.
+    /// A new partition leader, or a caller that does not say.
     Leader,
-    /// Anybody else.
+    /// Any other caller.
     Reader,
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn read(metadata: &MetadataMap) -> Option<LeaderWindow> {
     Some(LeaderWindow { after, through })
 }
 
-/// The latest one that this node has heard of.
+/// The latest window that this node has heard of.
 #[derive(Debug, Default)]
 pub(crate) struct Latest(Mutex<Option<LeaderWindow>>);
 

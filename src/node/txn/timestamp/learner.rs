@@ -1,7 +1,7 @@
 //! A learner keeps the clocks of all partitions level.
 //!
-//! What a learner holds is one state of the cluster up to its lowest clock ([`crate::graph::cut::complete_below`]), and a
-//! partition without writes would keep that low for ever. No number is drawn for this, so an idle cluster stays idle.
+//! A learner's data is one state of the cluster up to its lowest clock ([`crate::graph::cut::complete_below`]), and a
+//! partition without writes would keep that low for ever. No timestamp is allocated for this, so an idle cluster stays idle.
 
 use std::{
     collections::BTreeMap,
@@ -22,10 +22,10 @@ use crate::{
     txn::Timestamp,
 };
 
-/// The pause between two rounds: about so much more than its lag is lost in a switch to the learner.
+/// The pause between two rounds. A switch to the learner loses about this much more than its lag.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Runs as long as the node does.
+/// Levels the clocks while this node is a learner, as long as it runs.
 pub(crate) async fn keep_level(transactions: Weak<Transactions>) {
     let mut clocks = BTreeMap::new();
     loop {
@@ -39,7 +39,7 @@ pub(crate) async fn keep_level(transactions: Weak<Transactions>) {
 }
 
 impl Transactions {
-    /// `clocks`: how far each is known to be. The replica here may be behind that.
+    /// Advances all clocks to the highest. `clocks` has each partition's known clock, which the local replica may lag.
     async fn level_clocks(self: &Arc<Self>, clocks: &mut BTreeMap<PartitionId, Timestamp>) {
         let coordinator = &self.coordinator;
         for partition in self.partitions() {

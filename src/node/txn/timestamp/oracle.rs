@@ -1,4 +1,4 @@
-//! Numbers for transactions: given out by the node that leads the meta group, and asked for by all.
+//! Timestamps for transactions: issued by the meta group's leader, and requested by all nodes.
 
 use std::{sync::Weak, time::Duration};
 
@@ -35,40 +35,40 @@ use crate::{
 /// Timestamps that are reserved at a time: those of ten seconds.
 const SHARE: u64 = 10_000_000;
 
-/// Somebody who wants a number.
+/// A pending request for a timestamp.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     requester: Requester,
-    /// The number is the calm's last. Nothing: another node has to be asked.
+    /// Receives the window that ends with the timestamp. `None`: another node has to be asked.
     answer: oneshot::Sender<Option<LeaderWindow>>,
 }
 
 /// A timestamp for another node, with what that node must know at it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Grant {
-    /// It ends with the timestamp.
+    /// The stable-leader window, which ends with the timestamp.
     window: LeaderWindow,
-    /// Encoded, if they are newer than the node's.
+    /// The encoded registers, if they are newer than the requester's.
     registers: Vec<u8>,
     hot_keys: HotKeys,
 }
 
-/// Gives out numbers while this node leads the meta group. Who asks while leadership is being confirmed waits for the next
-/// time: the answer must be larger than all that were given out before.
+/// Issues timestamps while this node leads the meta group. A request that arrives during a leadership check waits for the next one:
+/// its timestamp must be higher than all that were issued before it arrived.
 pub(crate) async fn serve(handle: NodeHandle, mut asked: mpsc::UnboundedReceiver<Waiter>) {
     let (mut oracle, mut waiters, began) = (None, Vec::new(), Instant::now());
     while asked.recv_many(&mut waiters, 4096).await > 0 {
         if answer(&handle, &mut oracle, waiters.drain(..), began).await.is_none()
             && let Some((_, oracle)) = oracle.take()
         {
-            // One who no longer waits does not want the answer.
+            // The requester may have stopped waiting.
             oracle.into_waiting().for_each(|waiter| _ = waiter.answer.send(None));
         }
         waiters.drain(..).for_each(|waiter| _ = waiter.answer.send(None));
     }
 }
 
-/// Answers all of them, or nobody: then this node does not lead, or not for sure.
+/// Issues a timestamp to all waiters. `None`: to none, because this node does not lead, or cannot confirm that it does.
 async fn answer(
     handle: &NodeHandle,
     oracle: &mut Option<(Term, Oracle<Waiter>)>,
@@ -102,7 +102,7 @@ async fn answer(
         .map(|Timestamp(timestamp)| LevelCommand::Anchor(TimeAnchor { timestamp, unix_micros }));
     let mut reservation = oracle.reservation().or(oracle.shortfall());
     if let Some(Timestamp(up_to)) = reservation.take_if(|_| oracle.shortfall().is_none()) {
-        // Nobody waits for it yet. If it fails, the shortfall asks for it again.
+        // No request waits for this reservation yet. If it fails, the shortfall proposes it again.
         let handle = handle.clone();
         tokio::spawn(async move { log(&handle, &LevelCommand::Reserve { up_to }).await });
     }
@@ -124,7 +124,7 @@ async fn log(handle: &NodeHandle, command: &LevelCommand) -> Option<Index> {
     matches!(applied.outcome, AppliedOutcome::Meta(Ok(_))).then_some(applied.index)
 }
 
-/// Draws numbers for this node's leaders of partitions.
+/// Allocates timestamps for this node's partition leaders.
 pub(crate) async fn provide(
     transactions: Weak<Transactions>,
     mut wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
@@ -137,7 +137,7 @@ pub(crate) async fn provide(
                 .run(group, transactions.allocate_for(Requester::Leader, until))
                 .await
                 .ok();
-            // A node that stops needs none.
+            // A stopping node needs no timestamp.
             let _ = transactions
                 .coordinator
                 .handle
@@ -148,8 +148,7 @@ pub(crate) async fn provide(
 }
 
 impl Transactions {
-    /// A number larger than all that were given out before. Afterwards this node knows the registers as they were at the
-    /// call, or later ones.
+    /// Allocates a timestamp higher than all issued before. Afterwards this node knows the registers as of the call, or later ones.
     pub(crate) async fn allocate_timestamp(&self, until: Instant) -> Result<Timestamp, ClusterError> {
         self.allocate_for(Requester::Reader, until).await
     }
@@ -179,12 +178,12 @@ impl Transactions {
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 
-    /// No transaction that this node has answered has a larger number.
+    /// The highest known timestamp. No transaction that this node has acknowledged has a higher one.
     pub(crate) fn known(&self) -> Timestamp {
         self.coordinator.handle.shared.known()
     }
 
-    /// A new one, where this node leads the meta group.
+    /// Allocates a timestamp from the local oracle, if this node leads the meta group.
     async fn allocate_here(&self, requester: Requester) -> Option<LeaderWindow> {
         let (answer, answered) = oneshot::channel();
         self.oracle.send(Waiter { requester, answer }).ok()?;
@@ -196,7 +195,7 @@ impl Transactions {
         window
     }
 
-    /// Answers another node.
+    /// Serves another node's gRPC request for a timestamp.
     pub(crate) async fn answer_draw(
         &self,
         request: Request<v1::DrawRequest>,
