@@ -223,7 +223,7 @@ impl GraphMachine {
         let (mut effects, mut reports, mut answers) =
             (Vec::with_capacity(entries.len()), Vec::new(), Vec::new());
         self.reports.clear();
-        self.apply_each(store, entries.iter().copied(), |index, told| {
+        self.apply_each(store, entries.iter().copied(), usize::MAX, |index, told| {
             let effect = match told {
                 Told::Operation(outcome, report) => {
                     reports.push(report);
@@ -243,11 +243,13 @@ impl GraphMachine {
         Ok(effects)
     }
 
-    /// The same without lists: `tell` hears of each entry. What it has heard is void where the store fails.
+    /// The same without lists: `tell` hears of each entry. What it has heard is void where the store fails. The
+    /// batch also ends once it has touched `rows_max` rows.
     pub(crate) fn apply_each<'e, S: GraphStore>(
         &mut self,
         store: &S,
         entries: impl ExactSizeIterator<Item = (Index, Term, &'e [u8])>,
+        rows_max: usize,
         mut tell: impl FnMut(Index, Told),
     ) -> Result<(), StoreError> {
         if entries.len() == 0 {
@@ -275,7 +277,7 @@ impl GraphMachine {
             let told = applying.entry(&mut self.sessions, index, payload)?;
             let verify = matches!(told, Told::Verify(_));
             tell(index, told);
-            if verify {
+            if verify || applying.overlay.touched_rows() >= rows_max {
                 break;
             }
         }

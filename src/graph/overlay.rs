@@ -13,7 +13,7 @@ use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    graph::{digest::row_sum, stored::Rows},
+    graph::{digest::row_sum, rows, stored::Rows},
     storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError},
 };
 
@@ -70,13 +70,27 @@ pub(crate) struct Overlay<'s, S> {
     places: HashTable<usize>,
     /// The places that there were at the last scan. Most batches have none.
     ordered: BTreeMap<Vec<u8>, usize>,
+    ordered_slots: usize,
 }
 
 impl<'s, S: ReadView> Overlay<'s, S> {
     /// With room for so many rows.
     pub(crate) fn new(store: &'s S, counts: fn(&[u8]) -> bool, rows: usize) -> Self {
         let (batch, slots) = (Batch::with_capacity(rows), Vec::with_capacity(rows));
-        Self { store, counts, batch, slots, places: HashTable::with_capacity(rows), ordered: BTreeMap::new() }
+        Self {
+            store,
+            counts,
+            batch,
+            slots,
+            places: HashTable::with_capacity(rows),
+            ordered: BTreeMap::new(),
+            ordered_slots: 0,
+        }
+    }
+
+    /// How many rows were read or changed.
+    pub(crate) fn touched_rows(&self) -> usize {
+        self.slots.len()
     }
 
     /// Where a row is, or else the hash of its key.
@@ -148,14 +162,17 @@ impl<'s, S: ReadView> Overlay<'s, S> {
         self.slots[at].now = Now::Changed;
     }
 
-    /// Up to `limit` rows of a range as the batch sees them.
+    /// Up to `limit` rows of a range as the batch sees them. Only for change rows, and for rows that the digest counts.
     pub(crate) fn scan(
         &mut self,
         range: &KeyRange,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
-        let new = self.ordered.len()..self.slots.len();
-        self.ordered.extend(new.map(|at| (self.batch.change(at).key.to_vec(), at)));
+        let new = self.ordered_slots..self.slots.len();
+        let keys = new.map(|at| (self.batch.change(at).key, at));
+        let is_scanned = |key: &[u8]| (self.counts)(key) || rows::table_of(key) == Some(rows::CHANGE);
+        self.ordered.extend(keys.filter(|(key, _)| is_scanned(key)).map(|(key, at)| (key.to_vec(), at)));
+        self.ordered_slots = self.slots.len();
         let end = range.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let touched = self.ordered.range::<Vec<u8>, _>((Bound::Included(&range.start), end));
         let mut changed = touched

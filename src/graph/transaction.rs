@@ -335,6 +335,15 @@ pub type Left = (Vec<(Attempt, Record)>, BTreeSet<Holder>);
 /// # Errors
 /// If the store fails or a row is damaged.
 pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError> {
+    left_from(view, group, None)
+}
+
+/// [`left_of`], with the [`FirstLocks`] if they are known.
+pub(super) fn left_from(
+    view: &impl ReadView,
+    group: GroupId,
+    first: Option<&FirstLocks>,
+) -> Result<Left, StoreError> {
     let (mut records, mut failure) = (Vec::new(), None);
     view.scan(&KeyRange::prefix(&rows::key(group, RECORD, &[])), Order::Ascending, &mut |key, row| {
         match (parse_attempt(key), exactly(row)) {
@@ -343,22 +352,40 @@ pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError>
         }
         std::ops::ControlFlow::Continue(())
     })?;
-    failure.map_or(Ok((records, all_holders(view, group)?)), Err)
+    failure.map_or(Ok((records, all_holders(view, group, first)?)), Err)
 }
 
+/// For each transaction that may have intents, a [`HELD`] key that none of its keys is below. Seeks from there skip the tombstones
+/// that a large commit leaves.
+pub(super) type FirstLocks = Vec<Vec<u8>>;
+
 /// The transactions that have intents in a partition. Costs one seek for each, however many rows it has locked.
-pub(super) fn all_holders(view: &impl ReadView, group: GroupId) -> Result<BTreeSet<Holder>, StoreError> {
-    let (mut holders, mut range) = (BTreeSet::new(), KeyRange::prefix(&rows::key(group, HELD, &[])));
-    while !range.is_empty() {
-        let mut first = None;
-        view.scan(&range, Order::Ascending, &mut |key, _| {
-            first = Some(key.to_vec());
-            std::ops::ControlFlow::Break(())
-        })?;
-        let Some(first) = first else { break };
-        let (prefix, _, intent) = damaged(split_held_key(group, &first))?;
-        holders.insert(Intent::parse(&damaged(view.get(&intent)?)?)?.holder);
-        range.start = damaged(KeyRange::prefix(prefix).end)?;
+pub(super) fn all_holders(
+    view: &impl ReadView,
+    group: GroupId,
+    first: Option<&FirstLocks>,
+) -> Result<BTreeSet<Holder>, StoreError> {
+    let of_attempt = |start: &Vec<u8>| {
+        let (prefix, ..) = damaged(split_held_key(group, start))?;
+        Ok(KeyRange { start: start.clone(), ..KeyRange::prefix(prefix) })
+    };
+    let ranges = match first {
+        Some(first) => first.iter().map(of_attempt).collect::<Result<_, StoreError>>()?,
+        None => vec![KeyRange::prefix(&rows::key(group, HELD, &[]))],
+    };
+    let mut holders = BTreeSet::new();
+    for mut range in ranges {
+        while !range.is_empty() {
+            let mut found = None;
+            view.scan(&range, Order::Ascending, &mut |key, _| {
+                found = Some(key.to_vec());
+                std::ops::ControlFlow::Break(())
+            })?;
+            let Some(found) = found else { break };
+            let (prefix, _, intent) = damaged(split_held_key(group, &found))?;
+            holders.insert(Intent::parse(&damaged(view.get(&intent)?)?)?.holder);
+            range.start = damaged(KeyRange::prefix(prefix).end)?;
+        }
     }
     Ok(holders)
 }
@@ -379,8 +406,9 @@ pub(super) fn holders_of(
     view: &impl ReadView,
     group: GroupId,
     concern: Concern<'_>,
+    first: Option<&FirstLocks>,
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
-    let Some(mut holders) = lock_holders(view, group, concern)? else { return Ok(None) };
+    let Some(mut holders) = lock_holders(view, group, concern, first)? else { return Ok(None) };
     // The primary knows the decision itself. Its intents outlast the commit only if they fill several pages.
     for holder in Vec::from_iter(holders.iter().copied().filter(|holder| holder.primary == group)) {
         if !matches!(record_of(view, group, holder.attempt)?, Some(Record::Committed { .. })) || mutant!(M293)
@@ -395,8 +423,9 @@ fn lock_holders(
     view: &impl ReadView,
     group: GroupId,
     concern: Concern<'_>,
+    first: Option<&FirstLocks>,
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
-    let all = all_holders(view, group)?;
+    let all = all_holders(view, group, first)?;
     if all.is_empty() {
         return Ok(None);
     }
@@ -615,14 +644,19 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         let Write { place, block, then } = write;
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
         let clock = self.clock.0.to_le_bytes();
-        self.overlay.replace(&held, if self.activation.is_some() { &clock } else { &[] })?;
+        let clock: &[u8] = if self.activation.is_some() { &clock } else { &[] };
         if !mutant!(M294) {
             self.resolved.remove(&holder.attempt);
         }
         let intent = Intent { holder, since: self.index.0, block, then };
         let intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
         let key = rows::key(self.group, INTENT, &[&place.0]);
-        *self.locked += u64::from(self.overlay.get(&key)?.is_none());
+        if self.overlay.get(&key)?.is_none() {
+            *self.locked += 1;
+            self.overlay.put(&held, &[clock], Before::Absent);
+        } else {
+            self.overlay.replace(&held, clock)?;
+        }
         self.overlay.replace(&key, &intent)
     }
 
@@ -636,7 +670,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         }
         while *self.locked > 0 {
             let held = self.overlay.scan(&range, bound!(HELD_AT_ONCE))?;
-            for (key, _) in &held {
+            for (key, row) in &held {
                 let place = Place(key[prefix.len()..].to_vec());
                 let intent_key = rows::key(self.group, INTENT, &[&place.0]);
                 let Intent { block, then, .. } = Intent::parse(&damaged(self.overlay.get(&intent_key)?)?)?;
@@ -646,7 +680,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
                     return Ok(false);
                 }
                 bytes += write.size();
-                self.take(key)?;
+                self.overlay.remove(key, Before::Value(row.clone()));
                 self.take(&intent_key)?;
                 *self.locked -= 1;
                 if let Some(at) = decision {

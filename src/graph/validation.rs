@@ -118,7 +118,8 @@ fn conflicting_holders(
         intents.iter().try_for_each(|key| is_met(key).map(drop))?;
         return Ok(met.into_iter().collect());
     }
-    for holder in all_holders(view, group)?.iter().filter(|holder| !request.ignored.contains(&holder.attempt))
+    for holder in
+        all_holders(view, group, None)?.iter().filter(|holder| !request.ignored.contains(&holder.attempt))
     {
         let prefix = rows::key(group, HELD, &[&attempt_part(holder.attempt)]);
         let mut held = Cursor::new(view, KeyRange::prefix(&prefix));

@@ -28,6 +28,15 @@ def cpu_seconds(processes):
     return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)  # Linux's clock of a process
 
 
+def settled_cpu_seconds(processes):
+    """Waits for the work that follows a commit: intents are resolved, followers catch up, and tables are written."""
+    while True:
+        before = cpu_seconds(processes)
+        time.sleep(2)
+        if (now := cpu_seconds(processes)) - before < 0.2:
+            return now
+
+
 def log_bytes(nodes):
     pages = (urllib.request.urlopen(f"http://{address}/metrics").read().decode() for address in nodes.addresses)
     return sum(float(re.search(r"^kotoba_wal_written_bytes_total (\S+)", page, re.MULTILINE)[1]) for page in pages)
@@ -42,7 +51,7 @@ def create_and_delete(options, partitions, entities):
         assert run(nodes, COUNT, 1) == [entities]
         run(nodes, "MATCH (n) DETACH DELETE n", 2)
         assert run(nodes, COUNT) == [0]
-        cpu, logged = cpu_seconds(processes) - before, log_bytes(nodes)
+        cpu, logged = settled_cpu_seconds(processes) - before, log_bytes(nodes)
         print(f"{partitions} partitions, {entities} entities: {time.monotonic() - began:.1f} s, {cpu:.1f} CPU s, {logged / 1e6:.0f} MB of log")
         return cpu, logged
 

@@ -15,6 +15,9 @@ use crate::{
     txn::Holder,
 };
 
+/// Intents that are examined after the first that is met. The reader finds further holders when it reads again.
+const INTENTS_AFTER_FIRST_MAX: usize = 1024;
+
 impl<V: ReadView> Executor<'_, V> {
     /// The keys of the intents that may affect the read, and the prefixes of further ones.
     fn intent_places(&self, asked: &NamedEntities) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
@@ -49,20 +52,24 @@ impl<V: ReadView> Executor<'_, V> {
             if counts && self.concerns(&asked, &key[KEY_PREFIX..], &intent)? {
                 met.push(holder);
             }
-            Ok::<(), StoreError>(())
+            Ok::<bool, StoreError>(!met.is_empty())
         };
         let (keys, prefixes) = match &self.hints.locked {
             Some(keys) => (keys.iter().cloned().collect(), Vec::new()),
             None => self.intent_places(&asked),
         };
         for key in &keys {
-            self.view.get(key)?.map_or(Ok(()), |row| examine(key, &row))?;
+            self.view.get(key)?.map(|row| examine(key, &row)).transpose()?;
         }
         // A staged commit may have more intents than fit in memory.
-        for prefix in prefixes {
+        let mut after_first = 0;
+        'scan: for prefix in prefixes {
             let mut cursor = Cursor::new(self.view, KeyRange::prefix(&prefix));
             while let Some((key, row)) = cursor.next()? {
-                examine(&key, &row)?;
+                after_first += usize::from(examine(&key, &row)?);
+                if after_first > INTENTS_AFTER_FIRST_MAX {
+                    break 'scan;
+                }
             }
         }
         Ok(met)

@@ -177,7 +177,7 @@ fn a_single_read_meets_the_locks_that_concern_it() {
     let mut partition = Partition::new();
     let [changed, deleted] = ["a", "b"].map(|name| partition.bench.ok(create_node(name)).cid);
     let edge = partition.bench.ok(create_edge(deleted, "l", changed, 1)).cid;
-    assert_eq!(holders_of(&partition.bench.store, GROUP, Concern::Everything), Ok(None));
+    assert_eq!(holders_of(&partition.bench.store, GROUP, Concern::Everything, None), Ok(None));
     let (generation, properties) = (Generation::FIRST, Properties::new());
     let end = VersionBlock { identity: deleted, previous: deleted, generation, deleted: true, properties };
     let end = Write { place: Place::node(deleted), block: end.encode().unwrap().to_vec(), then: None };
@@ -193,7 +193,11 @@ fn a_single_read_meets_the_locks_that_concern_it() {
         (Concern::Lives(&[changed]), &[]),
     ] {
         let expected = ages.iter().map(|age| holder(*age, ELSEWHERE)).collect();
-        assert_eq!(holders_of(&partition.bench.store, GROUP, concern), Ok(Some(expected)), "{concern:?}");
+        assert_eq!(
+            holders_of(&partition.bench.store, GROUP, concern, None),
+            Ok(Some(expected)),
+            "{concern:?}"
+        );
     }
 }
 

@@ -30,7 +30,7 @@ use super::{
     Applied, applied,
     mvcc::{Filter, Hints, Identity, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
     rows::{self, APPLIED, CLOCK, HELD, IMPORTING, INTENT, RECORD},
-    transaction::{Concern, Left, clock_of, holders_of, left_of, split_held_key},
+    transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
 };
 use crate::{
     raft::{GroupId, GroupMap, Index},
@@ -65,7 +65,7 @@ struct Post {
     /// The value of `lockings` when a reader last found no intent.
     unlocked_at: Option<u64>,
     /// The value of `lockings` when there was last neither an intent nor a record.
-    tidy_at: Option<u64>,
+    clean_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -222,9 +222,10 @@ impl<S: GraphStore> Watched<S> {
             return Ok(BTreeSet::new());
         }
         let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
+        let first = held.watch.as_ref().and_then(|watch| watch.first_locks(group));
         drop(held);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
-        let holders = holders_of(&view, group, concern)?;
+        let holders = holders_of(&view, group, concern, first.as_ref())?;
         if holders.is_none() {
             lock(&post).unlocked_at = still_at;
         }
@@ -235,15 +236,21 @@ impl<S: GraphStore> Watched<S> {
     pub fn left(&self, group: GroupId) -> Result<Left, StoreError> {
         let post = self.post(group);
         let held = lock(&post);
-        if held.tidy_at == Some(held.lockings) {
+        if held.clean_at == Some(held.lockings) {
             return Ok(Left::default());
         }
         let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
+        let first = held.watch.as_ref().and_then(|watch| watch.first_locks(group));
         drop(held);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
-        let (records, holders) = left_of(&view, group)?;
+        let (records, holders) = left_from(&view, group, first.as_ref())?;
+        if first.is_none() && !holders.is_empty() {
+            // A large commit that has read nothing has begun no watch.
+            let mut post = lock(&post);
+            post.begin(&self.store.group_view(group), group)?;
+        }
         if records.is_empty() && holders.is_empty() {
-            lock(&post).tidy_at = still_at;
+            lock(&post).clean_at = still_at;
         }
         Ok((records, holders))
     }
@@ -298,6 +305,15 @@ impl Post {
 }
 
 impl Watch {
+    fn first_locks(&self, group: GroupId) -> Option<FirstLocks> {
+        let (mut first, mut rest) = (Vec::new(), self.locked.range::<Vec<u8>, _>(..));
+        while let Some(key) = rest.next() {
+            rest = self.locked.range(KeyRange::prefix(split_held_key(group, key)?.0).end?..);
+            first.push(key.clone());
+        }
+        Some(first)
+    }
+
     /// The keys of the intents of all other transactions; `None` if they are too many. A commit validates each of its reads, and
     /// must not pass all its own locks each time.
     fn intents(&self, group: GroupId, ignored: &[Attempt]) -> Option<BTreeSet<Vec<u8>>> {

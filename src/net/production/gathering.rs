@@ -3,27 +3,31 @@
 //! On a socket that takes vectors `h2` writes each message of 256 bytes or more by itself; on others it gathers those below
 //! 1 KiB. It asks once, before a byte has gone in each direction, and the socket denies it until then. Later it asks at each
 //! write, so large messages still leave without a copy.
+//!
+//! A write also waits for the tasks that are ready, which may add messages: see [`Batching`].
 
 use std::{
     io,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::Socket;
+use crate::runtime::tasks::Batching;
 
 pub(super) struct Gathering<S> {
     socket: S,
     was_read: bool,
     was_written: bool,
+    batching: Batching,
 }
 
 impl<S> Gathering<S> {
     pub(super) fn new(socket: S) -> Self {
-        Self { socket, was_read: false, was_written: false }
+        Self { socket, was_read: false, was_written: false, batching: Batching::default() }
     }
 }
 
@@ -53,6 +57,7 @@ impl<S: Socket> AsyncWrite for Gathering<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.was_written = true;
+        ready!(self.batching.poll(context));
         Pin::new(&mut self.socket).poll_write(context, bytes)
     }
 
@@ -61,6 +66,7 @@ impl<S: Socket> AsyncWrite for Gathering<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.batching.poll(context));
         Pin::new(&mut self.socket).poll_write_vectored(context, slices)
     }
 

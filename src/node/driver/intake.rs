@@ -1,6 +1,6 @@
 //! What the driver loop waits for, and in which order it is served: no kind of work keeps another one waiting for ever.
 
-use std::time::Duration;
+use std::{future::poll_fn, time::Duration};
 
 use tokio::{
     sync::mpsc,
@@ -8,7 +8,11 @@ use tokio::{
 };
 
 use super::Event;
-use crate::{limits::STREAM_IN_FLIGHT_MAX, node::handle::Command, runtime::sleep_until};
+use crate::{
+    limits::STREAM_IN_FLIGHT_MAX,
+    node::handle::Command,
+    runtime::{sleep_until, tasks::Batching},
+};
 
 /// Commands, and completions, of one turn.
 const PER_TURN: usize = STREAM_IN_FLIGHT_MAX;
@@ -58,6 +62,8 @@ impl Intake {
             () = sleep_until(deadline) => Turn::Work,
             count = commands.recv_many(arrived, PER_TURN) => if count == 0 { Turn::End } else { Turn::Work },
         };
+        let mut batching = Batching::default();
+        poll_fn(|context| batching.poll(context)).await;
         while happened.len() < PER_TURN
             && let Ok(event) = events.try_recv()
         {

@@ -139,7 +139,7 @@ impl<V: Send + 'static> Driver<V> {
         if let Some(timestamp) = advance.filter(|_| prefixed.is_none()) {
             assert!(
                 self.groups.get(&group).is_some_and(GroupState::has_clock),
-                "{group} would pass over its gate's timestamp"
+                "{group} would pass over its read tracker's timestamp"
             );
             let (entries, responders) = (vec![advance_bytes(timestamp)], vec![Responder::Nobody]);
             let bytes = entries[0].len() as u64;

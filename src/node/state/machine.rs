@@ -197,6 +197,9 @@ impl<S: GraphStore> Machine<S> {
     }
 }
 
+/// Rows after which a batch is committed. A short entry can resolve thousands of intents, and a follower may have hundreds to apply.
+const BATCH_ROWS_MAX: usize = 8192;
+
 fn apply_graph<S: GraphStore>(
     machine: &mut GraphMachine,
     store: &S,
@@ -207,7 +210,7 @@ fn apply_graph<S: GraphStore>(
     let skipped = entries.partition_point(|entry| entry.index <= from);
     let commands = entries[skipped..].iter().map(|entry| (entry.index, entry.term, command_of(entry)));
     let (mut done, mut verify) = (skipped, None);
-    machine.apply_each(store, commands, |index, told| {
+    machine.apply_each(store, commands, bound!(BATCH_ROWS_MAX, 16), |index, told| {
         if let (Some(commit_ts), Some(entry)) = (commit_timestamp(&told), entries.get(done)) {
             probe::trace(Event::Applied {
                 group,

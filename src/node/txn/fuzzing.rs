@@ -5,7 +5,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     read::{
-        pushdown::{Applied, RemoteRequest, Told},
+        pushdown::{Applied, NewsReply, RemoteRequest},
         transport::{Codec, read_answer, write_answer},
         value_codec::WireValues,
     },
@@ -81,7 +81,7 @@ pub fn decode_fragment_rows(bytes: &[u8]) -> Option<DecodedMessage> {
 /// Decodes the response to a remote request that asks for cache invalidations.
 #[must_use]
 pub fn decode_invalidations(bytes: &[u8]) -> Option<DecodedMessage> {
-    decode::<Vec<Told>>(bytes).map(|(_, message)| message)
+    decode::<Vec<NewsReply>>(bytes).map(|(_, message)| message)
 }
 
 /// Decodes the response to a remote request that lists transactions.

@@ -4,7 +4,7 @@ use std::{
     convert::Infallible,
     future::{Future, poll_fn},
     pin::Pin,
-    task::Poll,
+    task::{Context, Poll},
 };
 
 use tokio::task::{JoinError, JoinHandle};
@@ -17,6 +17,16 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T, Infallible> {
     host().job("blocking").await;
     Ok(work())
+}
+
+/// The simulator picks ready tasks at random, so nothing has to yield.
+#[derive(Debug, Default)]
+pub(crate) struct Batching {}
+
+impl Batching {
+    pub(crate) fn poll(&mut self, _: &Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
 }
 
 /// Tasks that are waited for together. Dropping it ends them.

@@ -62,7 +62,7 @@ pub(crate) struct ReadCache(RwLock<CacheEntries>);
 
 impl fmt::Debug for ReadCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Remembered")
+        f.write_str("ReadCache")
     }
 }
 

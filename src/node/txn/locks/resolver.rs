@@ -194,6 +194,9 @@ fn of_another(error: ClusterError) -> ClusterError {
 /// The partition of a group.
 pub(crate) fn partition_of(group: GroupId) -> Result<PartitionId, ClusterError> {
     PartitionId::of_group(group).ok_or_else(|| {
-        ClusterError::new(ErrorCode::Internal, format!("{group} is the home of a transaction"))
+        ClusterError::new(
+            ErrorCode::Internal,
+            format!("{group} is no partition, but named as the primary of a transaction"),
+        )
     })
 }

@@ -38,7 +38,7 @@ struct Rest {
     /// The first node that is not expanded yet.
     next: usize,
     /// The expansion is already recorded as a cached read.
-    is_owed: bool,
+    is_recorded: bool,
     /// Outgoing edges are stored with their source, so each partition is read for its own nodes.
     leaving: Vec<(Part, Vec<usize>)>,
     /// Incoming edges may be in any partition.
@@ -74,7 +74,7 @@ impl Transaction {
         }
         let mut rest: Rest = after.map(resumed).transpose()?.unwrap_or_default();
         let kinds: Arc<[String]> = expansion.kinds.iter().map(ToString::to_string).collect();
-        if self.uses_cache() && !std::mem::replace(&mut rest.is_owed, true) {
+        if self.uses_cache() && !std::mem::replace(&mut rest.is_recorded, true) {
             self.record_cached(|| CachedRead::Hops(expansion.clone()));
         }
         let mut steps =

@@ -36,7 +36,7 @@ use crate::{
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteRequest {
-    /// Returns a list of [`Told`].
+    /// Returns a list of [`NewsReply`].
     News { timestamp: Timestamp, partitions: Vec<Since> },
     /// Returns [`Applied`].
     Apply(Apply),
@@ -58,7 +58,7 @@ pub(crate) struct Since {
 }
 
 /// The reader's admission index and the invalidations, as far as they are available.
-pub(crate) type Told = Option<(Index, Option<News>)>;
+pub(crate) type NewsReply = Option<(Index, Option<News>)>;
 
 /// Applies a fragment to one page of each part.
 #[derive(Debug, Serialize, Deserialize)]
@@ -159,7 +159,7 @@ impl Transactions {
         heard == routes.values().map(Vec::len).sum::<usize>()
     }
 
-    async fn news_here(&self, timestamp: Timestamp, asked: &[Since]) -> Vec<Told> {
+    async fn news_here(&self, timestamp: Timestamp, asked: &[Since]) -> Vec<NewsReply> {
         let partitions: Vec<_> =
             asked.iter().map(|since| (PartitionId(since.partition), since.admitted)).collect();
         let told = |(since, admitted): (&Since, Result<Index, _>)| {
@@ -287,5 +287,5 @@ fn encoded(value: &impl Serialize) -> Vec<u8> {
 }
 
 fn unreadable() -> ClusterError {
-    errors::malformed("an errand of a transaction cannot be read")
+    errors::malformed("a remote request of a transaction cannot be read")
 }

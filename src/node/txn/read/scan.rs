@@ -164,7 +164,7 @@ impl Transaction {
             };
             let pages = self.shell.pages(&scan, &parts, view, self.cache_use, &mut memory).await?;
             let (nodes, read) = together(parts, pages);
-            self.owe_pages(&scan, &read);
+            self.record_pages(&scan, &read);
             (nodes, read)
         } else {
             let question = Arc::new(ReadOp::NodesLike(vec![asked]));
@@ -248,11 +248,11 @@ impl Transaction {
             .extend(shell.pages(&scan, &own[pages.len()..], view, CacheUse::Unavailable, &mut memory).await?);
         let (nodes, mut read) = together(own, pages);
         read.extend(applied);
-        self.owe_pages(&scan, &read);
+        self.record_pages(&scan, &read);
         Ok(Scanned { rows, nodes, resume: rest.into_resume(read) })
     }
 
-    fn owe_pages(&mut self, scan: &Scan, read: &[Read]) {
+    fn record_pages(&mut self, scan: &Scan, read: &[Read]) {
         self.record_cached(|| {
             let question = scan.question();
             let ask = |(part, end): &Read| PartitionRead {

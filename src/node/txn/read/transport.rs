@@ -503,8 +503,9 @@ impl Transactions {
         for look in request.looks {
             let read = codec.read(self.coordinator.checked_partition(look.partition)?, &look.look).ok();
             let read = read.filter(|(own, _)| timestamp.get_or_insert(*own) == own);
-            visits
-                .push(read.ok_or_else(|| errors::malformed("a question of a transaction cannot be read"))?.1);
+            visits.push(
+                read.ok_or_else(|| errors::malformed("a read request of a transaction cannot be read"))?.1,
+            );
         }
         let reading = ReadOptions {
             timestamp: timestamp.unwrap_or(Timestamp::ZERO),

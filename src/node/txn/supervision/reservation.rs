@@ -172,8 +172,8 @@ impl Reservation {
         let share = self
             .share
             .get_or_insert_with(|| Share::new(self.activity.pool.clone(), "a statement", bytes_max));
-        let append_counts = self.bytes - std::mem::replace(&mut self.charged, self.bytes);
-        share.try_hold(append_counts).map_err(|more| Failure {
+        let growth = self.bytes - std::mem::replace(&mut self.charged, self.bytes);
+        share.try_hold(growth).map_err(|more| Failure {
             code: Error::MEMORY,
             message: format!("{subject} needs {more}: {advice}"),
         })?;

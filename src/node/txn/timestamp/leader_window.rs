@@ -7,7 +7,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use crate::txn::{LeaderWindow, Timestamp};
 
 /// The metadata key of a window: both its timestamps, 8 bytes each, big-endian.
-const CALM: &str = "kotoba-calm-bin";
+const WINDOW: &str = "kotoba-calm-bin";
 /// The metadata key which says that a timestamp is not requested for a new leader.
 const READER: &str = "kotoba-reader";
 
@@ -34,11 +34,11 @@ impl Requester {
 
 pub(crate) fn write(LeaderWindow { after, through }: LeaderWindow, metadata: &mut MetadataMap) {
     let numbers = [after, through].map(|timestamp| timestamp.0.to_be_bytes());
-    metadata.insert_bin(CALM, MetadataValue::from_bytes(numbers.as_flattened()));
+    metadata.insert_bin(WINDOW, MetadataValue::from_bytes(numbers.as_flattened()));
 }
 
 pub(crate) fn read(metadata: &MetadataMap) -> Option<LeaderWindow> {
-    let bytes = metadata.get_bin(CALM)?.to_bytes().ok()?;
+    let bytes = metadata.get_bin(WINDOW)?.to_bytes().ok()?;
     let (&[after, through], []) = bytes.as_chunks() else { return None };
     let [after, through] = [after, through].map(u64::from_be_bytes).map(Timestamp);
     Some(LeaderWindow { after, through })

@@ -173,8 +173,7 @@ impl Transactions {
             }
             sleep(backoff::polling(began.elapsed())).await;
         }
-        let what =
-            "nobody gives out numbers for transactions: the meta group has no leader that a majority answers";
+        let what = "no timestamp can be allocated: the meta group has no leader that a majority answers";
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 
