@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -76,6 +77,8 @@ pub struct GraphMachine {
     locked: u64,
     /// The key at which each transaction's next page of intents begins. It only spares a scan the tombstones of earlier pages.
     resolved: BTreeMap<Attempt, Vec<u8>>,
+    /// A copy of the rows of table `held`, complete if it has `locked` of them.
+    held: BTreeMap<Vec<u8>, Bytes>,
     sessions: Sessions,
     living: Living,
     defined: Defined,
@@ -148,6 +151,7 @@ impl GraphMachine {
             clock,
             locked,
             resolved: BTreeMap::new(),
+            held: BTreeMap::new(),
             sessions,
             living,
             defined,
@@ -265,6 +269,7 @@ impl GraphMachine {
             clock: self.clock,
             locked: &mut self.locked,
             resolved: &mut self.resolved,
+            held: &mut self.held,
             index: position.index,
             living: &self.living,
             overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), room),
@@ -332,6 +337,7 @@ pub(super) struct Applying<'s, S> {
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
     pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
+    pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
     pub(super) living: &'s Living,

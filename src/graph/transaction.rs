@@ -19,6 +19,7 @@ use crate::{
     graph::{
         Block, Cid, Generation, Kind, VersionBlock,
         command::{self, Fingerprint, KIND_ADVANCE, KIND_TRANSACTION, RequestId},
+        cursor::Row,
         machine::{Applying, ENTITY_BYTES_MAX},
         outcome::GraphError,
         overlay::Before,
@@ -97,6 +98,8 @@ pub struct Write {
 const WINDOW_BYTES: usize = 2 << 20;
 /// Intents that an entry reads at once.
 pub(super) const HELD_AT_ONCE: usize = 256;
+/// Locks that a partition also keeps in memory, which spares small commits a range scan.
+const COPIED_LOCKS_MAX: usize = 1024;
 
 /// How coordinators split a write set, from feature level 8.
 #[must_use]
@@ -528,6 +531,16 @@ impl<S: ReadView> Applying<'_, S> {
         found.map(|row| Intent::parse(&row).map(|intent| intent.holder)).transpose()
     }
 
+    /// Up to `limit` rows of [`HELD`].
+    pub(super) fn held(&mut self, range: &KeyRange, limit: usize) -> Result<Vec<Row>, StoreError> {
+        if self.held.len() as u64 != *self.locked {
+            return self.overlay.scan(range, limit);
+        }
+        let rows =
+            self.held.range(range.start.clone()..).take_while(|(key, _)| range.end.as_ref() > Some(key));
+        Ok(rows.take(limit).map(|(key, row)| (key.clone(), row.clone())).collect())
+    }
+
     fn current(&mut self, place: &Place) -> Result<Option<Stored>, StoreError> {
         let identity = damaged(place.identity())?;
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
@@ -651,6 +664,9 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         let intent = Intent { holder, since: self.index.0, block, then };
         let intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
         let key = rows::key(self.group, INTENT, &[&place.0]);
+        if self.held.len() < bound!(COPIED_LOCKS_MAX, 2) || self.held.contains_key(&held) {
+            self.held.insert(held.clone(), Bytes::copy_from_slice(clock));
+        }
         if self.overlay.get(&key)?.is_none() {
             *self.locked += 1;
             self.overlay.put(&held, &[clock], Before::Absent);
@@ -669,7 +685,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
             range.start = start;
         }
         while *self.locked > 0 {
-            let held = self.overlay.scan(&range, bound!(HELD_AT_ONCE))?;
+            let held = self.held(&range, bound!(HELD_AT_ONCE))?;
             for (key, row) in &held {
                 let place = Place(key[prefix.len()..].to_vec());
                 let intent_key = rows::key(self.group, INTENT, &[&place.0]);
@@ -681,6 +697,7 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
                 }
                 bytes += write.size();
                 self.overlay.remove(key, Before::Value(row.clone()));
+                self.held.remove(key);
                 self.take(&intent_key)?;
                 *self.locked -= 1;
                 if let Some(at) = decision {

@@ -15,7 +15,7 @@ use super::{
     cursor::Cursor,
     level,
     machine::Applying,
-    mvcc::{Found, Identity, ReadOp, ReadRequest, ReadResponse, Until},
+    mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until},
     rows::{self, HELD, KEY_PREFIX},
     stored::Stored,
     transaction::{Intent, all_holders, attempt_part, clock_of, split_held_key},
@@ -44,13 +44,13 @@ pub struct ConflictQuery {
     pub is_probe: bool,
 }
 
-/// Answers one page of a query. `intents` has the keys of all other transactions' intents, if they are known.
+/// Answers one page of a query.
 pub(super) fn validate(
     view: &impl ReadView,
     group: GroupId,
     request: &ReadRequest<&ReadOp>,
     query: &ConflictQuery,
-    intents: Option<&BTreeSet<Vec<u8>>>,
+    hints: &Hints,
 ) -> Result<ReadResponse, StoreError> {
     let floor = match level::activation_of(view, group)? {
         Some(activation) => activation.floor,
@@ -59,9 +59,9 @@ pub(super) fn validate(
     if query.since <= floor && !mutant!(M321) {
         return Ok(conflict(Identity::default()));
     }
-    let met = conflicting_holders(view, group, request, &query.reads, intents)?;
+    let met = conflicting_holders(view, group, request, &query.reads, hints.locked.as_ref())?;
     match met.is_empty() {
-        true => scan_changes(view, group, request, query),
+        true => scan_changes(view, group, request, query, hints.changes.as_deref()),
         false if query.is_probe => Ok(conflict(Identity::default())),
         false => Ok(ReadResponse { met, ..ReadResponse::default() }),
     }
@@ -72,14 +72,22 @@ fn scan_changes(
     group: GroupId,
     request: &ReadRequest<&ReadOp>,
     query: &ConflictQuery,
+    known: Option<&[Vec<u8>]>,
 ) -> Result<ReadResponse, StoreError> {
     let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(M329))));
     let mut range = changes::range(group, since, request.timestamp);
     if let Some(after) = request.after.as_ref().filter(|after| **after >= range.start) {
         range = range.after(after);
     }
-    let (mut changes, mut examined) = (Cursor::new(view, range), 0);
-    while let Some((key, row)) = changes.next()? {
+    let mut known = known.map(|keys| keys[keys.partition_point(|key| *key < range.start)..].iter());
+    let (mut cursor, mut examined) = (Cursor::new(view, range), 0);
+    let mut next = || match &mut known {
+        Some(keys) => {
+            keys.find_map(|key| view.get(key).map(|row| Some((key.clone(), row?))).transpose()).transpose()
+        }
+        None => cursor.next(),
+    };
+    while let Some((key, row)) = next()? {
         if matches!(&request.until, Some(Until::Place(last)) if key > *last) {
             break;
         }
@@ -203,7 +211,7 @@ impl<S: ReadView> Applying<'_, S> {
         if examined > rows_max {
             return Ok(Validity::Unknown);
         }
-        for (held, _) in self.overlay.scan(&KeyRange::prefix(&rows::key(group, HELD, &[])), rows_max)? {
+        for (held, _) in self.held(&KeyRange::prefix(&rows::key(group, HELD, &[])), rows_max)? {
             let damaged = || StoreError::Damaged("a lock");
             let (.., key) = split_held_key(group, &held).ok_or_else(damaged)?;
             let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);

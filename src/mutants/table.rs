@@ -697,4 +697,6 @@ mutants! {
         "a committed transaction whose intents are not resolved yet";
     M340 Transactions Safety "cached incoming edges do not depend on their sources",
         "a single write that deletes a source";
+    M341 Transactions Safety "the cache of recent change rows is trusted after it has evicted some",
+        "more changes since a transaction's start than the cache holds";
 }

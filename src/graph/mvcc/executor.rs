@@ -31,7 +31,7 @@ pub(crate) fn read_with(
     quota: Quota<'_>,
 ) -> Result<ReadResponse, StoreError> {
     if let ReadOp::Conflicts(query) = look.question {
-        return validation::validate(view, group, look, query, hints.locked.as_ref());
+        return validation::validate(view, group, look, query, hints);
     }
     let moment = match hints.sees_all {
         true => MvccReader::latest(view, group, look.timestamp),

@@ -233,6 +233,8 @@ pub(crate) struct Hints {
     pub(super) only: Vec<Option<Identity>>,
     /// The requested names.
     pub(super) names: Option<Names>,
+    /// The keys of all change rows that a validation covers, and perhaps of some that the view lacks.
+    pub(super) changes: Option<Vec<Vec<u8>>>,
 }
 
 /// Whether a node is deleted by this version.

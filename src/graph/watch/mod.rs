@@ -9,6 +9,7 @@
 mod census;
 mod invalidation;
 mod news;
+mod recent;
 #[cfg(feature = "node")]
 mod search;
 mod sieves;
@@ -21,7 +22,7 @@ use std::{
 
 use bytes::Bytes;
 
-use self::{census::Census, news::Journal, sieves::Sieves};
+use self::{census::Census, news::Journal, recent::RecentChanges, sieves::Sieves};
 pub use self::{
     invalidation::Invalidations,
     news::{News, Topic},
@@ -29,7 +30,7 @@ pub use self::{
 use super::{
     Applied, applied,
     mvcc::{Filter, Hints, Identity, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
-    rows::{self, APPLIED, CLOCK, HELD, IMPORTING, INTENT, RECORD},
+    rows::{self, APPLIED, CHANGE, CLOCK, HELD, IMPORTING, INTENT, RECORD},
     transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
 };
 use crate::{
@@ -75,6 +76,7 @@ struct Watch {
     /// The [`HELD`] keys of all intents, which sort by transaction.
     locked: BTreeSet<Vec<u8>>,
     journal: Journal,
+    recent: RecentChanges,
     sieves: Sieves,
     census: Option<Census>,
 }
@@ -159,6 +161,10 @@ impl<S: GraphStore> Watched<S> {
                 _ => Vec::new(),
             },
             names: None,
+            changes: match look.question {
+                ReadOp::Conflicts(query) => watch.recent.between(group, query.since, look.timestamp),
+                _ => None,
+            },
         };
         let unsifted = watch.sieves.unread_for(look.question);
         let (census, clock) = (watch.census.as_ref().filter(|_| wants_names).cloned(), watch.clock);
@@ -281,7 +287,14 @@ impl Post {
             ControlFlow::Continue(())
         })?;
         let (clock, journal) = (clock_of(view, group)?, Journal::new(index));
-        self.watch = Some(Watch { clock, locked, journal, sieves: Sieves::default(), census: None });
+        self.watch = Some(Watch {
+            clock,
+            locked,
+            journal,
+            recent: RecentChanges::new(clock),
+            sieves: Sieves::default(),
+            census: None,
+        });
         self.begun += 1;
         Ok(())
     }
@@ -344,6 +357,7 @@ impl Watch {
                 (CLOCK, Some(row)) => {
                     self.clock = self.clock.max(Timestamp(u64::from_le_bytes(row[..].try_into().ok()?)));
                 }
+                (CHANGE, Some(_)) => self.recent.note(key),
                 (INTENT, _) => {}
                 (HELD, Some(_)) => {
                     unlocked.remove(key);
