@@ -64,7 +64,7 @@ pub fn run(bytes: &[u8]) -> Situations {
 fn run_at(level: FeatureLevel, bytes: &[u8], situations: &mut Situations) {
     let mut choices = Choices::new(bytes);
     let mut state = State::empty(level);
-    let (mut twin, mut author) = (Twin::default(), Author::default());
+    let (mut twin, mut author) = (Twin::at_level(level), Author::default());
     let mut log: Vec<LogEntry> = Vec::new();
     let mut snapshot = None;
     for _ in 0..STEPS_MAX {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use kotoba_db_cluster::{
+    FeatureLevel,
     graph::{
         Block, Cid, Command, EdgeBlock, Effect, Execute, Generation, GraphError, GraphOperation,
         IDLE_ENTRIES, Kind, Outcome, Properties, Receipt, RequestId, VersionBlock,
@@ -46,12 +47,19 @@ pub(super) struct Twin {
     clients: BTreeMap<String, TwinClient>,
     swept_at: u64,
     swept: bool,
+    /// Whether an edge's target is checked where it is in this partition.
+    checks_targets: bool,
 }
 
 /// A sweep comes every so many entries. With few clients one sweep reaches all.
 const SWEEP_ENTRIES: u64 = 32;
 
 impl Twin {
+    /// For the first level or the current one.
+    pub(super) fn at_level(level: FeatureLevel) -> Self {
+        Self { checks_targets: level > FeatureLevel::FIRST, ..Self::default() }
+    }
+
     /// Applies one entry.
     pub(super) fn apply(&mut self, index: Index, payload: &[u8]) -> Effect {
         if payload.is_empty() {
@@ -117,6 +125,15 @@ impl Twin {
                 }
                 if target_generation == Generation::NONE {
                     return Err(GraphError::EndpointMissing { cid: target });
+                }
+                let was_deleted = |node: &TwinEntity| {
+                    node.kind() == Kind::Node && node.versions.iter().any(|version| version.deleted)
+                };
+                if self.checks_targets
+                    && self.entities.get(&target).is_some_and(was_deleted)
+                    && self.living_generation(target) != Some(target_generation)
+                {
+                    return Err(GraphError::EndpointDeleted { cid: target });
                 }
                 let source_generation = node.generation;
                 let block = EdgeBlock {

@@ -44,7 +44,10 @@ pub(super) fn run(choices: &mut Choices<'_>, situations: &mut Situations) {
             }
             5..8 => {
                 let mut questions = samples::questions();
-                let request = latest(questions.swap_remove(choices.place(questions.len())));
+                let question = questions.swap_remove(choices.place(questions.len()));
+                let validation = latest(samples::validation(&question, Timestamp(previous.len() as u64 % 8)));
+                partition.check_read(&ReadRequest { limit: 1, ..validation }, situations);
+                let request = latest(question);
                 let request = ReadRequest {
                     timestamp: timestamp(choices),
                     admitted: Index(choices.below(32)),
@@ -72,6 +75,11 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
     match choices.below(8) {
         0 => Entry::Advance(at),
         1 => Entry::Write { write: write(partition, choices), after: at },
+        2 if at.0 % 3 == 1 => {
+            let questions = samples::questions();
+            let reads = samples::read_keys(&questions[choices.place(questions.len())]);
+            Entry::OnePhase { from: at, reads, writes: writes(choices) }
+        }
         2 => {
             let read =
                 choices.once_in(2).then(|| &ENTITIES[choices.place(ENTITIES.len())]).map(|first| Seen {

@@ -8,11 +8,13 @@ use kotoba_db_cluster::{
         self, Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties,
         guard::Terms,
         mvcc::{Ends, Filter, ReadOp, ReadRequest, brief},
+        read_set::ReadSet,
         transaction::{Entry, Place, Write, answer_bytes},
+        validation::ConflictQuery,
     },
     query::{Context, Map, Node, NodeId, Point, Value, temporal},
     raft::Index,
-    txn::{Attempt, Holder, Outcome, Timestamp},
+    txn::{Attempt, Holder, Outcome, PropertySet, ReadKeys, Timestamp},
 };
 
 use super::{
@@ -86,6 +88,18 @@ pub(super) fn questions() -> Vec<ReadOp> {
     ]
 }
 
+/// The read set of a transaction that has made one read.
+pub(super) fn read_keys(question: &ReadOp) -> ReadKeys {
+    let mut reads = ReadSet::default();
+    reads.add([GROUP], question);
+    reads.within(GROUP, &PropertySet::All).expect("one read of one partition is small")
+}
+
+/// The validation of a read by a transaction that started at `since`.
+pub(super) fn validation(question: &ReadOp, since: Timestamp) -> ReadOp {
+    ReadOp::Conflicts(ConflictQuery { since, reads: read_keys(question), is_probe: false })
+}
+
 /// Inputs that decode.
 pub(crate) fn encodings() -> Vec<Vec<u8>> {
     let (partition, mut inputs) = (Partition::sample(), Vec::new());
@@ -133,5 +147,7 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     add(Kind::Errand, &[3, 1, 7]);
     add(Kind::Listings, &[1, 7, 1, b'u', 0, 0, 0, 1, 1, 7, 0, 0, 9, 1, 2, 3, 1, 1, 1, b'q', 2, 3, 64]);
     add(Kind::Terminations, &[1, 7, 1, b'u', 1]);
+    let request = latest(validation(&questions()[2], Timestamp(1)));
+    add(Kind::ReadRequests, &postcard::to_allocvec(&request).expect("plain data always encodes"));
     inputs
 }

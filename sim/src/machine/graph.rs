@@ -132,7 +132,7 @@ impl StateMachine for Graph {
                 let edges = edges
                     .items
                     .into_iter()
-                    .map(|edge| Neighbor { target: operation::node_of(edge.ends.target), edge: edge.edge });
+                    .map(|edge| Neighbor { target: operation::target_of(edge.ends.target), edge: edge.edge });
                 let mut edges: Vec<Neighbor> = edges.collect();
                 edges.sort_by_key(|edge| edge.target);
                 GraphAnswer::Neighbors(edges)

@@ -31,7 +31,7 @@ fn the_first_level_leaves_no_trace() {
 #[test]
 fn a_level_holds_from_its_entry_on_and_only_rises() {
     let mut bench = Bench::new();
-    let (raise, unknown) = (level_entry(SECOND), [1, 2, 9, 0, 0, 0]);
+    let (raise, unknown) = (level_entry(SECOND), [1, 2, 99, 0, 0, 0]);
     let entries =
         [(Index(2), Term(1), &unknown[..]), (Index(3), Term(1), &raise), (Index(4), Term(1), &raise)];
     let malformed = Effect::Operation(Err(GraphError::Malformed));

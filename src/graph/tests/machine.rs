@@ -174,6 +174,8 @@ fn any_history() -> impl Strategy<Value = Vec<(u64, u64, Step)>> {
 /// The rules of the graph, as plainly as they can be said.
 #[derive(Default)]
 struct Twin {
+    /// Whether an edge's target is checked where it is in this partition.
+    checks_targets: bool,
     entities: HashMap<Cid, TwinEntity>,
     /// In order of creation, as the steps name them.
     edges: Vec<Cid>,
@@ -274,6 +276,9 @@ impl Twin {
                 let (_, deleted, generation, _) = *node.current();
                 if deleted {
                     return Err(GraphError::EndpointDeleted { cid: source });
+                }
+                if self.checks_targets && self.entities.get(&target).is_some_and(|node| node.current().1) {
+                    return Err(GraphError::EndpointDeleted { cid: target });
                 }
                 let source_generation = Generation(generation);
                 let block = EdgeBlock {
@@ -381,7 +386,8 @@ proptest! {
     fn the_machine_does_what_its_twin_does(
         history in any_history(), cuts in proptest::collection::vec(1_usize..9, 1..20), level in 0..LEVELS.len(),
     ) {
-        let (mut bench, mut twin) = (Bench::at_level(LEVELS[level]), Twin::default());
+        let mut bench = Bench::at_level(LEVELS[level]);
+        let mut twin = Twin { checks_targets: LEVELS[level] >= FeatureLevel::CHANGE_ROWS, ..Twin::default() };
         let mut entries = Vec::new();
         for (client, id, step) in history {
             let Some(operation) = twin.operation(&step) else { continue };

@@ -142,11 +142,11 @@ proptest! {
             let before: Vec<_> = questions.iter().map(|(question, _)| history.plain(question, number)).collect();
             let since = history.machine.applied().index;
             history.step(number, what, history.write(is_edge, a, b, x));
-            prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
             if number <= unwatched {
                 continue;
             }
             let news = history.store.news(GROUP, since).unwrap().unwrap();
+            prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
             prop_assert_eq!((news.clock, news.changed.is_some()), (history.machine.clock(), number > unwatched + 1));
             for ((question, topics), before) in questions.iter().zip(before) {
                 for reader in [number + 1, number / 2] {

@@ -200,7 +200,7 @@ impl GraphOperation {
             Self::CreateEdge { source, target } => {
                 let operation = graph::Operation::CreateEdge {
                     source_cid: identity(source).cid,
-                    target_cid: identity(target).cid,
+                    target_cid: remote(target),
                     label: LABEL.to_owned(),
                     properties: [].into(),
                 };
@@ -232,7 +232,7 @@ impl Entity {
                 let block = EdgeBlock {
                     label: LABEL.to_owned(),
                     source: identity(source).cid,
-                    target: identity(target).cid,
+                    target: remote(target),
                     source_generation: Generation(life),
                     target_generation: Generation::FIRST,
                     properties: graph::Properties::new(),
@@ -272,12 +272,17 @@ fn identity(node: u64) -> &'static Identity {
             let block = block.encode().expect("a node without properties has a block");
             Identity { cid: Cid::of(&block), block }
         };
-        (0..NODES).map(identity).collect()
+        (0..2 * NODES).map(identity).collect()
     });
     &IDENTITIES[usize::try_from(node).expect("nodes are few")]
 }
 
-/// The node of a CID.
-pub(super) fn node_of(cid: Cid) -> Option<u64> {
-    (0..NODES).find(|&node| identity(node).cid == cid)
+/// An edge's target: a node of another partition, which this machine never stores.
+fn remote(target: u64) -> Cid {
+    identity(NODES + target).cid
+}
+
+/// The target with this CID.
+pub(super) fn target_of(cid: Cid) -> Option<u64> {
+    (0..NODES).find(|&target| remote(target) == cid)
 }
