@@ -17,7 +17,8 @@ async fn start(nodes: usize, partitions: u32, flags: &[&str]) -> (Cluster, Vec<S
         cluster.launch_by(node, command, &cluster.command_line(node));
     }
     cluster.until_serving().await;
-    cluster.command(&["query", "CREATE (:First)"]).await.success();
+    // The first read makes each leader log its timestamp.
+    cluster.command(&["query", "MERGE (:First)"]).await.success();
     let status = cluster.status().await.expect("it serves");
     (cluster, status.nodes.into_iter().map(|node| node.bolt).collect())
 }
@@ -58,9 +59,11 @@ async fn a_commit_conflicts_with_writes_of_the_properties_that_it_has_read() {
             let labelled = |statement: &str| statement.replace('@', &format!("Case{case}"));
             writer.run(&labelled("CREATE (:@ {x: 1, y: 1})-[:R]->(:@ {x: 1, y: 1})"), &[]).unwrap();
             reader.ask(BEGIN, &[map(&[])]).unwrap();
+            // A writer pushes nothing down to other nodes, which would count as reading all properties.
+            reader.run("CREATE (:Result)", &[]).unwrap();
             reader.run(&labelled(read), &[]).unwrap();
             writer.run(&labelled("MATCH (n:@) SET n.y = 2"), &[]).unwrap();
-            let committed = reader.run("CREATE (:Result)", &[]).and_then(|_| reader.ask(COMMIT, &[]));
+            let committed = reader.ask(COMMIT, &[]);
             let outdated = committed.as_ref().err().map(|error| error.contains("Outdated"));
             assert_eq!(
                 outdated,
