@@ -78,7 +78,7 @@ async fn look(
             if let Some(unavailable) = unavailable {
                 let waits = |record: &Record| matches!(record, Record::Committed { others, .. } if others.contains(&unavailable));
                 records.retain(|(_, record)| group != unavailable && !waits(record));
-                holders.retain(|holder| group != unavailable && holder.home != unavailable);
+                holders.retain(|holder| group != unavailable && holder.primary != unavailable);
             }
             if !records.is_empty() || !holders.is_empty() {
                 return Err(format!(
