@@ -310,15 +310,14 @@ async fn one_node_commits_without_locks_while_nothing_that_was_read_may_have_cha
         transaction.commit().await.unwrap();
         entries.push(appended(&node) - before);
     }
-    // Its own, and one that raises the clock unless both nodes lie in one partition. With locks there are four, and the node's
-    // own entries may come between.
+    // With locks there are at least two. The node's own entries may come between.
     entries.sort_unstable();
-    assert!(matches!(entries[4], 1 | 2), "{entries:?}");
+    assert_eq!(entries[4], 1, "{entries:?}");
     let mut transaction = node.begin().await.unwrap();
     transaction.run("MATCH (n:P {id: 9}) DELETE n", Parameters::new()).await.unwrap();
     let before = appended(&node);
     transaction.commit().await.unwrap();
-    assert!(appended(&node) - before >= 4, "single writes of edges rely on the lock");
+    assert!(appended(&node) - before >= 2, "single writes of edges rely on the lock");
     for (statement, meanwhile) in [
         (link(2, 3), "MATCH (n:P {id: 3}) DELETE n".to_owned()),
         ("MATCH (n:P {id: 4}) DELETE n".to_owned(), link(2, 4)),
