@@ -116,7 +116,7 @@ def main():
     for partitions in (1, 64):
         if options.only in (None, "size"):
             small, large = (create_and_delete(options, partitions, size) for size in (options.entities // 10, options.entities))
-            cpu, logged = (more / less for more, less in zip(large, small))
+            cpu, logged = (more / less for more, less in zip(large, small, strict=True))
             print(f"ten times the size costs {cpu:.1f} times the CPU and {logged:.1f} times the log bytes", flush=True)
             assert max(cpu, logged) <= 13
         if options.only in (None, "kill"):
