@@ -7,8 +7,8 @@ use kotoba_db_cluster_proto::v1;
 pub use crate::cli::fuzzing::{FileEntity, csv_rows, export, import};
 #[cfg(feature = "node")]
 pub use crate::node::txn::fuzzing::{
-    DecodedMessage, decode_errand, decode_fragment_rows, decode_invalidations, decode_listings,
-    decode_read_response, decode_terminations, decode_values, encode_values, recode_read_requests,
+    DecodedMessage, decode_call, decode_errand, decode_fragment_rows, decode_listings, decode_read_response,
+    decode_terminations, decode_values, encode_values, recode_read_requests,
 };
 use crate::{
     multiraft::GroupMessage,

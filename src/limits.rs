@@ -49,7 +49,7 @@ pub const STATEMENT_MEMORY_BYTES_MAX: usize = 64 << 20;
 pub const TRANSACTION_MEMORY_BYTES_MAX: usize = 256 << 20;
 /// Unused: nodes go by `ResourceLimits::query_memory_bytes`.
 pub const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
-/// Unused: nodes go by `ResourceLimits::read_cache_bytes`.
+/// Unused: nodes go by `ResourceLimits::projection_memory_bytes`.
 pub const REMEMBERED_BYTES_MAX: usize = 256 << 20;
 /// Values, and targets of edges, of which a node knows from memory whether a partition has them.
 pub const SIFTED_VALUES_MAX: usize = 458_752;

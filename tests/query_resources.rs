@@ -5,6 +5,9 @@
 use std::{
     alloc::System,
     collections::BTreeSet,
+    hash::{Hash as _, Hasher as _},
+    io::Write as _,
+    os::unix::fs::FileExt as _,
     pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -103,6 +106,54 @@ fn garbage_and_shared_values_are_not_charged() {
         let outcome = run(&graph, statement, LIMIT, usize::MAX);
         assert_eq!(outcome.code, None, "{statement}");
         assert!(outcome.peak_bytes < LIMIT * 3 / 2, "{statement}: {} bytes", outcome.peak_bytes);
+    }
+}
+
+#[test]
+fn what_does_not_fit_in_memory_goes_to_temporary_files_with_the_same_result() {
+    let _alone = alone();
+    let graph = people(300);
+    for statement in [
+        "MATCH (a:P), (b:P) RETURN a.name, b ORDER BY a.i + b.i DESC, a.name",
+        "MATCH (a:P), (b:P) WITH a.name + b.name AS k, count(*) AS n, collect(b.i) AS l RETURN k, n, l ORDER BY k",
+        "UNWIND range(1, 150000) AS i WITH DISTINCT {i: i % 100000} AS m RETURN count(*), sum(m.i)",
+        "UNWIND range(1, 150000) AS i WITH i % 90000 AS k, avg(i) AS a, min(toString(i)) AS m RETURN sum(k * a), max(m)",
+    ] {
+        let expected =
+            run_on(Source { has_projection: false, has_files: true }, &graph, statement, 1 << 30, usize::MAX);
+        assert_eq!((expected.code, expected.files), (None, 0), "{statement}");
+        for has_projection in [false, true] {
+            let source = Source { has_projection, has_files: true };
+            let outcome = run_on(source, &graph, statement, LIMIT / 2, usize::MAX);
+            assert_eq!((outcome.code, outcome.rows), (None, expected.rows), "{statement}");
+            assert!(outcome.files > 0 && outcome.peak_bytes < LIMIT * 3 / 4, "{statement}: {outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn a_statement_on_a_projection_is_bounded_and_can_be_cancelled() {
+    let _alone = alone();
+    let (graph, source) = (people(2000), Source { has_projection: true, has_files: false });
+    for statement in [
+        "MATCH (a:P), (b:P) RETURN a, b ORDER BY a.i + b.i",
+        "MATCH (a:P), (b:P) RETURN size(collect(b.scores))",
+        "MATCH (a:P), (b:P) RETURN a, b, count(*)",
+        "MATCH (a:P), (b:P) RETURN DISTINCT a.i * 2000 + b.i",
+        "MATCH (a:P), (b:P) SET a.n = b.i",
+        "RETURN size(COLLECT { MATCH (a:P), (b:P) RETURN properties(b) })",
+    ] {
+        let outcome = run_on(source, &graph, statement, LIMIT, usize::MAX);
+        assert_eq!(outcome.code, Some(OUT_OF_MEMORY), "{statement}");
+        assert!(outcome.peak_bytes < LIMIT * 3 / 2, "{statement}: {outcome:?}");
+    }
+    for statement in [
+        "MATCH (a), (b), (c), (d), (e) WHERE rand() > 1 RETURN a",
+        "MATCH (a:P {i: 1})-[*]-(b) RETURN count(*)",
+        "MATCH (a), (b), (c) WHERE a.i + b.i + c.i < 0 RETURN count(*)",
+        "MATCH (a)-[*1..30]-(b) RETURN count(DISTINCT [a, b])",
+    ] {
+        assert_eq!(run_on(source, &graph, statement, 1 << 30, 100).code, Some(CANCELLED), "{statement}");
     }
 }
 
@@ -224,18 +275,50 @@ struct Outcome {
     peak_bytes: usize,
     allocated_bytes: usize,
     checks: usize,
+    /// A hash of the rows, in their order.
+    rows: u64,
+    files: usize,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Source {
+    has_projection: bool,
+    has_files: bool,
 }
 
 fn run(graph: &MemoryGraph, text: &str, memory_bytes_max: usize, checks_max: usize) -> Outcome {
+    run_on(Source::default(), graph, text, memory_bytes_max, checks_max)
+}
+
+fn run_on(
+    source: Source,
+    graph: &MemoryGraph,
+    text: &str,
+    memory_bytes_max: usize,
+    checks_max: usize,
+) -> Outcome {
     let statement = Statement::parse(text).unwrap();
     let (probe, pool) = (Arc::new(Probe { checks_max, ..Probe::default() }), Pool::new(usize::MAX));
-    let graph = Store { graph: graph.clone(), probe: Arc::clone(&probe), pool: pool.clone() };
+    let (projection, files) =
+        (source.has_projection.then(|| project(graph.clone())), source.has_files.then(Arc::<Files>::default));
+    let graph = Store {
+        graph: graph.clone(),
+        probe: Arc::clone(&probe),
+        pool: pool.clone(),
+        projection: projection.clone(),
+        files: files.clone(),
+    };
+    let mut rows = xxhash_rust::xxh3::Xxh3Default::new();
     let (live, allocated) = (live_bytes(), ALLOCATOR.stats().bytes_allocated);
     let result = block_on(async {
         let mut cursor =
             statement.run(graph, Map::new(), Context { memory_bytes_max, ..Context::default() }).await?;
         while !cursor.is_complete() {
-            cursor.next_batch(1000).await?;
+            for row in cursor.next_batch(1000).await? {
+                if source.has_files {
+                    format!("{row:?}").hash(&mut rows);
+                }
+            }
         }
         Ok::<_, Error>(())
     });
@@ -245,6 +328,51 @@ fn run(graph: &MemoryGraph, text: &str, memory_bytes_max: usize, checks_max: usi
         peak_bytes: probe.peak_bytes.load(Relaxed).saturating_sub(live),
         allocated_bytes: ALLOCATOR.stats().bytes_allocated - allocated,
         checks: probe.checks.load(Relaxed),
+        rows: rows.finish(),
+        files: files.map_or(0, |files| files.0.load(Relaxed)),
+    }
+}
+
+fn project(mut graph: MemoryGraph) -> Arc<Projection> {
+    let (mut editor, mut after) = (ProjectionEditor::new(), None);
+    loop {
+        let page = block_on(graph.scan_nodes(&NodeFilter::default(), after.as_deref())).unwrap();
+        page.items.iter().for_each(|node| editor.put_node(node));
+        let Some(resume) = page.resume else { break };
+        after = Some(resume);
+    }
+    after = None;
+    loop {
+        let page = block_on(graph.scan_relationships(&[], after.as_deref())).unwrap();
+        page.items.iter().for_each(|relationship| assert!(editor.put_relationship(relationship)));
+        let Some(resume) = page.resume else { return Arc::new(editor.snapshot()) };
+        after = Some(resume);
+    }
+}
+
+/// Counts the files that it makes.
+#[derive(Debug, Default)]
+struct Files(AtomicUsize);
+
+#[derive(Debug)]
+struct File(std::fs::File);
+
+impl TemporaryFiles for Files {
+    fn create(&self) -> Result<Box<dyn TemporaryFile>, Failure> {
+        self.0.fetch_add(1, Relaxed);
+        Ok(Box::new(File(tempfile::tempfile().unwrap())))
+    }
+}
+
+impl TemporaryFile for File {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.0.write_all(bytes).unwrap();
+        Ok(())
+    }
+
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Failure> {
+        self.0.read_exact_at(buffer, offset).unwrap();
+        Ok(())
     }
 }
 
@@ -277,6 +405,8 @@ struct Store {
     graph: MemoryGraph,
     probe: Arc<Probe>,
     pool: Pool,
+    projection: Option<Arc<Projection>>,
+    files: Option<Arc<Files>>,
 }
 
 macro_rules! delegate {
@@ -290,6 +420,14 @@ macro_rules! delegate {
 impl Graph for Store {
     fn monitor(&self) -> Option<Arc<dyn Monitor>> {
         Some(self.probe.clone())
+    }
+
+    fn projection(&self) -> Option<Arc<Projection>> {
+        self.projection.clone()
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        Some(self.files.clone()?)
     }
 
     fn pool(&self) -> Pool {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use kotoba_db_cluster::{
     fuzzing::{
-        DecodedMessage, decode_errand, decode_fragment_rows, decode_invalidations, decode_listings,
+        DecodedMessage, decode_call, decode_errand, decode_fragment_rows, decode_listings,
         decode_read_response, decode_terminations, decode_values, encode_values, recode_read_requests,
     },
     graph::{
@@ -45,7 +45,7 @@ const KINDS: [Kind; 11] = [
     Kind::ReadResponse,
     Kind::Errand,
     Kind::FragmentRows,
-    Kind::Invalidations,
+    Kind::Call,
     Kind::Entry,
     Kind::EntryResponse,
     Kind::Log,
@@ -61,7 +61,7 @@ enum Kind {
     ReadResponse,
     Errand,
     FragmentRows,
-    Invalidations,
+    Call,
     Entry,
     EntryResponse,
     /// Choices for a series of entries: a valid write holds hashes, which a fuzzer cannot guess.
@@ -92,7 +92,7 @@ pub fn run(bytes: &[u8]) -> Situations {
         Kind::ReadResponse => message(decode_read_response, rest, &mut situations),
         Kind::Errand => message(decode_errand, rest, &mut situations),
         Kind::FragmentRows => message(decode_fragment_rows, rest, &mut situations),
-        Kind::Invalidations => message(decode_invalidations, rest, &mut situations),
+        Kind::Call => message(decode_call, rest, &mut situations),
         Kind::Listings => message(decode_listings, rest, &mut situations),
         Kind::Terminations => message(decode_terminations, rest, &mut situations),
         Kind::Entry => {

@@ -11,7 +11,8 @@ use crate::{
     node::txn,
     query::{
         Counted, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId, Page,
-        Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination, TransactionInfo,
+        Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, TemporaryFiles, Termination,
+        TransactionInfo,
     },
     types::Table,
 };
@@ -19,8 +20,8 @@ use crate::{
 /// What a statement's `$names` stand for.
 pub type Parameters = crate::query::Map;
 
-/// A transaction under way: statements that take effect together, or not at all. It sees the graph as it was when it began,
-/// and what it has changed itself. Dropped, it has changed nothing.
+/// A transaction under way: statements that take effect together, or not at all. It sees one snapshot of the graph, with all that was
+/// acknowledged before it began, and what it has changed itself. Dropped, it has changed nothing.
 #[derive(Debug)]
 pub struct Transaction(txn::Transaction);
 
@@ -61,6 +62,10 @@ impl Graph for Transaction {
 
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
         self.0.estimate(counted)
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        self.0.temporary_files()
     }
 
     fn pool(&self) -> Pool {

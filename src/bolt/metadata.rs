@@ -150,6 +150,13 @@ fn plan(output: &mut Chunker, mut operators: &[Description]) {
         output.string("args");
         entries(output, |arguments| {
             arguments.text("Details", operator.arguments());
+            if let Some(rows) = operator.estimated_rows() {
+                #[expect(
+                    clippy::cast_precision_loss,
+                    reason = "it is an estimate, and tools expect a float"
+                )]
+                arguments.name("EstimatedRows").float(rows as f64);
+            }
             // Some tools look for them here, and some beside.
             counts.clone().for_each(|(argument, _, count)| arguments.count(argument, count));
         });

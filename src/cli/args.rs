@@ -678,6 +678,9 @@ pub(super) struct ExportArgs {
     /// What to write.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: super::export::Format,
+    /// With `--format parquet`: a new or empty directory for the files.
+    #[arg(long, value_name = "DIRECTORY", required_if_eq("format", "parquet"))]
+    pub(super) directory: Option<PathBuf>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
     #[command(flatten)]

@@ -28,9 +28,9 @@ pub(super) struct ResourceArgs {
     /// Memory of one transaction's writes [default: half of --query-memory].
     #[arg(long, value_name = "SIZE")]
     transaction_memory: Option<Size>,
-    /// Memory of the cache of nodes and relationships [default: a sixteenth of --memory, at most 1GiB].
+    /// Memory of the copy of the graph that statements run on; 0 turns it off [default: up to a quarter of --memory].
     #[arg(long, value_name = "SIZE")]
-    read_cache: Option<Size>,
+    projection_memory: Option<Size>,
     /// The timeout of transactions whose clients set none, such as 60s [default: none].
     #[arg(long, value_name = "TIME")]
     transaction_timeout: Option<Span>,
@@ -64,7 +64,11 @@ impl ResourceArgs {
                 "KOTOBA_TRANSACTION_MEMORY",
                 file.transaction_memory,
             )?,
-            read_cache_bytes: size(self.read_cache, "KOTOBA_READ_CACHE", file.read_cache)?,
+            projection_memory_bytes: size(
+                self.projection_memory,
+                "KOTOBA_PROJECTION_MEMORY",
+                file.projection_memory,
+            )?,
             transaction_timeout: timeout.map(Into::into),
         };
         limits.check()?;

@@ -516,11 +516,11 @@ mod tests {
 
     #[test]
     fn limits_take_units_and_scale_the_storage_caches() {
-        let file = file("[limits]\nmemory = \"512MiB\"\nread_cache = 7\ntransaction_timeout = \"1s\"");
+        let file = file("[limits]\nmemory = \"512MiB\"\nprojection_memory = 7\ntransaction_timeout = \"1s\"");
         let environment =
             [("KOTOBA_CONFIG", file.path().to_str().unwrap()), ("KOTOBA_TRANSACTION_TIMEOUT", "2m")];
         let Settings { limits, tuning, .. } = gather(named("n"), &environment).unwrap();
-        assert_eq!((limits.memory_bytes, limits.read_cache_bytes), (Some(512 << 20), Some(7)));
+        assert_eq!((limits.memory_bytes, limits.projection_memory_bytes), (Some(512 << 20), Some(7)));
         assert_eq!(limits.transaction_timeout, Some(Duration::from_secs(120)));
         assert_eq!(tuning.store.write_buffer_bytes, 32 << 20);
     }

@@ -11,12 +11,13 @@ use bytes::Bytes;
 use super::{
     Cid, Kind,
     conflict::Subject,
+    cursor::{Cursor, Row},
     rows::{self, CHANGE, KEY_PREFIX, When},
     stored::{Rows, Stored},
 };
 use crate::{
     raft::{GroupId, Index},
-    storage::graph_store::{KeyRange, StoreError},
+    storage::graph_store::{KeyRange, ReadView, StoreError},
     txn::{Timestamp, WriteKeys},
 };
 
@@ -44,6 +45,34 @@ pub(super) type Getter<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Bytes>, S
 pub(super) fn range(group: GroupId, start: Timestamp, end: Timestamp) -> KeyRange {
     let key = |timestamp: Timestamp| rows::key(group, CHANGE, &[&timestamp.0.to_be_bytes()]);
     KeyRange { start: key(start), end: Some(key(end)) }
+}
+
+/// Reads a range of change rows.
+pub(super) struct ChangeScan<'a, V> {
+    view: &'a V,
+    cursor: Cursor<'a, V>,
+    /// The keys, if they are known without a range scan. The view may lack some.
+    known: Option<std::slice::Iter<'a, Vec<u8>>>,
+}
+
+impl<'a, V: ReadView> ChangeScan<'a, V> {
+    pub(super) fn new(
+        view: &'a V,
+        mut range: KeyRange,
+        after: Option<&[u8]>,
+        known: Option<&'a [Vec<u8>]>,
+    ) -> Self {
+        if let Some(after) = after.filter(|after| **after >= range.start[..]) {
+            range = range.after(after);
+        }
+        let known = known.map(|keys| keys[keys.partition_point(|key| *key < range.start)..].iter());
+        Self { view, cursor: Cursor::new(view, range), known }
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<Row>, StoreError> {
+        let Some(keys) = &mut self.known else { return self.cursor.next() };
+        keys.find_map(|key| self.view.get(key).map(|row| Some((key.clone(), row?))).transpose()).transpose()
+    }
 }
 
 impl ChangeRow {

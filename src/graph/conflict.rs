@@ -98,6 +98,7 @@ pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
         }
         ReadOp::Names { of_edges: false } => add(vec![NODE]),
         ReadOp::Names { of_edges: true } => [EDGE, DETACHED].into_iter().for_each(|key| add(vec![key])),
+        ReadOp::Changes(_) => add(Vec::new()),
         ReadOp::Record(_) | ReadOp::Conflicts(_) => {}
     }
 }

@@ -176,6 +176,7 @@ impl<S: ReadView> Applying<'_, S> {
                 return txn::apply(self, self.group, Entry::Abort(attempt));
             }
         }
+        self.preload(&entry)?;
         let outcome = txn::apply(self, self.group, entry)?;
         let (Outcome::Committed(number) | Outcome::Decided(Some(number))) = outcome else {
             return Ok(outcome);

@@ -96,3 +96,16 @@ pub(super) fn parse_row(row: &[u8]) -> Option<(FeatureLevel, Option<Activation>)
 fn parse_number(number: &[u8]) -> Option<FeatureLevel> {
     u32::from_le_bytes(number.try_into().ok()?).try_into().ok()
 }
+
+/// Whether every version from a timestamp on has a change row.
+pub(super) fn has_changes_since(
+    view: &impl ReadView,
+    group: GroupId,
+    since: Timestamp,
+) -> Result<bool, StoreError> {
+    let floor = match activation_of(view, group)? {
+        Some(activation) => activation.floor,
+        None => super::transaction::clock_of(view, group)?,
+    };
+    Ok(since > floor)
+}

@@ -21,6 +21,8 @@ pub mod cut;
 mod dag_cbor;
 pub mod digest;
 #[doc(hidden)]
+pub mod feed;
+#[doc(hidden)]
 pub mod guard;
 mod index;
 #[cfg(feature = "node")]
@@ -54,7 +56,7 @@ pub mod transaction;
 pub mod validation;
 mod value;
 #[doc(hidden)]
-#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "only nodes have a read cache"))]
+#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "only nodes seek in memory"))]
 pub mod watch;
 
 #[cfg(test)]

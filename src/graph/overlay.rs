@@ -112,6 +112,34 @@ impl<'s, S: ReadView> Overlay<'s, S> {
         self.find(key).or_else(|hash| Ok(self.touch(key, hash, Before::of(self.store.get(key)?))))
     }
 
+    /// Reads the rows of ascending keys ahead in one scan, for as long as they lie close together. That costs a tenth of a
+    /// lookup for each row that it passes.
+    pub(crate) fn preload(&mut self, keys: &[Vec<u8>]) -> Result<(), StoreError> {
+        const PASSED_PER_KEY: usize = 4;
+        let (Some(first), Some(last), true) = (keys.first(), keys.last(), keys.is_sorted()) else {
+            return Ok(());
+        };
+        let range = KeyRange { start: first.clone(), end: Some([last, &[0][..]].concat()) };
+        let (mut rows, mut passed, mut is_complete) = (Vec::with_capacity(keys.len()), 0, true);
+        self.store.scan(&range, Order::Ascending, &mut |key, row| {
+            while let Some(wanted) = keys.get(rows.len()).filter(|wanted| wanted[..] <= *key) {
+                rows.push((wanted == key).then(|| Bytes::copy_from_slice(row)));
+            }
+            passed += 1;
+            is_complete = passed <= PASSED_PER_KEY * (rows.len() + 4);
+            if is_complete { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        if is_complete {
+            rows.resize(keys.len(), None);
+        }
+        for (key, row) in keys.iter().zip(rows) {
+            if let Err(hash) = self.find(key) {
+                self.touch(key, hash, Before::of(row));
+            }
+        }
+        Ok(())
+    }
+
     /// Reads a row as the batch sees it.
     pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let at = self.load(key)?;
@@ -241,7 +269,7 @@ mod tests {
         /// With values that lie in the batch and larger ones, and scans between the changes.
         #[test]
         fn it_is_an_ordered_map_whose_digest_is_that_of_its_rows(
-            batches in vec(vec((0_u8..6, 0_u8..24, 0_usize..700), 0..60), 1..5),
+            batches in vec(vec((0_u8..7, 0_u8..24, 0_usize..700), 0..60), 1..5),
         ) {
             let (store, mut twin, mut digest) = (MemoryStore::new(), BTreeMap::new(), 0_u128);
             for steps in batches {
@@ -264,6 +292,7 @@ mod tests {
                             overlay.remove(&key, before);
                             twin.remove(&key);
                         }
+                        5 => overlay.preload(&Vec::from_iter((id..24).step_by(1 + length % 23).map(|id| vec![0, 0, 0, 1, id])))?,
                         _ => {
                             let rows: Vec<_> = twin.clone().split_off(&key).into_iter().take(length % 9).collect();
                             prop_assert_eq!(overlay.scan(&KeyRange { start: key, end: None }, length % 9)?, rows);

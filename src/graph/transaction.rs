@@ -368,6 +368,15 @@ pub(super) fn all_holders(
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<BTreeSet<Holder>, StoreError> {
+    Ok(first_intents(view, group, first)?.into_iter().map(|intent| intent.holder).collect())
+}
+
+/// One intent of each of those transactions.
+pub(super) fn first_intents(
+    view: &impl ReadView,
+    group: GroupId,
+    first: Option<&FirstLocks>,
+) -> Result<Vec<Intent>, StoreError> {
     let of_attempt = |start: &Vec<u8>| {
         let (prefix, ..) = damaged(split_held_key(group, start))?;
         Ok(KeyRange { start: start.clone(), ..KeyRange::prefix(prefix) })
@@ -376,7 +385,7 @@ pub(super) fn all_holders(
         Some(first) => first.iter().map(of_attempt).collect::<Result<_, StoreError>>()?,
         None => vec![KeyRange::prefix(&rows::key(group, HELD, &[]))],
     };
-    let mut holders = BTreeSet::new();
+    let mut intents = Vec::new();
     for mut range in ranges {
         while !range.is_empty() {
             let mut found = None;
@@ -386,11 +395,11 @@ pub(super) fn all_holders(
             })?;
             let Some(found) = found else { break };
             let (prefix, _, intent) = damaged(split_held_key(group, &found))?;
-            holders.insert(Intent::parse(&damaged(view.get(&intent)?)?)?.holder);
+            intents.push(Intent::parse(&damaged(view.get(&intent)?)?)?);
             range.start = damaged(KeyRange::prefix(prefix).end)?;
         }
     }
-    Ok(holders)
+    Ok(intents)
 }
 
 /// What a read without a timestamp depends on. Other intents hide nothing from it.
@@ -541,6 +550,18 @@ impl<S: ReadView> Applying<'_, S> {
         Ok(rows.take(limit).map(|(key, row)| (key.clone(), row.clone())).collect())
     }
 
+    /// Reads the rows that a large entry is about to lock.
+    pub(super) fn preload(&mut self, entry: &Entry) -> Result<(), StoreError> {
+        match entry {
+            Entry::Lock { writes, .. } | Entry::Stage { writes, .. }
+                if writes.len() >= bound!(HELD_AT_ONCE) =>
+            {
+                self.overlay.preload(&Vec::from_iter(writes.iter().map(|write| write.place.row(self.group))))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn current(&mut self, place: &Place) -> Result<Option<Stored>, StoreError> {
         let identity = damaged(place.identity())?;
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
@@ -686,6 +707,15 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         }
         while *self.locked > 0 {
             let held = self.held(&range, bound!(HELD_AT_ONCE))?;
+            if *self.locked > bound!(COPIED_LOCKS_MAX, 2) as u64 && held.len() == bound!(HELD_AT_ONCE) {
+                let (group, places) = (self.group, || held.iter().map(|(key, _)| &key[prefix.len()..]));
+                self.overlay
+                    .preload(&Vec::from_iter(places().map(|place| rows::key(group, INTENT, &[place]))))?;
+                if decision.is_some() {
+                    self.overlay
+                        .preload(&Vec::from_iter(places().map(|place| Place(place.to_vec()).row(group))))?;
+                }
+            }
             for (key, row) in &held {
                 let place = Place(key[prefix.len()..].to_vec());
                 let intent_key = rows::key(self.group, INTENT, &[&place.0]);

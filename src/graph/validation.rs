@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Cid,
-    changes::{self, ChangeRow, Getter},
+    changes::{self, ChangeRow, ChangeScan, Getter},
     conflict::Subject,
     cursor::Cursor,
     level,
@@ -18,7 +18,7 @@ use super::{
     mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until},
     rows::{self, HELD, KEY_PREFIX},
     stored::Stored,
-    transaction::{Intent, all_holders, attempt_part, clock_of, split_held_key},
+    transaction::{Intent, all_holders, attempt_part, split_held_key},
 };
 use crate::{
     raft::GroupId,
@@ -52,11 +52,7 @@ pub(super) fn validate(
     query: &ConflictQuery,
     hints: &Hints,
 ) -> Result<ReadResponse, StoreError> {
-    let floor = match level::activation_of(view, group)? {
-        Some(activation) => activation.floor,
-        None => clock_of(view, group)?,
-    };
-    if query.since <= floor && !mutant!(M321) {
+    if !level::has_changes_since(view, group, query.since)? && !mutant!(M321) {
         return Ok(conflict(Identity::default()));
     }
     let met = conflicting_holders(view, group, request, &query.reads, hints.locked.as_ref())?;
@@ -75,19 +71,9 @@ fn scan_changes(
     known: Option<&[Vec<u8>]>,
 ) -> Result<ReadResponse, StoreError> {
     let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(M329))));
-    let mut range = changes::range(group, since, request.timestamp);
-    if let Some(after) = request.after.as_ref().filter(|after| **after >= range.start) {
-        range = range.after(after);
-    }
-    let mut known = known.map(|keys| keys[keys.partition_point(|key| *key < range.start)..].iter());
-    let (mut cursor, mut examined) = (Cursor::new(view, range), 0);
-    let mut next = || match &mut known {
-        Some(keys) => {
-            keys.find_map(|key| view.get(key).map(|row| Some((key.clone(), row?))).transpose()).transpose()
-        }
-        None => cursor.next(),
-    };
-    while let Some((key, row)) = next()? {
+    let range = changes::range(group, since, request.timestamp);
+    let (mut rows, mut examined) = (ChangeScan::new(view, range, request.after.as_deref(), known), 0);
+    while let Some((key, row)) = rows.next()? {
         if matches!(&request.until, Some(Until::Place(last)) if key > *last) {
             break;
         }

@@ -691,12 +691,36 @@ mutants! {
         "an update of a property that the transaction does not name";
     M337 Transactions Safety "validation scans change rows and intents in two views of the store",
         "an intent that is resolved between the two scans";
-    M338 Transactions Safety "the read cache ignores that a partition no longer knows what has changed",
-        "more changes than the journal holds, or a restart";
-    M339 Transactions Safety "an intent does not invalidate the read cache",
+    M338 Transactions Safety "the projection follows change rows from before their activation",
+        "a projection that is built while a partition is still at the earlier feature level";
+    M339 Transactions Safety "a partition with intents is reported unchanged to the projection",
         "a committed transaction whose intents are not resolved yet";
-    M340 Transactions Safety "cached incoming edges do not depend on their sources",
-        "a single write that deletes a source";
+    M340 Transactions Safety "the projection keeps the edges of a node's earlier generation",
+        "single writes that delete and create a node between two rounds";
     M341 Transactions Safety "the cache of recent change rows is trusted after it has evicted some",
         "more changes since a transaction's start than the cache holds";
+    M342 Node Safety "the projection drops a page from a label's list although other nodes in it have the label",
+        "the deletion of one of several nodes in a page";
+    M343 Node Safety "the projection keeps a property that was removed",
+        "REMOVE, and a read of that property";
+    M344 Node Safety "a plan keeps seeking a column of which the projection lacks values",
+        "a long value that is written after the plan was made";
+    M345 Node Safety "a change of labels leaves the projection's relationship counts as they were",
+        "a count of relationships by the label of an end";
+    M346 Node Safety "a sorted index keeps the entry of a changed value",
+        "an update of an indexed property, and a range over both values";
+    M347 Node Safety "a count from the projection records no read",
+        "two transactions that each count and then create";
+    M348 Node Safety "a hop in the projection does not record the node that it reaches",
+        "a write to that node before the reader commits";
+    M349 Transactions Safety "the projection applies a page of edges before the next page has their source",
+        "more changes in one partition than a page holds, with a source that changes after its edge";
+    M350 Transactions Safety "the projection drops an edge whose target it does not have yet",
+        "an edge that is applied before its target in another partition";
+    M351 Transactions Safety "a parked edge is linked to the next generation of its source",
+        "a source that is deleted and created again before the edge's target appears";
+    M352 Node Safety "a transaction that has read moves to a later projection",
+        "a first statement on the store, then a scan after another reader has advanced the projection";
+    M353 Node Safety "a follower serves a read before it has applied the admission index",
+        "a second read of a partition, on a node whose replica lags";
 }

@@ -649,7 +649,15 @@ impl<S: GraphStore> Loaded<S> {
         let budget = Budget::of_process(&node.config.limits);
         // In a cluster one CPU is left to replication.
         let scheduler = Scheduler::new(budget.threads, usize::from(!node.config.peers.is_empty()));
-        let transactions = Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler)?;
+        #[cfg(not(madsim))]
+        let files = Some(Arc::new(super::txn::statement::spill::SpillDirectory::new(
+            node.config.data_dir.clone(),
+            tuning.log.disk_reserve_bytes,
+            budget.spill_bytes(),
+        )) as _);
+        #[cfg(madsim)]
+        let files = None;
+        let transactions = Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler, files)?;
         node.services.open(Serving::new(
             coordinator,
             own_session,

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use super::{
+    binder::{BoundStatement, bind},
     context::Context,
     error::Error,
-    lower::{Lowered, lower},
+    executor::{Run, run_over},
     meter::Meter,
     monitor::Monitor,
+    parser,
     plan::{Operator, Plan},
     pool::Pool,
     procedures::Procedures,
-    run::{Run, run_over},
-    stack, syntax,
+    stack,
     value::{Map, Node, Value},
 };
 
@@ -48,21 +49,21 @@ impl Fragment {
     ///
     /// Where they are no Cypher, need the graph, or could make more rows than they get.
     pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
-        let tree = syntax::parse(&format!("UNWIND $nodes AS n {text}"))?;
+        let tree = parser::parse(&format!("UNWIND $nodes AS n {text}"))?;
         stack::with_levels(tree.levels, move || {
-            Self::new(text, &lower(&tree, &Procedures::default())?, parameters)
+            Self::new(text, &bind(&tree, &Procedures::default())?, parameters)
         })
     }
 
-    fn new(text: &str, lowered: &Lowered, parameters: Map) -> Result<Self, Error> {
-        match &lowered.plan[..] {
+    fn new(text: &str, bound: &BoundStatement, parameters: Map) -> Result<Self, Error> {
+        match &bound.plan[..] {
             [Operator::Unwind { slot: 0, .. }, plan @ ..] if plan.iter().all(Operator::is_relational) => {
                 Ok(Self {
                     text: text.into(),
                     plan: Arc::new(plan.to_vec()),
-                    columns: lowered.columns.len(),
-                    width: lowered.width,
-                    levels: lowered.levels,
+                    columns: bound.columns.len(),
+                    width: bound.width,
+                    levels: bound.levels,
                     parameters,
                 })
             }

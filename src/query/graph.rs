@@ -7,6 +7,8 @@ use super::{
     fragment::{Fragment, Scanned},
     monitor::Monitor,
     pool::Pool,
+    projection::{IndexKey, Projection},
+    temporary::TemporaryFiles,
     transactions::{Termination, TransactionInfo},
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
@@ -44,6 +46,27 @@ pub trait Graph: Send {
 
     /// About how many there are, where that is known. It decides where a pattern is begun, never what is found.
     fn estimate(&self, _counted: Counted<'_>) -> Option<u64> {
+        None
+    }
+
+    /// The graph in memory, as this transaction sees it now. A statement reads it instead of the graph, up to its first write.
+    fn projection(&self) -> Option<Arc<Projection>> {
+        None
+    }
+
+    /// A plan would be faster if later projections had these indexes.
+    fn want_indexes(&self, _keys: &[IndexKey]) {}
+
+    /// Whether the transaction has to be told what a statement reads from the projection.
+    fn records_reads(&self) -> bool {
+        false
+    }
+
+    /// A statement has read something from the projection.
+    fn record_read(&mut self, _read: Read) {}
+
+    /// Where a statement may put rows that do not fit in its memory. Without, it is refused.
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
         None
     }
 
@@ -134,6 +157,14 @@ pub trait Graph: Send {
         ids: &[RelationshipId],
     ) -> impl Future<Output = Result<Vec<Option<Arc<Relationship>>>, Failure>> + Send;
 
+    /// The same, where the node that each leaves is known.
+    fn relationships_from(
+        &mut self,
+        ids: &[(NodeId, RelationshipId)],
+    ) -> impl Future<Output = Result<Vec<Option<Arc<Relationship>>>, Failure>> + Send {
+        async move { self.relationships(&Vec::from_iter(ids.iter().map(|(_, id)| *id))).await }
+    }
+
     /// The relationships of many nodes, and where they lead.
     fn expand(
         &mut self,
@@ -165,6 +196,9 @@ pub trait Graph: Send {
         &mut self,
         relationship: Relationship,
     ) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// A relationship is about to be deleted, which the statement may have read from the projection.
+    fn expect_deletion(&mut self, _relationship: &Relationship) {}
 
     /// Deletes a relationship.
     fn delete_relationship(&mut self, id: RelationshipId)
@@ -209,6 +243,33 @@ impl<G: Graph> Graph for &mut G {
 
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
         (**self).estimate(counted)
+    }
+
+    fn projection(&self) -> Option<Arc<Projection>> {
+        (**self).projection()
+    }
+
+    fn want_indexes(&self, keys: &[IndexKey]) {
+        (**self).want_indexes(keys);
+    }
+
+    fn records_reads(&self) -> bool {
+        (**self).records_reads()
+    }
+
+    fn record_read(&mut self, read: Read) {
+        (**self).record_read(read);
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        (**self).temporary_files()
+    }
+
+    async fn relationships_from(
+        &mut self,
+        ids: &[(NodeId, RelationshipId)],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        (**self).relationships_from(ids).await
     }
 
     fn pool(&self) -> Pool {
@@ -300,6 +361,10 @@ impl<G: Graph> Graph for &mut G {
         (**self).set_relationship(relationship).await
     }
 
+    fn expect_deletion(&mut self, relationship: &Relationship) {
+        (**self).expect_deletion(relationship);
+    }
+
     async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
         (**self).delete_relationship(id).await
     }
@@ -319,6 +384,20 @@ impl<G: Graph> Graph for &mut G {
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         (**self).change_schema(change).await
     }
+}
+
+/// Something that a statement has read from a [`Projection`], whether it found anything or not.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Read {
+    /// The nodes that pass a filter.
+    Nodes(NodeFilter),
+    /// These nodes.
+    NodesById(Vec<NodeId>),
+    /// The relationships of some nodes. The nodes behind them are reported apart.
+    Hops(Expansion),
+    /// The relationships of these types, or of all. Their nodes are reported apart.
+    Relationships(Vec<Arc<str>>),
 }
 
 /// What a planner wants to know the number of.
@@ -357,6 +436,17 @@ pub enum Direction {
     In,
     /// All. One that leads from a node to itself comes once.
     Both,
+}
+
+impl Direction {
+    /// The same relationships, seen from their other end.
+    pub(crate) fn reversed(self) -> Self {
+        match self {
+            Self::Out => Self::In,
+            Self::In => Self::Out,
+            Self::Both => Self::Both,
+        }
+    }
 }
 
 /// Relationships that are wanted.

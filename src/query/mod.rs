@@ -5,36 +5,39 @@
 //!
 //! | module | is for |
 //! |---|---|
-//! | `syntax` | from text to a tree |
-//! | `lower` | what names mean, and what cannot work; from the tree to a plan |
-//! | `plan` | operators, and the order in which the parts of a pattern are found |
-//! | `run` | the operators at work, in batches of rows |
-//! | `eval` | what expressions are worth |
+//! | `parser` | from text to a syntax tree |
+//! | `binder` | resolves names and checks types; from the tree to a logical plan |
+//! | `plan` | operators, join order and optimizer rules |
+//! | `executor` | runs operators on batches |
+//! | `projection` | a graph in memory, laid out for traversals and scans |
+//! | `eval` | evaluates expressions |
 //! | `meter` | accounting of work and memory |
 //! | `temporal` | dates, times and durations |
 //! | [`tck`] | runs the language's own test suite |
 
+mod binder;
 mod context;
 mod error;
 mod eval;
 mod excerpt;
+mod executor;
 mod fragment;
 mod graph;
-mod lower;
 mod memory;
 mod meter;
 mod monitor;
+mod parser;
 mod plan;
 mod planned;
 mod pool;
 mod procedures;
-mod run;
+mod projection;
 mod stack;
 mod statement;
 mod summary;
-mod syntax;
 pub mod tck;
 pub mod temporal;
+mod temporary;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -52,15 +55,18 @@ pub use self::{
     eval::equal as is_equal,
     fragment::{Fragment, Scanned},
     graph::{
-        Counted, Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Schema, SchemaChange,
+        Counted, Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Read, Schema,
+        SchemaChange,
     },
     memory::MemoryGraph,
     monitor::Monitor,
     plan::Description,
     pool::Pool,
     procedures::{Procedure, Procedures},
+    projection::{EntityKind, IndexKey, Projection, ProjectionBytes, ProjectionEditor},
     statement::{Cursor, Statement},
     summary::{Counters, Kind, Summary},
+    temporary::{TemporaryFile, TemporaryFiles},
     transactions::{Termination, TransactionInfo},
     value::{
         Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Node, NodeId, Path, Point, Relationship,
@@ -68,4 +74,4 @@ pub use self::{
     },
 };
 #[cfg(feature = "node")]
-pub(crate) use self::{eval::Same, meter::map_bytes, pool::Share, syntax::outline};
+pub(crate) use self::{eval::Same, meter::map_bytes, parser::outline, plan::Benefit, pool::Share};

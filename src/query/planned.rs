@@ -6,24 +6,37 @@ use std::{
 };
 
 use super::{
+    binder::BoundStatement,
     graph::{Counted, Schema},
-    plan::{Operator, Plan, narrow, push_down, solve},
+    plan::{
+        Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, narrow, plan_for_projection, push_down,
+    },
+    projection::{IndexKey, Projection},
 };
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Latest(Arc<Mutex<Option<Arc<Planned>>>>);
+pub(super) struct Latest(Arc<Mutex<Plans>>);
+
+/// The plan for the store, and the one for a projection.
+type Plans = [Option<Arc<Planned>>; 2];
 
 /// What a planner can ask of a [`Graph`](super::Graph).
 pub(super) struct Known<'a> {
     pub(super) schema: &'a Schema,
     pub(super) estimate: &'a dyn Fn(Counted<'_>) -> Option<u64>,
     pub(super) is_spread: &'a dyn Fn() -> bool,
+    pub(super) projection: Option<&'a Projection>,
 }
 
 /// A plan that can run, and what it rests on.
 #[derive(Debug)]
 pub(super) struct Planned {
     pub(super) plan: Plan,
+    pub(super) annotations: Arc<[Annotation]>,
+    /// Indexes that the projection lacks.
+    pub(super) wanted: Vec<IndexKey>,
+    /// The epoch of the projection that it is for.
+    epoch: Option<Arc<()>>,
     schema: Schema,
     estimates: Vec<Estimate>,
     is_spread: Option<bool>,
@@ -38,24 +51,43 @@ struct Estimate {
 
 impl Latest {
     /// The plan for a statement's operators in a graph.
-    pub(super) fn plan(&self, lowered: &Plan, graph: &Known<'_>) -> Arc<Planned> {
-        let latest = self.lock().clone();
+    pub(super) fn plan(&self, bound: &BoundStatement, graph: &Known<'_>) -> Arc<Planned> {
+        let source = usize::from(graph.projection.is_some());
+        let latest = self.lock()[source].clone();
         latest.filter(|latest| latest.fits(graph)).unwrap_or_else(|| {
-            let planned = Arc::new(Planned::new(lowered.clone(), graph));
-            *self.lock() = Some(Arc::clone(&planned));
+            let planned = Arc::new(match graph.projection {
+                Some(projection) => Planned::for_projection(bound, graph.schema, projection),
+                None => Planned::for_store(bound.plan.clone(), graph),
+            });
+            self.lock()[source] = Some(Arc::clone(&planned));
             planned
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Planned>>> {
+    fn lock(&self) -> MutexGuard<'_, Plans> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Planned {
-    fn new(mut plan: Plan, graph: &Known<'_>) -> Self {
+    fn for_projection(bound: &BoundStatement, schema: &Schema, projection: &Projection) -> Self {
+        let ProjectionPlan { plan, annotations, wanted } =
+            plan_for_projection(bound.plan.clone(), bound.columns.len(), schema, projection);
+        let epoch = Some(Arc::clone(projection.epoch()));
+        Self {
+            plan,
+            annotations: annotations.into(),
+            wanted,
+            epoch,
+            schema: schema.clone(),
+            estimates: Vec::new(),
+            is_spread: None,
+        }
+    }
+
+    fn for_store(mut plan: Plan, graph: &Known<'_>) -> Self {
         let (estimates, mut is_spread) = (RefCell::new(Vec::new()), None);
-        solve(&mut plan, graph.schema, &|counted| {
+        let estimate = &|counted: Counted<'_>| {
             let (Counted::Nodes(name) | Counted::Relationships(name)) = counted;
             let count = (graph.estimate)(counted);
             let estimate =
@@ -65,12 +97,22 @@ impl Planned {
                 estimates.borrow_mut().push(estimate);
             }
             count
-        });
+        };
+        Planner { schema: graph.schema, estimate, projection: None }.solve(&mut plan, SlotSet::ALL);
         if !plan.iter().any(Operator::writes) {
             push_down(&mut plan, || *is_spread.insert((graph.is_spread)()));
         }
         narrow(&mut plan);
-        Self { plan, schema: graph.schema.clone(), estimates: estimates.into_inner(), is_spread }
+        let (annotations, wanted, epoch) = Default::default();
+        Self {
+            plan,
+            annotations,
+            wanted,
+            epoch,
+            schema: graph.schema.clone(),
+            estimates: estimates.into_inner(),
+            is_spread,
+        }
     }
 
     fn fits(&self, graph: &Known<'_>) -> bool {
@@ -79,6 +121,8 @@ impl Planned {
                 == *count
         };
         self.schema == *graph.schema
+            && self.epoch.as_ref().map(Arc::as_ptr)
+                == graph.projection.map(|projection| Arc::as_ptr(projection.epoch()))
             && self.estimates.iter().all(holds)
             && self.is_spread.is_none_or(|is_spread| is_spread == (graph.is_spread)())
     }
@@ -87,17 +131,20 @@ impl Planned {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::query::{Procedures, lower::lower, syntax};
+    use crate::query::{Procedures, binder::bind, parser};
 
     #[test]
     fn a_plan_is_made_anew_when_something_that_it_rests_on_has_changed() {
-        let tree = syntax::parse("MATCH (a:A)-[:R]->(b:B) RETURN a, b").unwrap();
-        let (lowered, latest) = (lower(&tree, &Procedures::default()).unwrap().plan, Latest::default());
+        let tree = parser::parse("MATCH (a:A)-[:R]->(b:B) RETURN a, b").unwrap();
+        let (bound, latest) = (bind(&tree, &Procedures::default()).unwrap(), Latest::default());
         let plan = |finds_any_value, count, is_spread| {
             let schema = Schema { finds_any_value, ..Schema::default() };
             let estimate =
                 |counted: Counted<'_>| Some(if counted == Counted::Nodes("B") { count } else { 100 });
-            latest.plan(&lowered, &Known { schema: &schema, estimate: &estimate, is_spread: &|| is_spread })
+            latest.plan(
+                &bound,
+                &Known { schema: &schema, estimate: &estimate, is_spread: &|| is_spread, projection: None },
+            )
         };
         let mut before = plan(false, 10, false);
         for (finds_any_value, count, is_spread) in

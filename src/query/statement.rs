@@ -1,20 +1,20 @@
 //! A statement, and the rows that it gives.
 
-use std::{collections::VecDeque, future::poll_fn, sync::Arc};
+use std::{cell::Cell, collections::VecDeque, future::poll_fn, sync::Arc};
 
 use super::{
+    binder::{BoundStatement, bind},
     context::Context,
     error::Error,
-    graph::Graph,
-    lower::{Lowered, lower},
+    executor::{Pipeline, Row, Run, Session, rows_bytes},
+    graph::{Counted, Graph},
     meter::{Holding, Meter},
-    plan::{Operator, describe},
+    parser::{self, ast::Mode},
+    plan::{Benefit, Operator, Statistics, describe, estimate_rows},
     planned::{Known, Latest, Planned},
     procedures::Procedures,
-    run::{Pipeline, Row, Run, Session, rows_bytes},
     stack,
     summary::{Kind, Summary},
-    syntax::{self, ast::Mode},
     transactions::TERMINATE,
     value::{Map, Value},
 };
@@ -26,7 +26,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// A statement that makes sense. It can run as often as wanted, with other parameters.
 #[derive(Clone, Debug)]
 pub struct Statement {
-    lowered: Arc<Lowered>,
+    bound: Arc<BoundStatement>,
     mode: Mode,
     latest: Latest,
 }
@@ -54,10 +54,10 @@ impl Statement {
             return Err(Error::syntax("", 0, message).locate(text));
         }
         let parse = || {
-            let tree = syntax::parse(text)?;
+            let tree = parser::parse(text)?;
             stack::with_levels(tree.levels, move || {
                 Ok(Self {
-                    lowered: Arc::new(lower(&tree, procedures)?),
+                    bound: Arc::new(bind(&tree, procedures)?),
                     mode: tree.mode,
                     latest: Latest::default(),
                 })
@@ -69,26 +69,32 @@ impl Statement {
     /// The names of its columns. A statement that only writes has none.
     #[must_use]
     pub fn fields(&self) -> &[Arc<str>] {
-        &self.lowered.columns
+        &self.bound.columns
     }
 
     /// Whether it leaves the graph as it is.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        self.mode == Mode::Explain || !self.lowered.writes
+        self.mode == Mode::Explain || !self.bound.writes
+    }
+
+    /// What it would gain from a projection.
+    #[cfg(feature = "node")]
+    pub(crate) fn benefit(&self) -> Benefit {
+        self.bound.benefit
     }
 
     /// Whether it has `IN TRANSACTIONS`.
     #[cfg(feature = "node")]
     pub(crate) fn commits_in_batches(&self) -> bool {
-        self.lowered.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
+        self.bound.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
     }
 
     /// Whether it begins with a procedure whose name has this prefix, and reads the graph nowhere.
     #[cfg(feature = "node")]
     pub(crate) fn only_calls(&self, prefix: &str) -> bool {
         let is_call = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.name.starts_with(prefix));
-        let plan = &self.lowered.plan;
+        let plan = &self.bound.plan;
         plan.first().is_some_and(is_call)
             && plan.iter().all(|operator| is_call(operator) || operator.is_relational())
     }
@@ -106,38 +112,53 @@ impl Statement {
         parameters: Map,
         context: Context,
     ) -> Result<Cursor<G>, Error> {
-        let missing = self.lowered.parameters.iter().find(|name| !parameters.contains_key(*name));
+        let missing = self.bound.parameters.iter().find(|name| !parameters.contains_key(*name));
         if let Some(name) = missing.filter(|_| self.mode != Mode::Explain) {
             return Err(Error::missing_parameter(name));
         }
         let schema = graph.schema().await?;
-        let Lowered { plan, levels, width, .. } = &*self.lowered;
+        let BoundStatement { plan, levels, width, .. } = &*self.bound;
         let meter = Meter::new(graph.pool(), context.memory_bytes_max, graph.monitor());
-        meter.monitor().inspect(|monitor| monitor.reads_properties(&self.lowered.properties));
+        meter.monitor().inspect(|monitor| monitor.reads_properties(&self.bound.properties));
         meter.hold(stack::bytes(*levels), "A deeply nested statement")?;
-        meter.tick(self.lowered.planning_work)?;
+        meter.tick(self.bound.planning_work)?;
         // A fragment would count the nodes whose deletion is pending.
         let may_push_down = graph.pending_deletes().is_none_or(|pending| pending.is_empty());
-        let planned = stack::with_levels(*levels, || {
-            let is_spread = &|| may_push_down && graph.is_spread();
-            self.latest.plan(
-                plan,
-                &Known { schema: &schema, estimate: &|counted| graph.estimate(counted), is_spread },
-            )
+        let projection = graph.projection().filter(|_| self.bound.benefit != Benefit::None);
+        let (planned, estimates) = stack::with_levels(*levels, || {
+            let (is_spread, estimate) =
+                (&|| may_push_down && graph.is_spread(), &|counted: Counted<'_>| graph.estimate(counted));
+            let planned = self.latest.plan(
+                &self.bound,
+                &Known { schema: &schema, estimate, is_spread, projection: projection.as_deref() },
+            );
+            let statistics = match projection.as_deref() {
+                _ if self.mode == Mode::Run => None,
+                Some(projection) => Some(Statistics::Projection(projection)),
+                None => estimate(Counted::Nodes("")).map(|_| Statistics::Store(estimate)),
+            };
+            let estimates = statistics.map(|statistics| estimate_rows(&planned.plan, statistics));
+            (planned, estimates.unwrap_or_default())
         });
+        if !planned.wanted.is_empty() {
+            graph.want_indexes(&planned.wanted);
+        }
         if !self.is_read_only() {
             graph.expect_changes();
         }
         let mut session = Session { run: Run::new(context, parameters, *width, meter)?, graph };
-        session.run.schema = schema;
+        (session.run.schema, session.run.temporary_files) = (schema, session.graph.temporary_files());
+        if let Some(projection) = projection {
+            session.use_projection(projection, Arc::clone(&planned.annotations), plan);
+        }
         if self.mode == Mode::Profile {
-            session.run.profile = vec![(0, 0); planned.plan.iter().map(Operator::size).sum()];
+            session.run.profile = vec![Cell::default(); planned.plan.iter().map(Operator::size).sum()];
         }
         session.resume_deletes(plan);
         Ok(Cursor {
             pipeline: Pipeline::new(&planned.plan, 0, vec![Vec::new()]),
             session,
-            lowered: Arc::clone(&self.lowered),
+            bound: Arc::clone(&self.bound),
             ready_bytes: 0,
             ready_memory: Holding::default(),
             ready: VecDeque::new(),
@@ -145,12 +166,13 @@ impl Statement {
             mode: self.mode,
             kind: self.kind(),
             planned,
+            estimates,
         })
     }
 
     /// Whether it has `TERMINATE TRANSACTIONS`, which leaves the graph as it is and yet is no read.
     pub(crate) fn terminates(&self) -> bool {
-        let (mut plan, mut inner) = (&self.lowered.plan, Vec::new());
+        let (mut plan, mut inner) = (&self.bound.plan, Vec::new());
         loop {
             for operator in plan {
                 if matches!(operator, Operator::Procedure { procedure, .. } if *procedure.name == *TERMINATE)
@@ -166,7 +188,7 @@ impl Statement {
 
     /// Under EXPLAIN too it is that of the statement itself: tools tell reads from writes by it.
     fn kind(&self) -> Kind {
-        match (&self.lowered.plan[..], !self.lowered.writes, self.lowered.columns.is_empty()) {
+        match (&self.bound.plan[..], !self.bound.writes, self.bound.columns.is_empty()) {
             ([Operator::ChangeSchema { .. }], ..) => Kind::Schema,
             (_, true, _) if self.terminates() => Kind::Schema,
             (_, true, _) => Kind::Read,
@@ -180,9 +202,11 @@ impl Statement {
 #[derive(Debug)]
 pub struct Cursor<G> {
     planned: Arc<Planned>,
+    /// The estimated rows of each operator, for EXPLAIN and PROFILE.
+    estimates: Vec<f64>,
     pipeline: Pipeline,
     session: Session<G>,
-    lowered: Arc<Lowered>,
+    bound: Arc<BoundStatement>,
     /// Rows that wait, each with its encoded bytes, and the sum of those.
     ready: VecDeque<(Vec<Value>, usize)>,
     ready_bytes: usize,
@@ -195,7 +219,7 @@ pub struct Cursor<G> {
 impl<G: Graph> Cursor<G> {
     /// The names of the columns.
     pub fn fields(&self) -> &[Arc<str>] {
-        &self.lowered.columns
+        &self.bound.columns
     }
 
     /// The next rows, at most so many. Fewer only where there are no more.
@@ -247,7 +271,7 @@ impl<G: Graph> Cursor<G> {
 
     async fn read(&mut self) -> Result<(), Error> {
         let mut next = self.pipeline.next(&self.planned.plan, &mut self.session);
-        let levels = self.lowered.levels;
+        let levels = self.bound.levels;
         let outcome =
             match poll_fn(move |context| stack::with_levels(levels, || next.as_mut().poll(context))).await {
                 Ok(Some(rows)) => self.enqueue(rows),
@@ -266,7 +290,7 @@ impl<G: Graph> Cursor<G> {
     }
 
     fn enqueue(&mut self, mut rows: Vec<Row>) -> Result<(), Error> {
-        let (Run { overlay, meter, .. }, columns) = (&self.session.run, self.lowered.columns.len());
+        let (Run { overlay, meter, .. }, columns) = (&self.session.run, self.bound.columns.len());
         if columns == 0 {
             return Ok(());
         }
@@ -295,9 +319,11 @@ impl<G: Graph> Cursor<G> {
 
     /// What the statement did so far.
     pub fn summary(&self) -> Summary {
-        let profile = (self.mode == Mode::Profile).then_some(&self.session.run.profile[..]);
-        let described = || describe(&self.planned.plan, &self.lowered.names, profile);
-        let plan = (self.mode != Mode::Run).then(|| stack::with_levels(self.lowered.levels, described));
+        let profile = (self.mode == Mode::Profile)
+            .then(|| Vec::from_iter(self.session.run.profile.iter().map(Cell::get)));
+        let described =
+            || describe(&self.planned.plan, &self.bound.names, &self.estimates, profile.as_deref());
+        let plan = (self.mode != Mode::Run).then(|| stack::with_levels(self.bound.levels, described));
         Summary { kind: self.kind, counters: self.session.run.counters, plan }
     }
 }

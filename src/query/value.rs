@@ -5,11 +5,13 @@ use std::{
     sync::Arc,
 };
 
+use serde::{Deserialize, Serialize};
+
 /// Named values.
 pub type Map = BTreeMap<Arc<str>, Value>;
 
 /// A value of a query. Equality here is that of the parts, not Cypher's: `NaN` differs from itself, and `1` from `1.0`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Value {
     /// Nothing, or not known.
     Null,
@@ -50,15 +52,15 @@ pub enum Value {
 }
 
 /// Names a node. The bytes mean nothing here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub [u8; 32]);
 
 /// Names a relationship. The bytes mean nothing here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RelationshipId(pub [u8; 32]);
 
 /// A node as it was when it was read.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     /// Its name.
     pub id: NodeId,
@@ -69,7 +71,7 @@ pub struct Node {
 }
 
 /// A relationship as it was when it was read.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Relationship {
     /// Its name.
     pub id: RelationshipId,
@@ -84,7 +86,7 @@ pub struct Relationship {
 }
 
 /// Nodes that are connected, and by what.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Path {
     /// One more than relationships.
     pub nodes: Vec<Arc<Node>>,
@@ -93,21 +95,21 @@ pub struct Path {
 }
 
 /// A day of the proleptic Gregorian calendar.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Date {
     /// Since 1970-01-01.
     pub days: i64,
 }
 
 /// A time of day.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LocalTime {
     /// Since midnight.
     pub nanoseconds: i64,
 }
 
 /// A time of day at an offset from UTC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Time {
     /// Since midnight, where the offset is.
     pub nanoseconds: i64,
@@ -116,7 +118,7 @@ pub struct Time {
 }
 
 /// A day and a time of day, wherever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LocalDateTime {
     /// Since 1970-01-01T00:00:00.
     pub seconds: i64,
@@ -125,7 +127,7 @@ pub struct LocalDateTime {
 }
 
 /// A moment.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DateTime {
     /// Since 1970-01-01T00:00:00Z.
     pub seconds: i64,
@@ -136,7 +138,7 @@ pub struct DateTime {
 }
 
 /// How a moment is told.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Zone {
     /// At an offset from UTC, in seconds east of Greenwich.
     Offset(i32),
@@ -145,7 +147,7 @@ pub enum Zone {
 }
 
 /// A length of time. Months, days and seconds have no fixed relation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Duration {
     /// Whole months.
     pub months: i64,
@@ -158,7 +160,7 @@ pub struct Duration {
 }
 
 /// A place in a coordinate system.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Point {
     /// The system: 4326 and 4979 are WGS 84, 7203 and 9157 are Cartesian.
     pub srid: u32,

@@ -36,6 +36,11 @@ impl<V> GroupMap<V> {
         self.groups.len()
     }
 
+    #[cfg(feature = "node")]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     pub(crate) fn contains_key(&self, group: &GroupId) -> bool {
         place(&self.groups, *group).is_ok()
     }

@@ -23,8 +23,8 @@ pub struct ResourceLimits {
     pub statement_memory_bytes: Option<u64>,
     /// Memory of one transaction's write set, and as much for its read set.
     pub transaction_memory_bytes: Option<u64>,
-    /// Memory of the cache of decoded nodes and relationships.
-    pub read_cache_bytes: Option<u64>,
+    /// Memory of the projection, the copy of the graph that statements run on. Zero: they always read the store.
+    pub projection_memory_bytes: Option<u64>,
     /// The timeout of transactions whose clients set none. `None` or zero: no timeout.
     pub transaction_timeout: Option<Duration>,
 }
@@ -40,7 +40,7 @@ impl ResourceLimits {
             ("query_memory", self.query_memory_bytes, 1 << 20),
             ("statement_memory", self.statement_memory_bytes, 1 << 20),
             ("transaction_memory", self.transaction_memory_bytes, 1 << 20),
-            ("read_cache", self.read_cache_bytes, 0),
+            ("projection_memory", self.projection_memory_bytes, 0),
         ];
         sizes
             .into_iter()

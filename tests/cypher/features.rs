@@ -108,11 +108,15 @@ fn in_memory() {
 
 #[test]
 fn plans() {
-    let (_, files) = own_files();
-    if env::var_os("UPDATE_GOLDEN").is_some() {
-        update_plans(&run_in_memory(&files, Conditions::CLUSTER));
+    for file in own_files().1 {
+        let conditions =
+            if file.ends_with("projection.feature") { Conditions::PROJECTION } else { Conditions::CLUSTER };
+        let run = || run_in_memory(std::slice::from_ref(&file), conditions);
+        if env::var_os("UPDATE_GOLDEN").is_some() {
+            update_plans(&run());
+        }
+        assert_passed("UPDATE_GOLDEN=1 accepts changed plans", &run());
     }
-    assert_passed("UPDATE_GOLDEN=1 accepts changed plans", &run_in_memory(&files, Conditions::CLUSTER));
 }
 
 #[test]
@@ -123,7 +127,9 @@ fn tck() {
             "SKIPPED: openCypher's TCK is not in ../shared/tck. Set TCK_DIR to a copy to run it.",
         );
     };
-    let outcomes = run_in_memory(&files_below(&directory), Conditions::PLAIN);
-    assert_passed("TCK", &outcomes);
-    announce(&format!("TCK: {} scenarios passed", outcomes.len()));
+    for conditions in [Conditions::PLAIN].into_iter().chain(Conditions::PROJECTIONS) {
+        let outcomes = run_in_memory(&files_below(&directory), conditions);
+        assert_passed(&format!("TCK, {conditions:?}"), &outcomes);
+        announce(&format!("TCK: {} scenarios passed", outcomes.len()));
+    }
 }

@@ -8,8 +8,9 @@ use std::{
 };
 
 use kotoba_db_cluster::query::{
-    Context, Counted, Expansion, Failure, Fragment, Graph, Hop, Map, MemoryGraph, Node, NodeFilter, NodeId,
-    Page, Relationship, RelationshipId, Scanned, Schema, SchemaChange, tck::Scene,
+    Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, Hop, IndexKey, Map, MemoryGraph, Node,
+    NodeFilter, NodeId, Page, Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema,
+    SchemaChange, tck::Scene,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -34,6 +35,16 @@ pub(crate) struct Conditions {
     page_size: usize,
     /// Pages list their items backwards: a graph promises no order.
     is_reversed: bool,
+    projection: Option<Projected>,
+}
+
+/// What a projection has beside the topology. Its pages have the size of the graph's.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Projected {
+    Nothing,
+    Columns,
+    /// And an index on every property, and on every pair of the first few.
+    Indexes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -52,10 +63,22 @@ impl Conditions {
         is_spread: false,
         page_size: usize::MAX,
         is_reversed: false,
+        projection: None,
     };
+    pub(crate) const PROJECTION: Self = Self { projection: Some(Projected::Indexes), ..Self::CLUSTER };
+    pub(crate) const PROJECTIONS: [Self; 4] = [
+        Self::PROJECTION,
+        Self { projection: Some(Projected::Columns), ..Self::CLUSTER },
+        Self { page_size: 2, ..Self::PROJECTION },
+        Self { projection: Some(Projected::Nothing), page_size: 2, ..Self::CLUSTER },
+    ];
     pub(crate) const CLUSTER: Self =
         Self { estimates: Estimates::Exact, finds_any_value: true, is_spread: true, ..Self::PLAIN };
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 9] = [
+        Self::PROJECTIONS[0],
+        Self::PROJECTIONS[1],
+        Self::PROJECTIONS[2],
+        Self::PROJECTIONS[3],
         Self::PLAIN,
         Self::CLUSTER,
         Self { estimates: Estimates::Wrong(1), page_size: 1, ..Self::PLAIN },
@@ -169,6 +192,37 @@ impl Transaction {
 }
 
 impl Graph for Transaction {
+    /// Unlike a node's, it also has the writes of earlier statements.
+    fn projection(&self) -> Option<Arc<Projection>> {
+        let projected = self.conditions.projection.filter(|_| self.pending_deletes.is_empty())?;
+        let (nodes, relationships) = block_on(scan_all(&mut self.graph.clone())).unwrap();
+        let mut editor = ProjectionEditor::with_page_size(self.conditions.page_size);
+        nodes.iter().for_each(|node| editor.put_node(node));
+        relationships.iter().for_each(|relationship| assert!(editor.put_relationship(relationship)));
+        match projected {
+            Projected::Nothing => assert!(!editor.shrink_to(0) || nodes.is_empty()),
+            Projected::Columns => {}
+            Projected::Indexes => {
+                let projection = editor.snapshot();
+                let names = Vec::from_iter(projection.property_names());
+                let few = || names.iter().take(3);
+                let pairs = few()
+                    .flat_map(|a| few().filter(move |b| a != *b).map(move |b| vec![a.clone(), b.clone()]));
+                for properties in names.iter().map(|name| vec![name.clone()]).chain(pairs) {
+                    for kind in [EntityKind::Node, EntityKind::Relationship] {
+                        for tag in projection.tags(kind).into_iter().map(Some).chain([None]) {
+                            editor.add_index(
+                                &IndexKey { kind, tag, properties: properties.clone() },
+                                usize::MAX,
+                            );
+                        }
+                    }
+                }
+            }
+        }
+        Some(Arc::new(editor.snapshot()))
+    }
+
     fn is_spread(&self) -> bool {
         self.conditions.is_spread
     }

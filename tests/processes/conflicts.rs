@@ -54,14 +54,15 @@ async fn a_commit_conflicts_with_writes_of_the_properties_that_it_has_read() {
     ];
     for partitions in [1, 4] {
         let (cluster, bolt) = start(3, partitions, &[]).await;
-        for (case, (read, conflicts)) in reads.into_iter().enumerate() {
+        for (case, (read, conflicts)) in [reads; 2].concat().into_iter().enumerate() {
             let (mut reader, mut writer) = (driver(&bolt[case % 3]), driver(&bolt[(case + 1) % 3]));
             let labelled = |statement: &str| statement.replace('@', &format!("Case{case}"));
             writer.run(&labelled("CREATE (:@ {x: 1, y: 1})-[:R]->(:@ {x: 1, y: 1})"), &[]).unwrap();
             reader.ask(BEGIN, &[map(&[])]).unwrap();
-            // A writer pushes nothing down to other nodes, which would count as reading all properties.
-            reader.run("CREATE (:Result)", &[]).unwrap();
-            reader.run(&labelled(read), &[]).unwrap();
+            // Before its first write a transaction reads the projection, and then the store.
+            let mut statements = ["CREATE (:Result)".to_owned(), labelled(read)];
+            statements.rotate_left(case / reads.len());
+            statements.iter().for_each(|statement| drop(reader.run(statement, &[]).unwrap()));
             writer.run(&labelled("MATCH (n:@) SET n.y = 2"), &[]).unwrap();
             let committed = reader.ask(COMMIT, &[]);
             let outdated = committed.as_ref().err().map(|error| error.contains("Outdated"));

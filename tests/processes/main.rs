@@ -37,6 +37,7 @@ mod moved_node;
 mod page;
 mod paused_node;
 mod probes;
+mod projection;
 mod read_terms;
 mod rebuild;
 mod recover;

@@ -135,9 +135,8 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     let text = "WITH n WHERE n.x >= $x RETURN n.x AS x, count($v) ORDER BY x LIMIT 2";
     let fragment = [&[1, 9, 1, 1, b'A', 0, 1, 2, 0, 4, text.len() as u8], text.as_bytes()].concat();
     add(Kind::Errand, &[fragment, encode(Value::Map(Arc::new(map)))].concat());
-    add(Kind::Errand, &[0, 9, 1, 2, 4, 3]);
     add(Kind::FragmentRows, &[vec![1], encode(Value::Node(Arc::new(node))), vec![1, 4, 0]].concat());
-    add(Kind::Invalidations, &[1, 1, 4, 1, 4, 9, 1, 1, 7, 1, 8]);
+    add(Kind::Call, &[2, 9, 4, 1, 3, 9, 2, 0, 1]);
     let commit =
         partition.encode(&Entry::Commit { attempt: attempt(0), at: Timestamp(6), others: Vec::new() });
     add(Kind::Entry, &Terms { version: 1, operations: Vec::new() }.before(commit.into()));

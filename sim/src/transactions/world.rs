@@ -1,7 +1,7 @@
 //! The state that all tasks of a run share.
 
 use kotoba_db_cluster::{
-    graph::guard::Deferred,
+    graph::{feed::Feed, guard::Deferred},
     txn::{AppendCounts, Attempt},
 };
 
@@ -9,7 +9,7 @@ use super::{
     cluster::{OracleGroup, Partition, Proposal, Slot},
     data::{Catalogue, Directory},
     history::{History, OperationId},
-    node::cache::ReadCache,
+    node::projection::GraphCopy,
     profile::Profile,
 };
 use crate::{
@@ -35,7 +35,7 @@ pub(crate) struct World {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) oracle: OracleGroup,
     pub(crate) catalogue: Catalogue,
-    pub(crate) cache: ReadCache,
+    pub(crate) feed: Feed<GraphCopy>,
     /// Single writes that partitions handed back for a constraint check, with their partitions.
     pub(crate) deferred: Vec<(usize, OperationId, Deferred)>,
     /// Duplicate requests in the network, and running coordinators.
@@ -67,7 +67,7 @@ impl World {
             partitions: Vec::new(),
             oracle: OracleGroup::new(profile.reservation),
             catalogue: Catalogue::default(),
-            cache: ReadCache::default(),
+            feed: Feed::new(GraphCopy::default()),
             deferred: Vec::new(),
             in_flight: 0,
             wants_rival: false,

@@ -1,8 +1,9 @@
-//! `export`: the whole graph in a form that `import` reads.
+//! `export`: the whole graph in a form that `import` reads, or as tables for analytics.
 #![expect(clippy::disallowed_types, reason = "names are only looked up")]
 
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
+mod parquet;
 mod table;
 
 use std::{
@@ -19,7 +20,7 @@ use tokio::sync::mpsc;
 use super::{args::ExportArgs, connect::connect, output, progress::Count};
 use crate::{
     client::{Client, ReadFrom, v1},
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::{Kind, Marks, Properties, json::properties_to_text},
     hashed,
     limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
@@ -41,10 +42,19 @@ pub(super) enum Format {
     Csv,
     /// JSON lines as APOC writes them.
     Apoc,
+    /// One snapshot as Parquet files in --directory, one for each label and type.
+    Parquet,
 }
 
 pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
+    if args.directory.is_some() && args.format != Format::Parquet {
+        let what = "--directory is for --format parquet: other formats go to standard output";
+        return Err(ClusterError::new(ErrorCode::Usage, what));
+    }
     let client = connect(args.connect).await?;
+    if let Some(directory) = &args.directory {
+        return parquet::run(&client, directory).await.map(|()| ExitCode::SUCCESS);
+    }
     let from = args.consistency.read_from();
     let partitions = client.partitions().await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());

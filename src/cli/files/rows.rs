@@ -14,6 +14,8 @@ pub(in crate::cli) const SEPARATORS: [u8; 4] = *b"|\t;,";
 pub(in crate::cli) struct Cell {
     pub(in crate::cli) text: String,
     pub(in crate::cli) is_quoted: bool,
+    /// The cell as it is written, if it has blanks around its text and no quotes.
+    pub(in crate::cli) padded: Option<String>,
 }
 
 /// One that is not blank.
@@ -29,19 +31,24 @@ pub(in crate::cli) struct Rows<'r> {
     parser: csv_core::Reader,
     room: Vec<u8>,
     line: u64,
+    /// Spaces that were skipped before the next cell.
+    spaces: usize,
 }
 
 impl<'r> Rows<'r> {
     pub(in crate::cli) fn new(from: impl BufRead + 'r, separator: u8) -> Self {
         let parser = csv_core::ReaderBuilder::new().delimiter(separator).build();
-        Self { from: Box::new(from), parser, room: vec![0; 4096], line: 1 }
+        Self { from: Box::new(from), parser, room: vec![0; 4096], line: 1, spaces: 0 }
     }
 
-    /// Returns the first other byte.
+    /// Returns the first other byte, and counts the spaces before it.
     fn skip(&mut self, blanks: &[u8]) -> Result<Option<u8>, ClusterError> {
         loop {
             match self.from.fill_buf().map_err(unreadable)?.first() {
-                Some(byte) if blanks.contains(byte) => self.line += u64::from(*byte == b'\n'),
+                Some(byte) if blanks.contains(byte) => {
+                    self.line += u64::from(*byte == b'\n');
+                    self.spaces = if *byte == b' ' { self.spaces + 1 } else { 0 };
+                }
                 other => return Ok(other.copied()),
             }
             self.from.consume(1);
@@ -51,7 +58,8 @@ impl<'r> Rows<'r> {
     /// The next cell, and whether it is the last of its row.
     fn cell(&mut self, row_bytes: &mut u64) -> Result<(Cell, bool), ClusterError> {
         let is_quoted = self.skip(b" ")? == Some(b'"');
-        let (mut text, mut quotes) = (Vec::new(), 0);
+        let (mut text, mut quotes, spaces) = (Vec::new(), 0, std::mem::take(&mut self.spaces));
+        *row_bytes += spaces as u64;
         let is_last = loop {
             let bytes = self.from.fill_buf().map_err(unreadable)?;
             let (result, read, written) = self.parser.read_field(bytes, &mut self.room);
@@ -72,10 +80,10 @@ impl<'r> Rows<'r> {
             return Err(wrong("a quotation mark is not closed: within a cell it is written twice"));
         }
         let mut text = String::from_utf8(text).map_err(unreadable)?;
-        if !is_quoted {
-            text.truncate(text.trim_end().len());
-        }
-        Ok((Cell { text, is_quoted }, is_last))
+        let length = if is_quoted { text.len() } else { text.trim_end().len() };
+        let padded = (!is_quoted && (spaces > 0 || length < text.len())).then(|| " ".repeat(spaces) + &text);
+        text.truncate(length);
+        Ok((Cell { text, is_quoted, padded }, is_last))
     }
 
     fn row(&mut self) -> Result<Option<Row>, ClusterError> {

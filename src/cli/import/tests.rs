@@ -158,6 +158,17 @@ fn edge_lists_bring_their_nodes_and_graphml_its_defaults() {
 }
 
 #[test]
+fn a_string_column_keeps_its_blanks_unless_they_are_layout() {
+    for (file, expected) in [
+        ("s:string,:ID,t,n:int\n a , 1 , b , 2 \r\n", r#"1 {"n":2,"s":" a ","t":"b"}"#),
+        (":ID,s:string\r\n1,  a  \r\n  2,  \r\n", r#"1 {"s":"  a  "} | 2 {}"#),
+        (":ID, s:string\n1, a \n", r#"1 {"s":"a"}"#),
+    ] {
+        assert_eq!(read("g.csv", file), expected, "{file}");
+    }
+}
+
+#[test]
 fn graphml_keeps_blank_strings() {
     let keys = r#"<key id="s" attr.name="s" attr.type="string"/><key id="u" attr.name="u"/><key id="y"/>
         <key id="n" attr.name="s" attr.type="int"/><key id="label" attr.type="string"/>

@@ -4,7 +4,7 @@ mod complete;
 mod parameters;
 mod prompt;
 mod sheet;
-mod show;
+pub(super) mod show;
 mod split;
 
 use std::{io::IsTerminal as _, process::ExitCode, time::Duration};

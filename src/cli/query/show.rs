@@ -136,7 +136,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-fn to_json(value: &Value) -> Json {
+pub(in crate::cli) fn to_json(value: &Value) -> Json {
     let cid = |digest| Json::from(Cid::from_digest(digest).to_string());
     match value {
         Value::Null => Json::Null,

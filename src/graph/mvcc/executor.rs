@@ -66,10 +66,10 @@ pub(super) struct Executor<'v, V> {
     pub(super) hints: &'v Hints,
     quota: Quota<'v>,
     /// The quota had no room for an entity.
-    is_refused: bool,
-    answer: ReadResponse,
+    pub(super) is_refused: bool,
+    pub(super) answer: ReadResponse,
     bytes: usize,
-    examined: usize,
+    pub(super) examined: usize,
     /// The last source node that was checked, with its live generation: edges are sorted by source.
     source: Option<(Cid, Option<Generation>)>,
 }
@@ -100,11 +100,7 @@ impl<V: ReadView> Executor<'_, V> {
             ReadOp::Edges(edges) => {
                 for (of, edge) in (0..).zip(edges) {
                     let Some(found) = self.moment.edge(Cid::from_digest(*edge))? else { continue };
-                    let lives = self.source_lives(&found)?;
-                    self.add(of, &found)?;
-                    if let Some(found) = self.answer.found.last_mut() {
-                        found.deleted |= !lives;
-                    }
+                    self.add_as_seen(of, &found)?;
                     if self.is_refused {
                         break;
                     }
@@ -147,6 +143,7 @@ impl<V: ReadView> Executor<'_, V> {
             ReadOp::Record(attempt) => {
                 self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
             }
+            ReadOp::Changes(query) => self.changes(*query)?,
             ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
         }
         Ok(())
@@ -293,11 +290,21 @@ impl<V: ReadView> Executor<'_, V> {
         Ok(())
     }
 
+    /// Adds an entity, deleted or not. An edge counts as deleted with its source.
+    pub(super) fn add_as_seen(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
+        let lives = stored.head.target.is_none() || self.source_lives(stored)?;
+        self.add(of, stored)?;
+        if let Some(found) = self.answer.found.last_mut() {
+            found.deleted |= !lives;
+        }
+        Ok(())
+    }
+
     fn lacks(&self, of: u32) -> bool {
         self.hints.lacking.get(of as usize) == Some(&true)
     }
 
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.look.until.is_none()
             && (self.answer.found.len()
                 >= bound!(ANSWER_ENTITIES_MAX, 2).min(self.look.limit.max(1) as usize)

@@ -31,7 +31,7 @@ impl<V: ReadView> Executor<'_, V> {
             ReadOp::Edges(_) | ReadOp::EdgesLike(_) | ReadOp::In(_) | ReadOp::Names { of_edges: true } => {
                 all(OUT)
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) => (Vec::new(), Vec::new()),
+            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) => (Vec::new(), Vec::new()),
         }
     }
 
@@ -40,6 +40,9 @@ impl<V: ReadView> Executor<'_, V> {
         let mut met = Vec::new();
         if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(M186) {
             return Ok(met);
+        }
+        if let ReadOp::Changes(_) = self.look.question {
+            return self.all_met();
         }
         let asked = NamedEntities::of(self.look.question);
         let mut examine = |key: &[u8], row: &[u8]| {
@@ -102,7 +105,7 @@ impl<V: ReadView> Executor<'_, V> {
                 let (source, ..) = rows::parse_edge_key(&row)?;
                 asked.0.contains(source.digest())
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) => false,
+            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) => false,
             ReadOp::Names { of_edges } => is_node != *of_edges,
             ReadOp::In(_) if is_node => false,
             ReadOp::In(_) => {
@@ -132,6 +135,7 @@ impl NamedEntities {
             | ReadOp::EdgesLike(_)
             | ReadOp::Record(_)
             | ReadOp::Conflicts(_)
+            | ReadOp::Changes(_)
             | ReadOp::Names { .. } => BTreeSet::new(),
         })
     }

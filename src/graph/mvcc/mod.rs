@@ -3,6 +3,7 @@
 //! The caller ensures that nothing is written below the timestamp any more, and resolves the intents that were written before the
 //! reader was admitted. Edges are returned while their sources are live; their targets may be in other partitions.
 
+mod changes;
 mod executor;
 mod intents;
 pub mod reader;
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::changes::{ChangeQuery, Entities};
 pub(super) use self::executor::read_with;
 pub use super::index::{Brief, brief};
 use crate::{
@@ -48,6 +50,8 @@ pub enum ReadOp {
     },
     /// Whether a write below the reader's timestamp conflicts with earlier reads. From feature level 9.
     Conflicts(ConflictQuery),
+    /// The entities that have changed since an earlier snapshot. From feature level 9.
+    Changes(ChangeQuery),
 }
 
 /// A filter on nodes.
@@ -227,13 +231,15 @@ pub(crate) struct Hints {
     pub(super) sees_all: bool,
     /// The keys of all intents, except those that the reader ignores.
     pub(super) locked: Option<BTreeSet<Vec<u8>>>,
+    /// For a read of changes: where the locks of each transaction begin.
+    pub(super) first_locks: Option<Vec<Vec<u8>>>,
     /// For each filter or node of the operation, whether there are no rows for it.
     pub(super) lacking: Vec<bool>,
     /// For each filter of the operation, the only node that may have an index row for it.
     pub(super) only: Vec<Option<Identity>>,
     /// The requested names.
     pub(super) names: Option<Names>,
-    /// The keys of all change rows that a validation covers, and perhaps of some that the view lacks.
+    /// The keys of all change rows that the read covers, and perhaps of some that the view lacks.
     pub(super) changes: Option<Vec<Vec<u8>>>,
 }
 

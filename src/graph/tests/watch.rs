@@ -5,7 +5,7 @@ use crate::{
     graph::{
         mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
         transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
-        watch::{Topic, Watched},
+        watch::Watched,
     },
     txn::{Attempt, Holder, Timestamp},
 };
@@ -31,23 +31,12 @@ fn having(x: u8) -> ReadOp {
     ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal }])
 }
 
-/// Questions, and the topics that their answers depend on.
-fn questions() -> Vec<(ReadOp, Vec<Topic>)> {
-    let nodes: Vec<_> = (0..NODES).map(|node| *Cid::of(&first(node)).digest()).collect();
-    let lives: Vec<_> = nodes.iter().map(Topic::life).collect();
-    let edges = nodes.iter().map(Topic::leaving).chain(lives.clone()).collect();
-    let mut all = vec![
-        (ReadOp::Names { of_edges: false }, vec![Topic::nodes(GROUP)]),
-        (ReadOp::Names { of_edges: true }, edges),
-    ];
-    for (x, node) in (0..).zip(&nodes) {
-        let ends = Ends { nodes: vec![*node], labels: Vec::new() };
-        all.extend([
-            (having(x), vec![Topic::nodes(GROUP)]),
-            (ReadOp::Nodes(vec![*node]), vec![Topic::node(node)]),
-            (ReadOp::Out(ends.clone()), vec![Topic::leaving(node), Topic::life(node)]),
-            (ReadOp::In(ends), [&lives[..], &[Topic::entering(node)]].concat()),
-        ]);
+fn questions() -> Vec<ReadOp> {
+    let mut all = vec![ReadOp::Names { of_edges: false }, ReadOp::Names { of_edges: true }];
+    for x in 0..NODES {
+        let nodes = vec![*Cid::of(&first(x)).digest()];
+        let ends = Ends { nodes: nodes.clone(), labels: Vec::new() };
+        all.extend([having(x), ReadOp::Nodes(nodes), ReadOp::Out(ends.clone()), ReadOp::In(ends)]);
     }
     all
 }
@@ -133,22 +122,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn a_watch_changes_no_answer_and_tells_of_all_that_change(
+    fn a_watch_changes_no_answer(
         steps in proptest::collection::vec((0..5_u8, any::<bool>(), 0..NODES, 0..NODES, 0..=NODES), 30),
         unwatched in 0..15_u64,
     ) {
         let (mut history, questions) = (History::new(), questions());
         for (number, (what, is_edge, a, b, x)) in (1..).zip(steps) {
-            let before: Vec<_> = questions.iter().map(|(question, _)| history.plain(question, number)).collect();
-            let since = history.machine.applied().index;
+            let before: Vec<_> = questions.iter().map(|question| history.plain(question, number)).collect();
             history.step(number, what, history.write(is_edge, a, b, x));
             if number <= unwatched {
                 continue;
             }
-            let news = history.store.news(GROUP, since).unwrap().unwrap();
+            let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(number)).unwrap();
             prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
-            prop_assert_eq!((news.clock, news.changed.is_some()), (history.machine.clock(), number > unwatched + 1));
-            for ((question, topics), before) in questions.iter().zip(before) {
+            prop_assert_eq!(is_unchanged, history.machine.clock().0 < number && history.store.left(GROUP).unwrap().1.is_empty());
+            for (question, before) in questions.iter().zip(before) {
                 for reader in [number + 1, number / 2] {
                     let plain = history.plain(question, reader);
                     prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == ReadResponse::default());
@@ -159,13 +147,7 @@ proptest! {
                     }
                     prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
                 }
-                let names = |told: &Vec<Topic>| topics.iter().any(|topic| told.contains(topic));
-                let now = history.plain(question, number + 1);
-                if !now.met.is_empty() {
-                    prop_assert!(names(&news.locked), "{question:?}");
-                } else if before.met.is_empty() && now != before {
-                    prop_assert!(news.changed.as_ref().is_none_or(names), "{question:?}");
-                }
+                prop_assert!(!is_unchanged || !before.met.is_empty() || history.plain(question, number + 1) == before);
             }
         }
     }

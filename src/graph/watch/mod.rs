@@ -7,8 +7,6 @@
 //! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
 
 mod census;
-mod invalidation;
-mod news;
 mod recent;
 #[cfg(feature = "node")]
 mod search;
@@ -22,16 +20,15 @@ use std::{
 
 use bytes::Bytes;
 
-use self::{census::Census, news::Journal, recent::RecentChanges, sieves::Sieves};
-pub use self::{
-    invalidation::Invalidations,
-    news::{News, Topic},
-};
+use self::{census::Census, recent::RecentChanges, sieves::Sieves};
 use super::{
     Applied, applied,
-    mvcc::{Filter, Hints, Identity, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
+    mvcc::{
+        ChangeQuery, Filter, Hints, Identity, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with,
+    },
     rows::{self, APPLIED, CHANGE, CLOCK, HELD, IMPORTING, INTENT, RECORD},
     transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
+    validation::ConflictQuery,
 };
 use crate::{
     raft::{GroupId, GroupMap, Index},
@@ -75,7 +72,8 @@ struct Watch {
     clock: Timestamp,
     /// The [`HELD`] keys of all intents, which sort by transaction.
     locked: BTreeSet<Vec<u8>>,
-    journal: Journal,
+    /// The last log entry that it has seen.
+    applied: Index,
     recent: RecentChanges,
     sieves: Sieves,
     census: Option<Census>,
@@ -97,6 +95,7 @@ impl<S: GraphStore> Watched<S> {
             (watch.locked.is_empty() || mutant!(M265))
                 && match question {
                     ReadOp::Conflicts(query) => watch.clock < query.since,
+                    ReadOp::Changes(query) => watch.clock < query.since,
                     _ => watch.sieves.lack_all(question),
                 }
         };
@@ -153,6 +152,9 @@ impl<S: GraphStore> Watched<S> {
         let mut hints = Hints {
             sees_all: watch.clock < look.timestamp,
             locked: watch.intents(group, &look.ignored),
+            first_locks: matches!(look.question, ReadOp::Changes(_))
+                .then(|| watch.first_locks(group))
+                .flatten(),
             lacking: watch.sieves.lacking(look.question),
             only: match look.question {
                 ReadOp::NodesLike(filters) => {
@@ -162,7 +164,10 @@ impl<S: GraphStore> Watched<S> {
             },
             names: None,
             changes: match look.question {
-                ReadOp::Conflicts(query) => watch.recent.between(group, query.since, look.timestamp),
+                ReadOp::Conflicts(ConflictQuery { since, .. })
+                | ReadOp::Changes(ChangeQuery { since, .. }) => {
+                    watch.recent.between(group, *since, look.timestamp)
+                }
                 _ => None,
             },
         };
@@ -197,27 +202,17 @@ impl<S: GraphStore> Watched<S> {
         read_with(&view, group, look, &hints, quota)
     }
 
-    /// The invalidations for an admitted reader: the changes after log index `since`, and the intents. `None`: not available now.
-    pub fn news(&self, group: GroupId, since: Index) -> Result<Option<News>, StoreError> {
+    /// Whether an admitted reader would meet no intent, and find no version from a timestamp on. `false` if that is not known.
+    pub fn is_unchanged(&self, group: GroupId, since: Timestamp) -> Result<bool, StoreError> {
         let post = self.post(group);
         let mut post = lock(&post);
         if post.watch.is_none() {
             post.begin(&self.store.group_view(group), group)?;
         }
-        let Some(watch) = post.watch.as_ref().filter(|watch| watch.locked.len() <= bound!(LOCKED_MAX)) else {
-            return Ok(None);
-        };
-        let mut news = watch.journal.news(since, watch.clock);
-        if !watch.locked.is_empty() {
-            // An intent that this view lacks was written after the reader's admission, or the journal has its resolution.
-            let view = self.store.group_view(group);
-            let Some(locked) = watch.intents(group, &[]) else { return Ok(None) };
-            drop(post);
-            for key in &locked {
-                news::of_intent(&view, group, key, &mut news.locked)?;
-            }
-        }
-        Ok(Some(news))
+        Ok(post
+            .watch
+            .as_ref()
+            .is_some_and(|watch| (watch.locked.is_empty() || mutant!(M339)) && watch.clock < since))
     }
 
     /// The transactions whose locks may hide something from a reader.
@@ -286,11 +281,11 @@ impl Post {
             locked.insert(key.to_vec());
             ControlFlow::Continue(())
         })?;
-        let (clock, journal) = (clock_of(view, group)?, Journal::new(index));
+        let clock = clock_of(view, group)?;
         self.watch = Some(Watch {
             clock,
             locked,
-            journal,
+            applied: index,
             recent: RecentChanges::new(clock),
             sieves: Sieves::default(),
             census: None,
@@ -300,16 +295,12 @@ impl Post {
     }
 
     /// Notes a batch. Returns the intents that it removes.
-    fn pass<'b>(
-        &mut self,
-        group: GroupId,
-        changes: impl Iterator<Item = Change<'b>> + Clone,
-    ) -> BTreeSet<Vec<u8>> {
+    fn pass<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> BTreeSet<Vec<u8>> {
         self.under_way += 1;
         let is_of_transaction =
             |change: Change<'_>| matches!(rows::table_of(change.key), Some(INTENT | RECORD));
         self.lockings += u64::from(changes.clone().any(is_of_transaction));
-        let unlocked = self.watch.as_mut().and_then(|watch| watch.note(group, changes));
+        let unlocked = self.watch.as_mut().and_then(|watch| watch.note(changes));
         if unlocked.is_none() {
             self.watch = None;
         }
@@ -343,13 +334,10 @@ impl Watch {
     }
 
     /// Notes a batch. `None`: it is not that of the log's next entries, and the watch is invalid.
-    fn note<'b>(
-        &mut self,
-        group: GroupId,
-        changes: impl Iterator<Item = Change<'b>> + Clone,
-    ) -> Option<BTreeSet<Vec<u8>>> {
+    fn note<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> Option<BTreeSet<Vec<u8>>> {
         let applied = changes.clone().filter(|change| rows::table_of(change.key) == Some(APPLIED)).last()?;
-        self.journal.advance(Applied::decode(applied.value?).ok()?.position.index)?;
+        self.applied = Some(Applied::decode(applied.value?).ok()?.position.index)
+            .filter(|index| *index > self.applied)?;
         let mut unlocked = BTreeSet::new();
         for Change { key, value, .. } in changes {
             match (rows::table_of(key)?, value) {
@@ -365,7 +353,6 @@ impl Watch {
                 }
                 (HELD, None) => drop(unlocked.insert(key.to_vec())),
                 (_, Some(row)) => {
-                    self.journal.note(group, key, row)?;
                     self.sieves.note(key);
                     self.census.as_mut().map_or(Ok(()), |census| census.note(key, row)).ok()?;
                 }
@@ -408,7 +395,7 @@ impl<S: GraphStore> GraphStore for Watched<S> {
             let end = (start + 1..batch.len()).find(|&at| group_at(at) != group).unwrap_or(batch.len());
             if let Some(group) = group {
                 let post = self.post(group);
-                let unlocked = lock(&post).pass(group, (start..end).map(|at| batch.change(at)));
+                let unlocked = lock(&post).pass((start..end).map(|at| batch.change(at)));
                 earlier.extend(last.replace((post, unlocked)));
             }
             start = end;

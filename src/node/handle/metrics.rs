@@ -58,6 +58,8 @@ pub(crate) struct Metrics {
     pub(crate) tls_missing: Gauge,
     /// Snapshots of a group's state.
     pub(crate) snapshots: Snapshots,
+    /// The graph in memory.
+    pub(crate) projection: ProjectionMetrics,
     /// The graph store, which counts for itself.
     pub(crate) store: StoreWatch,
     /// Connections that were not served because there were too many.
@@ -98,6 +100,27 @@ pub(crate) struct Snapshots {
     pub(crate) bytes_received: Counter,
 }
 
+/// The size and the use of the projection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ProjectionMetrics {
+    /// Statements that have run on it.
+    pub(crate) hits: Counter,
+    /// Statements that would have, and read the store.
+    pub(crate) misses: Counter,
+    /// The bytes of each of [`Self::PARTS`].
+    bytes: [Gauge; 4],
+}
+
+impl ProjectionMetrics {
+    const PARTS: [&str; 4] = ["topology", "columns", "indexes", "old_snapshots"];
+
+    pub(crate) fn set_bytes(&self, bytes: [usize; 4]) {
+        for (gauge, bytes) in self.bytes.iter().zip(bytes) {
+            gauge.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+        }
+    }
+}
+
 /// From a tenth of a millisecond to three seconds: a fast disk's flush, and a wait that clients give up.
 fn seconds() -> Histogram {
     Histogram::new(exponential_buckets(1e-4, 2.0, 16))
@@ -121,6 +144,7 @@ impl Default for Metrics {
             disputed: Gauge::default(),
             tls_missing: Gauge::default(),
             snapshots: Snapshots::default(),
+            projection: ProjectionMetrics::default(),
             store: StoreWatch::default(),
             connections_refused: Counter::default(),
             connections: Family::default(),
@@ -156,6 +180,7 @@ impl Metrics {
             disputed,
             tls_missing,
             snapshots,
+            projection,
             store: _,
             connections_refused,
             connections,
@@ -178,6 +203,16 @@ impl Metrics {
         count("snapshot_installed", "Snapshots that took the place of a state here", installed);
         count("snapshot_sent_bytes", "Bytes of snapshots sent", bytes_sent);
         count("snapshot_received_bytes", "Bytes of snapshots received", bytes_received);
+        count("projection_hits", "Statements that ran on the projection", &projection.hits);
+        count(
+            "projection_misses",
+            "Statements that read the store for lack of a projection",
+            &projection.misses,
+        );
+        for (part, bytes) in ProjectionMetrics::PARTS.iter().zip(&projection.bytes) {
+            let help = format!("Memory of the projection's {}", part.replace('_', " "));
+            registry.register(format!("projection_{part}_bytes"), help, bytes.clone());
+        }
         let start_help = "When the node started, in seconds since 1970";
         registry.register("process_start_time_seconds", start_help, ConstGauge::new(*started));
         let dispute_help =

@@ -14,11 +14,9 @@ use crate::{
         mvcc::{Filter, Identity, Quota, ReadOp, ReadRequest, ReadResponse},
         read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
-        watch::News,
     },
     level::FeatureLevel,
     placement::PartitionId,
-    raft::Index,
     txn::{Holder, Timestamp},
 };
 
@@ -92,9 +90,9 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     ) -> Option<Vec<Identity>> {
         None
     }
-    /// What has changed behind an entry, where that can be told.
-    fn news(&self, _partition: PartitionId, _since: Index) -> Option<News> {
-        None
+    /// Whether it is known from memory that an admitted reader meets no intent, and finds no version from a timestamp on.
+    fn is_unchanged(&self, _partition: PartitionId, _since: Timestamp) -> bool {
+        false
     }
     /// About how many nodes or edges have a label, where that can be told.
     fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {

@@ -15,12 +15,11 @@ use crate::{
         read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left},
-        watch::{News, Watched},
+        watch::Watched,
     },
     level::FeatureLevel,
     limits::ANSWER_BYTES_MAX,
     placement::PartitionId,
-    raft::Index,
     storage::graph_store::{GraphStore, ReadView, StoreError},
     txn::{Holder, Timestamp},
     types::Version,
@@ -189,9 +188,9 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.0.candidates(partitions.map(PartitionId::group), filter)
     }
 
-    fn news(&self, partition: PartitionId, since: Index) -> Option<News> {
-        // Who has no news reads the store, and hears from there what is wrong with it.
-        self.0.news(partition.group(), since).ok()?
+    fn is_unchanged(&self, partition: PartitionId, since: Timestamp) -> bool {
+        // After an error the caller reads the store, which reports it.
+        self.0.is_unchanged(partition.group(), since).unwrap_or(false)
     }
 
     fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {

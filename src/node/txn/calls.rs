@@ -1,4 +1,4 @@
-//! Timestamp requests and small reads as [calls on the peer stream](crate::node::peers::Peers::call). Whatever cannot go that
+//! Timestamp requests, admissions and small reads as [calls on the peer stream](crate::node::peers::Peers::call). Whatever cannot go that
 //! way uses gRPC.
 
 use std::{
@@ -12,7 +12,12 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{Transactions, read::transport::ResponseMemory, timestamp::oracle::Grant};
+use super::{
+    Transactions,
+    projection::admission::{AdmissionRequest, Position},
+    read::transport::ResponseMemory,
+    timestamp::oracle::Grant,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
@@ -38,6 +43,7 @@ pub(super) enum Call {
         window: Option<LeaderWindow>,
         request: Vec<u8>,
     },
+    Admission(AdmissionRequest),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,6 +56,7 @@ pub(super) enum Reply {
         message: String,
     },
     TooLarge,
+    Admission(Vec<Option<Position>>),
 }
 
 /// Serves other nodes' calls for as long as this node coordinates transactions.
@@ -107,6 +114,7 @@ impl Transactions {
             Call::Timestamp { is_for_leader, registers_version } => {
                 self.grant(is_for_leader, registers_version).await.map(Reply::Timestamp)
             }
+            Call::Admission(request) => Ok(Reply::Admission(self.serve_admission(request).await)),
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let memory =

@@ -4,8 +4,9 @@ use kotoba_db_cluster_proto::v1;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
+    calls::Call,
     read::{
-        pushdown::{Applied, NewsReply, RemoteRequest},
+        pushdown::{Applied, RemoteRequest},
         transport::{Codec, read_answer, write_answer},
         value_codec::WireValues,
     },
@@ -78,10 +79,10 @@ pub fn decode_fragment_rows(bytes: &[u8]) -> Option<DecodedMessage> {
     Some(DecodedMessage { values: rows.concat(), ..message })
 }
 
-/// Decodes the response to a remote request that asks for cache invalidations.
+/// Decodes a call on the peer stream.
 #[must_use]
-pub fn decode_invalidations(bytes: &[u8]) -> Option<DecodedMessage> {
-    decode::<Vec<NewsReply>>(bytes).map(|(_, message)| message)
+pub fn decode_call(bytes: &[u8]) -> Option<DecodedMessage> {
+    decode::<Call>(bytes).map(|(_, message)| message)
 }
 
 /// Decodes the response to a remote request that lists transactions.

@@ -5,15 +5,16 @@
 
 mod backoff;
 mod backup;
-mod cache;
 mod calls;
 mod commit;
 mod contention;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod locks;
+mod projection;
 mod read;
 mod schema;
+mod single_node;
 pub(crate) mod statement;
 pub(crate) mod supervision;
 mod timestamp;
@@ -32,10 +33,11 @@ use tokio::{
 };
 
 use self::{
-    cache::{entities::ReadCache, shared_snapshot::SharedSnapshot},
     commit::write_set::WriteSet,
     contention::LockService,
+    projection::{ProjectionService, Slot},
     read::read_set::Reads,
+    single_node::shared_snapshot::SharedSnapshot,
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
         activity::{Activity, Client},
@@ -53,7 +55,7 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    query::{Map, Pool},
+    query::{Map, Pool, TemporaryFiles},
     raft::{GroupId, GroupMap, Index, Term},
     runtime::{random, scheduler::Scheduler},
     txn::{AppendCounts, Attempt, Timestamp},
@@ -81,7 +83,8 @@ pub(crate) struct Transactions {
     window: timestamp::leader_window::Latest,
     locks: LockService,
     planning: Planning,
-    cache: ReadCache,
+    projection: ProjectionService,
+    temporary_files: Option<Arc<dyn TemporaryFiles>>,
     shared_snapshot: SharedSnapshot,
     /// The memory of all statements and transactions.
     pool: Pool,
@@ -104,6 +107,7 @@ impl Transactions {
         timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
         budget: Budget,
         scheduler: Arc<Scheduler>,
+        temporary_files: Option<Arc<dyn TemporaryFiles>>,
     ) -> Result<Arc<Self>, ClusterError> {
         let (oracle, asked) = mpsc::unbounded_channel();
         tokio::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
@@ -122,7 +126,8 @@ impl Transactions {
             window: timestamp::leader_window::Latest::default(),
             locks: LockService::default(),
             planning: Planning::default(),
-            cache: ReadCache::new(bound!(budget.cache_bytes, 8 << 10)),
+            projection: ProjectionService::default(),
+            temporary_files,
             shared_snapshot: SharedSnapshot::default(),
             pool: Pool::new(budget.query_bytes),
             budget,
@@ -143,6 +148,7 @@ impl Transactions {
         tokio::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
         tokio::spawn(locks::cleanup::run(Arc::downgrade(&transactions)));
         tokio::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
+        ProjectionService::start(&transactions);
         Ok(transactions)
     }
 
@@ -208,7 +214,7 @@ impl Transactions {
             write_set: WriteSet::new(activity.pool.clone(), self.budget.transaction_bytes),
             access: Access::Reading,
             scope: Scope::Explicit,
-            cache_use: CacheUse::Untried,
+            projection: None,
             locality: Locality::Distributed,
         }
     }
@@ -281,7 +287,7 @@ pub(crate) struct Transaction {
     write_set: WriteSet,
     access: Access,
     scope: Scope,
-    cache_use: CacheUse,
+    projection: Option<Arc<Slot>>,
     locality: Locality,
 }
 
@@ -304,14 +310,6 @@ enum Scope {
     Autocommit,
 }
 
-/// Whether a reader has fetched the invalidations that the read cache needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CacheUse {
-    Untried,
-    Unavailable,
-    Enabled,
-}
-
 /// What a transaction can read from this node alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Locality {
@@ -321,12 +319,6 @@ enum Locality {
     Admitted,
     /// Like `Admitted`, as the only voter, for a snapshot that read-only transactions share.
     SharedSnapshot,
-}
-
-impl From<bool> for CacheUse {
-    fn from(has_invalidations: bool) -> Self {
-        if has_invalidations { Self::Enabled } else { Self::Unavailable }
-    }
 }
 
 impl Transaction {
@@ -357,6 +349,10 @@ impl Transaction {
         if self.access == Access::Reading {
             self.access = Access::Writing;
         }
+    }
+
+    fn may_write(&self) -> bool {
+        self.access == Access::Writing || !self.write_set.is_empty()
     }
 
     fn is_autocommit(&self) -> bool {

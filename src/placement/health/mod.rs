@@ -142,7 +142,10 @@ impl Detector {
 
     fn observe_links(&mut self, samples: BTreeMap<PeerId, LinkSample>) {
         self.links.retain(|peer, _| samples.contains_key(peer));
-        for (peer, sample) in samples {
+        for (peer, mut sample) in samples {
+            // A tunnel begins with a connection that this node dials, which the stream to the relay does not measure.
+            sample.was_called |=
+                self.links.values().any(|link| link.relay.is_some_and(|relay| relay.via == peer));
             // A restart clears a peer's record, also where only others have seen it yet.
             let seen =
                 self.fresh_reports().filter_map(|(_, report)| Some(report.links.get(&peer)?.boot)).max();

@@ -5,16 +5,14 @@ use std::{cmp::Ordering, sync::Arc};
 use super::{
     super::{
         error::Error,
-        meter::{Holding, Meter, VALUE_BYTES},
+        meter::{Holding, Meter},
+        parser::ast::Arithmetic,
         plan::Expr,
-        syntax::ast::Arithmetic,
         value::Value,
     },
-    Environment, Same, Values,
     arithmetic::{apply, to_float},
-    evaluate, order, text,
+    order, text,
 };
-use crate::hashed::HashSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AggregateKind {
@@ -85,7 +83,6 @@ impl AggregateKind {
 /// An aggregation so far.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
-    seen: Option<HashSet<Same>>,
     count: u64,
     /// The sum, the smallest or the largest.
     value: Value,
@@ -96,68 +93,68 @@ pub(crate) struct Accumulator {
     fraction: Option<f64>,
 }
 
+impl Default for Accumulator {
+    fn default() -> Self {
+        Self { count: 0, value: Value::Null, value_bytes: 0, values: Vec::new(), fraction: None }
+    }
+}
+
 impl Accumulator {
-    pub(crate) fn new(aggregate: &Aggregate) -> Self {
-        let seen = aggregate.is_distinct.then(HashSet::default);
-        Self { seen, count: 0, value: Value::Null, value_bytes: 0, values: Vec::new(), fraction: None }
+    pub(crate) fn set_fraction(&mut self, fraction: &Value) -> Result<(), Error> {
+        percentile(fraction).map(|fraction| self.fraction = Some(fraction))
     }
 
-    /// Takes a row, and charges what it retains of it.
+    /// Takes a value so many times, and charges what it retains of it.
+    #[inline]
     pub(crate) fn add(
         &mut self,
-        aggregate: &Aggregate,
-        row: &mut Values,
-        env: &Environment<'_>,
+        kind: AggregateKind,
+        value: Value,
+        weight: u64,
+        meter: &Meter,
         memory: &mut Holding,
     ) -> Result<(), Error> {
         const NAME: &str = "Aggregation";
-        let Some(argument) = aggregate.arguments.first() else {
-            self.count += 1;
-            return Ok(());
-        };
-        if let Some(fraction) = aggregate.arguments.get(1) {
-            self.fraction = Some(percentile(&evaluate(fraction, row, env)?)?);
-        }
-        let value = evaluate(argument, row, env)?;
-        if value == Value::Null {
+        if matches!(value, Value::Null) {
             return Ok(());
         }
-        if let Some(seen) = &mut self.seen {
-            env.meter.tick(env.meter.cost(&value))?;
-            if !seen.insert(Same(value.clone())) {
-                return Ok(());
-            }
-            memory.retain([&value], 2 * VALUE_BYTES, NAME, env.meter)?;
-        }
-        self.count += 1;
-        match aggregate.kind {
+        self.count = self.count.saturating_add(weight);
+        match kind {
             AggregateKind::CountRows | AggregateKind::Count => {}
             AggregateKind::Sum | AggregateKind::Average => {
-                let value = match number(value)? {
+                let mut value = match number(value)? {
                     // Their sum may be too large for an integer.
-                    Value::Integer(whole) if aggregate.kind == AggregateKind::Average => {
-                        Value::Float(to_float(whole))
-                    }
+                    Value::Integer(whole) if kind == AggregateKind::Average => Value::Float(to_float(whole)),
                     other => other,
                 };
-                let sum = std::mem::replace(&mut self.value, Value::Null);
-                self.value =
-                    if sum == Value::Null { value } else { apply(Arithmetic::Add, sum, value, env.meter)? };
+                if weight > 1 {
+                    value = apply(
+                        Arithmetic::Multiply,
+                        value,
+                        Value::Integer(i64::try_from(weight).unwrap_or(i64::MAX)),
+                        meter,
+                    )?;
+                }
+                self.value = match std::mem::replace(&mut self.value, Value::Null) {
+                    Value::Null => value,
+                    sum => apply(Arithmetic::Add, sum, value, meter)?,
+                };
             }
             AggregateKind::Min | AggregateKind::Max => {
-                env.meter.tick_comparison(&value, &self.value)?;
-                let better =
-                    if aggregate.kind == AggregateKind::Min { Ordering::Less } else { Ordering::Greater };
-                if self.value == Value::Null || order(&value, &self.value) == better {
-                    let growth = env.meter.size(&value).bytes.saturating_sub(self.value_bytes);
-                    memory.add(growth, NAME, env.meter)?;
+                meter.tick_comparison(&value, &self.value)?;
+                let better = if kind == AggregateKind::Min { Ordering::Less } else { Ordering::Greater };
+                if matches!(self.value, Value::Null) || order(&value, &self.value) == better {
+                    let growth = meter.size(&value).bytes.saturating_sub(self.value_bytes);
+                    memory.add(growth, NAME, meter)?;
                     (self.value, self.value_bytes) = (value, self.value_bytes + growth);
                 }
             }
-            kind if kind == AggregateKind::Collect
-                || matches!(value, Value::Integer(_) | Value::Float(_)) =>
-            {
-                memory.push(&mut self.values, value, NAME, env.meter)?;
+            _ if kind == AggregateKind::Collect || matches!(value, Value::Integer(_) | Value::Float(_)) => {
+                for _ in 1..weight {
+                    meter.tick(1)?;
+                    memory.push(&mut self.values, value.clone(), NAME, meter)?;
+                }
+                memory.push(&mut self.values, value, NAME, meter)?;
             }
             _ => return Err(no_number(&value)),
         }

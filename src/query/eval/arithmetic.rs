@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{
-    super::{error::Error, meter::Meter, syntax::ast::Arithmetic, temporal, value::Value},
+    super::{error::Error, meter::Meter, parser::ast::Arithmetic, temporal, value::Value},
     ListBuilder, bounds, text,
 };
 
@@ -15,7 +15,7 @@ pub(super) fn to_float(integer: i64) -> f64 {
     integer as f64
 }
 
-pub(super) fn apply(operator: Arithmetic, left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
+pub(crate) fn apply(operator: Arithmetic, left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
     match (&left, &right) {
         (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
         (Value::String(_), Value::String(_)) | (Value::List(_), Value::List(_))

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::super::{
-    syntax::ast::Comparison,
+    parser::ast::Comparison,
     temporal,
     value::{Duration, Value},
 };
@@ -52,7 +52,7 @@ fn all_equal<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Option<
 }
 
 /// Whether a comparison holds. `None`: it is not known.
-pub(super) fn holds(operator: Comparison, a: &Value, b: &Value) -> Option<bool> {
+pub(crate) fn holds(operator: Comparison, a: &Value, b: &Value) -> Option<bool> {
     match operator {
         Comparison::Equal => equal(a, b),
         Comparison::NotEqual => equal(a, b).map(|is_equal| !is_equal),
@@ -119,7 +119,7 @@ fn compare_mixed(integer: i64, float: f64) -> Option<Ordering> {
 
 /// The order of ORDER BY, and what DISTINCT and grouping take for the same.
 pub(crate) fn order(a: &Value, b: &Value) -> Ordering {
-    let by_rank = rank(a).cmp(&rank(b));
+    let by_rank = type_rank(a).cmp(&type_rank(b));
     if by_rank != Ordering::Equal {
         return by_rank;
     }
@@ -138,8 +138,11 @@ pub(crate) fn order(a: &Value, b: &Value) -> Ordering {
             nodes.then_with(|| a.relationships.iter().map(|r| r.id).cmp(b.relationships.iter().map(|r| r.id)))
         }
         (Value::Point(a), Value::Point(b)) => {
-            let coordinates = a.x.total_cmp(&b.x).then(a.y.total_cmp(&b.y));
-            a.srid.cmp(&b.srid).then(coordinates).then(a.z.unwrap_or(0.0).total_cmp(&b.z.unwrap_or(0.0)))
+            // Without the sign of zero, which `=` ignores too.
+            let coordinates = [(a.x, b.x), (a.y, b.y), (a.z.unwrap_or(0.0), b.z.unwrap_or(0.0))];
+            coordinates
+                .iter()
+                .fold(a.srid.cmp(&b.srid), |found, (a, b)| found.then((a + 0.0).total_cmp(&(b + 0.0))))
         }
         (Value::String(a), Value::String(b)) => a.cmp(b),
         (Value::Bytes(a), Value::Bytes(b)) => a.cmp(b),
@@ -163,7 +166,8 @@ fn first_difference<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> 
     pairs.map(|(a, b)| order(a, b)).find(|found| *found != Ordering::Equal).unwrap_or(Ordering::Equal)
 }
 
-fn rank(value: &Value) -> u8 {
+/// The place of a value's type in the order of ORDER BY.
+pub(crate) fn type_rank(value: &Value) -> u8 {
     match value {
         Value::Map(_) => 0,
         Value::Node(_) => 1,
@@ -225,6 +229,13 @@ impl Hash for Same {
     fn hash<H: Hasher>(&self, state: &mut H) {
         hash(&self.0, state);
     }
+}
+
+/// A hash that is equal for all values that [`order`] takes for the same.
+pub(crate) fn hash_value(value: &Value) -> u64 {
+    let mut hasher = crate::hashed::Fixed::default();
+    hash(value, &mut hasher);
+    hasher.finish()
 }
 
 fn hash(value: &Value, state: &mut impl Hasher) {

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use super::{
     super::{
         error::Error,
+        parser::ast::Quantifier,
         plan::{Expr, Slot},
-        syntax::ast::Quantifier,
         value::Value,
     },
     Environment, Items, ListBuilder, Values, arithmetic, choose, evaluate, put, text, truth, truth_value,

@@ -22,19 +22,20 @@ use std::sync::Arc;
 pub use self::compare::equal;
 pub(crate) use self::{
     aggregate::{Accumulator, Aggregate, AggregateKind},
-    compare::{Key, Same, order},
+    arithmetic::apply as apply_arithmetic,
+    compare::{Key, Same, hash_value, holds, order, type_rank},
     environment::{Environment, Memo},
     functions::{Function, Kind, function},
     items::Items,
     list_builder::ListBuilder,
     overlay::Overlay,
-    text::{kind_name, show, truncate},
+    text::{kind_name, show, test as test_text, truncate},
 };
 use super::{
     error::Error,
     excerpt::excerpt,
+    parser::ast::{Comparison, LabelExpression},
     plan::{Expr, ProjectedEntry, Slot},
-    syntax::ast::{Comparison, LabelExpression},
     temporal,
     value::{Map, Value},
 };
@@ -128,12 +129,14 @@ pub(crate) fn all(items: &[Expr], row: &mut Values, env: &Environment<'_>) -> Re
 
 /// The truth of a condition. `None`: it is not known.
 pub(crate) fn truth(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> Result<Option<bool>, Error> {
-    match evaluate(expr, row, env)? {
-        Value::Boolean(is_true) => Ok(Some(is_true)),
+    truth_of(&evaluate(expr, row, env)?)
+}
+
+pub(crate) fn truth_of(value: &Value) -> Result<Option<bool>, Error> {
+    match value {
+        Value::Boolean(is_true) => Ok(Some(*is_true)),
         Value::Null => Ok(None),
-        other => {
-            Err(Error::type_mismatch(format!("A condition is true or false, not {}", kind_name(&other))))
-        }
+        other => Err(Error::type_mismatch(format!("A condition is true or false, not {}", kind_name(other)))),
     }
 }
 
@@ -292,7 +295,11 @@ fn has_labels(value: &Value, labels: &LabelExpression, env: &Environment<'_>) ->
     }
 }
 
-fn matches_labels(expression: &LabelExpression, has: &dyn Fn(&str) -> bool, has_any: bool) -> bool {
+pub(crate) fn matches_labels(
+    expression: &LabelExpression,
+    has: &dyn Fn(&str) -> bool,
+    has_any: bool,
+) -> bool {
     match expression {
         LabelExpression::Label(label) => has(label),
         LabelExpression::Any => has_any,

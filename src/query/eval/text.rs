@@ -6,7 +6,7 @@ use super::{
     super::{
         error::Error,
         excerpt::{EXCERPT_BYTES_MAX, excerpt},
-        syntax::ast::TextTest,
+        parser::ast::TextTest,
         temporal,
         value::{Point, Value},
     },
@@ -38,7 +38,7 @@ pub(crate) fn kind_name(value: &Value) -> &'static str {
     }
 }
 
-pub(super) fn test(
+pub(crate) fn test(
     test: TextTest,
     left: &Value,
     right: &Value,

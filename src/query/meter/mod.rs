@@ -24,7 +24,9 @@ use self::ledger::Ledger;
 pub(crate) use self::size::map_bytes;
 pub(crate) use self::{
     holding::{Holding, Reservation},
-    size::{Size, VALUE_BYTES, container_address, node_bytes, relationship_bytes, shallow_bytes},
+    size::{
+        Size, VALUE_BYTES, container_address, node_bytes, relationship_bytes, shallow_bytes, value_bytes,
+    },
 };
 use super::{
     error::Error,
@@ -52,7 +54,7 @@ pub(crate) struct Meter {
     next_recount: Cell<u64>,
     /// Bytes entered into the ledger since the last recount.
     entered: Cell<usize>,
-    /// Bytes of holdings that were dropped without a release, after an error.
+    /// Bytes of holdings that were dropped without a release.
     abandoned: Arc<AtomicUsize>,
     held: Cell<usize>,
     /// Bytes taken from the pool: at least `held`.
@@ -189,6 +191,13 @@ impl Meter {
         reservation.grow(bytes)?;
         self.tick(bytes / BYTES_PER_UNIT)?;
         Ok(reservation)
+    }
+
+    /// Releases the bytes of the holdings that have been dropped.
+    pub(crate) fn release_abandoned(&self) {
+        if self.abandoned.load(Relaxed) > 0 {
+            self.release(self.abandoned.swap(0, Relaxed));
+        }
     }
 
     /// Releases the values of the ledger that nothing refers to any more.

@@ -338,17 +338,19 @@ pub(crate) fn relationship_bytes(relationship: &Relationship) -> usize {
 
 /// Bytes that properties keep alive, whoever shares their values.
 pub(crate) fn map_bytes(map: &Map) -> usize {
-    fn bytes(value: &Value) -> usize {
-        match value {
-            // The items of a stored list have one type.
-            Value::List(items) if !matches!(items.first(), Some(Value::Integer(_) | Value::Float(_))) => {
-                shallow_bytes(value) + items.iter().map(bytes).sum::<usize>()
-            }
-            Value::String(_) | Value::Bytes(_) | Value::List(_) => HEADER_BYTES + shallow_bytes(value),
-            Value::Map(map) => map_bytes(map),
-            _ => 0,
-        }
-    }
-    let entries = map.iter().map(|(name, value)| HEADER_BYTES + name.len() + bytes(value));
+    let entries = map.iter().map(|(name, value)| HEADER_BYTES + name.len() + value_bytes(value));
     tree_bytes::<(Arc<str>, Value)>(map.len()) + entries.sum::<usize>()
+}
+
+/// Heap bytes of a property's value.
+pub(crate) fn value_bytes(value: &Value) -> usize {
+    match value {
+        // The items of a stored list have one type.
+        Value::List(items) if !matches!(items.first(), Some(Value::Integer(_) | Value::Float(_))) => {
+            shallow_bytes(value) + items.iter().map(value_bytes).sum::<usize>()
+        }
+        Value::String(_) | Value::Bytes(_) | Value::List(_) => HEADER_BYTES + shallow_bytes(value),
+        Value::Map(map) => map_bytes(map),
+        _ => 0,
+    }
 }

@@ -6,7 +6,7 @@ use super::{
     super::{
         eval::Aggregate,
         graph::{Direction, SchemaChange},
-        syntax::ast::{Length, Shortest},
+        parser::ast::{Length, Shortest},
         value::Value,
     },
     Access, Creation, Expand, Expr, Names, Operator, Plan, Rollup, RowOrder, SetItem, Slot,
@@ -15,6 +15,8 @@ use super::{
 
 /// Separates an operator's arguments from its variables in [`Description::details`].
 const SEPARATOR: char = '⇒';
+/// Precedes the estimated rows at the end of [`Description::details`].
+const ESTIMATE: &str = " ≈ ";
 /// Variables that are listed for one operator.
 const VARIABLES_MAX: usize = 32;
 
@@ -23,7 +25,8 @@ const VARIABLES_MAX: usize = 32;
 pub struct Description {
     /// What it is called.
     pub operator: &'static str,
-    /// What it works on and, after a `⇒`, the variables of its rows.
+    /// What it works on and, after a `⇒`, the variables of its rows. After a `≈` follow the estimated rows, where the graph
+    /// has statistics.
     pub details: String,
     /// How many operators it is inside of.
     pub depth: usize,
@@ -37,13 +40,27 @@ impl Description {
     /// The details without the variables.
     #[must_use]
     pub fn arguments(&self) -> &str {
-        self.details.split(SEPARATOR).next().unwrap_or_default().trim_end()
+        self.split_estimate().0.split(SEPARATOR).next().unwrap_or_default().trim()
+    }
+
+    /// The rows that the planner expects the operator to pass on.
+    #[must_use]
+    pub fn estimated_rows(&self) -> Option<u64> {
+        self.split_estimate().1
+    }
+
+    fn split_estimate(&self) -> (&str, Option<u64>) {
+        let split = self
+            .details
+            .rsplit_once(ESTIMATE)
+            .or_else(|| Some(("", self.details.strip_prefix(&ESTIMATE[1..])?)));
+        split.and_then(|(rest, rows)| Some((rest, Some(rows.parse().ok()?)))).unwrap_or((&self.details, None))
     }
 
     /// The variables of the operator's rows.
     #[must_use]
     pub fn identifiers(&self) -> Vec<String> {
-        let Some((_, variables)) = self.details.split_once(SEPARATOR) else { return Vec::new() };
+        let Some((_, variables)) = self.split_estimate().0.split_once(SEPARATOR) else { return Vec::new() };
         let mut is_quoted = false;
         let is_comma = |c: char| {
             is_quoted ^= c == '`';
@@ -57,9 +74,18 @@ impl Description {
 }
 
 /// Describes a plan: its operators in order, each before those inside it.
-pub(crate) fn describe(plan: &Plan, names: &Names, profile: Option<&[(u64, u64)]>) -> Vec<Description> {
+pub(crate) fn describe(
+    plan: &Plan,
+    names: &Names,
+    estimates: &[f64],
+    profile: Option<&[(u64, u64)]>,
+) -> Vec<Description> {
     let mut found = Vec::new();
     Describer::default().inner(Some(names)).plan(plan, 0, &mut found);
+    for (description, rows) in found.iter_mut().zip(estimates) {
+        description.details =
+            format!("{}{ESTIMATE}{:.0}", description.details, rows.ceil()).trim_start().to_owned();
+    }
     if let Some(profile) = profile {
         for (description, (rows, hits)) in found.iter_mut().zip(profile) {
             description.rows = Some(*rows);
@@ -153,6 +179,7 @@ impl Describer {
             | Operator::ExpandMany { expand, .. }
             | Operator::Endpoints(expand) => vec![expand.from, expand.relationship, expand.to],
             Operator::ShortestPath(search) => vec![search.expand.relationship],
+            Operator::Projected(projected) => projected.outputs(),
             Operator::BindPath(path) => vec![path.slot],
             Operator::Extend(values) => values.iter().map(|(slot, _)| *slot).collect(),
             Operator::Call { columns, .. } => columns.clone(),
@@ -212,6 +239,7 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::FindEndpoint { relationship, slot, is_start } => {
             (if *is_start { "StartNode" } else { "EndNode" }, column((*slot, print.expr(relationship))))
         }
+        Operator::Projected(projected) => super::describe_projected::words(projected, print),
         Operator::BindPath(path) => ("BindPath", print.slot(path.slot)),
         Operator::Filter(conditions) => ("Filter", print.connective(conditions, " AND ")),
         Operator::Unwind { list, slot } => ("Unwind", column((*slot, print.expr(list)))),
@@ -282,7 +310,7 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
     }
 }
 
-fn node_access(access: &Access, details: String) -> (&'static str, String) {
+pub(super) fn node_access(access: &Access, details: String) -> (&'static str, String) {
     match access {
         Access::All => ("AllNodesScan", details),
         Access::Label => ("NodeByLabelScan", details),
@@ -296,7 +324,7 @@ fn node(print: &Printer, slot: Slot, labels: &[Arc<str>], equal: &[(Arc<str>, Ex
     format!("({}{}{})", print.slot(slot), label_list(labels), properties(print, equal))
 }
 
-fn label_list(labels: &[Arc<str>]) -> String {
+pub(super) fn label_list(labels: &[Arc<str>]) -> String {
     join(labels.iter().map(|label| format!(":{}", name(label))), "")
 }
 
@@ -305,7 +333,7 @@ fn properties(print: &Printer, equal: &[(Arc<str>, Expr)]) -> String {
 }
 
 /// A relationship, written from the node at which the operator begins.
-fn hop(print: &Printer, expand: &Expand, length: Option<Length>) -> String {
+pub(super) fn hop(print: &Printer, expand: &Expand, length: Option<Length>) -> String {
     let mut inside = print.slot(expand.relationship);
     if !expand.kinds.is_empty() {
         inside += &format!(":{}", join(expand.kinds.iter().map(|kind| name(kind)), "|"));

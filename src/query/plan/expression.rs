@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     super::{
         eval::Function,
-        syntax::ast::{Arithmetic, Comparison, LabelExpression, Quantifier, TextTest},
+        parser::ast::{Arithmetic, Comparison, LabelExpression, Quantifier, TextTest},
         value::Value,
     },
     Slot,
@@ -74,15 +74,86 @@ pub(crate) enum ProjectedEntry {
     Entry(Arc<str>, Expr),
 }
 
+/// Visits the operands of an expression, shared or mutable.
+macro_rules! each_child {
+    ($expr:expr, $visit:ident, $iter:ident) => {
+        match $expr {
+            Expr::Constant(_) | Expr::Slot(_) | Expr::IsNode(_) | Expr::Parameter(_) => {}
+            Expr::List(items) | Expr::Or(items) | Expr::Xor(items) | Expr::And(items) => {
+                items.$iter().for_each(|item| $visit(item));
+            }
+            Expr::Call(_, arguments) | Expr::Temporal(_, arguments) => {
+                arguments.$iter().for_each(|item| $visit(item))
+            }
+            Expr::Map(entries) => entries.$iter().for_each(|(_, value)| $visit(value)),
+            Expr::MapProjection(base, entries) => {
+                $visit(base);
+                for entry in entries {
+                    if let ProjectedEntry::Entry(_, value) = entry {
+                        $visit(value);
+                    }
+                }
+            }
+            Expr::Property(inner, _)
+            | Expr::Labels(inner, _)
+            | Expr::Not(inner)
+            | Expr::Negate(inner)
+            | Expr::Plus(inner)
+            | Expr::IsNull(inner) => $visit(inner),
+            Expr::Index(left, right) | Expr::Text(_, left, right) | Expr::In(left, right) => {
+                $visit(left);
+                $visit(right);
+            }
+            Expr::Slice(list, from, to) => {
+                $visit(list);
+                from.$iter().chain(to).for_each(|bound| $visit(bound));
+            }
+            Expr::Comparison(first, rest) => {
+                $visit(first);
+                rest.$iter().for_each(|(_, operand)| $visit(operand));
+            }
+            Expr::Arithmetic(first, rest) => {
+                $visit(first);
+                rest.$iter().for_each(|(_, operand)| $visit(operand));
+            }
+            Expr::Case { subject, branches, other } => {
+                subject.$iter().chain(other).for_each(|part| $visit(part));
+                for (condition, value) in branches {
+                    $visit(condition);
+                    $visit(value);
+                }
+            }
+            Expr::Comprehension { list, condition, map, .. } => {
+                $visit(list);
+                condition.$iter().chain(map).for_each(|part| $visit(part));
+            }
+            Expr::Quantifier { list, condition, .. } => {
+                $visit(list);
+                $visit(condition);
+            }
+            Expr::Reduce { start, list, step, .. } => {
+                [start, list, step].into_iter().for_each(|part| $visit(part));
+            }
+        }
+    };
+}
+
 impl Expr {
     pub(crate) const NULL: Self = Self::Constant(Value::Null);
+    pub(crate) const ONE: Self = Self::Constant(Value::Integer(1));
+
+    /// `slot.name`
+    pub(crate) fn property(slot: Slot, name: Arc<str>) -> Self {
+        Self::Property(Self::Slot(slot).into(), name)
+    }
+
+    pub(crate) fn equals(left: Self, right: Self) -> Self {
+        Self::Comparison(left.into(), vec![(Comparison::Equal, right)])
+    }
 
     /// `slot.name = value`
     pub(crate) fn property_equals(slot: Slot, name: Arc<str>, value: Self) -> Self {
-        Self::Comparison(
-            Self::Property(Self::Slot(slot).into(), name).into(),
-            vec![(Comparison::Equal, value)],
-        )
+        Self::equals(Self::property(slot, name), value)
     }
 
     /// The number of expressions in it, itself included.
@@ -123,62 +194,103 @@ impl Expr {
         found
     }
 
-    pub(crate) fn each_child(&self, visit: &mut dyn FnMut(&Self)) {
+    pub(crate) fn each_child<'e>(&'e self, visit: &mut dyn FnMut(&'e Self)) {
+        each_child!(self, visit, iter);
+    }
+
+    pub(crate) fn each_child_mut(&mut self, visit: &mut dyn FnMut(&mut Self)) {
+        each_child!(self, visit, iter_mut);
+    }
+
+    /// The slot and the name, if this is `slot.name`.
+    pub(crate) fn as_property(&self) -> Option<(Slot, &Arc<str>)> {
+        let Self::Property(owner, name) = self else { return None };
+        if let Self::Slot(slot) = **owner { Some((slot, name)) } else { None }
+    }
+
+    /// The slot and the list of ids, if this is `elementId(slot) = id` or `elementId(slot) IN ids`.
+    pub(crate) fn as_element_ids(&self) -> Option<(Slot, Self)> {
+        let slot_of = |expr: &Self| match expr {
+            Self::Call(function, arguments) if function.name == "elementId" => match arguments[..] {
+                [Self::Slot(slot)] => Some(slot),
+                _ => None,
+            },
+            _ => None,
+        };
         match self {
-            Self::Constant(_) | Self::Slot(_) | Self::IsNode(_) | Self::Parameter(_) => {}
-            Self::List(items) | Self::Or(items) | Self::Xor(items) | Self::And(items) => {
-                items.iter().for_each(visit);
-            }
-            Self::Call(_, arguments) | Self::Temporal(_, arguments) => arguments.iter().for_each(visit),
-            Self::Map(entries) => entries.iter().for_each(|(_, value)| visit(value)),
-            Self::MapProjection(base, entries) => {
-                visit(base);
-                for entry in entries {
-                    if let ProjectedEntry::Entry(_, value) = entry {
-                        visit(value);
-                    }
-                }
-            }
-            Self::Property(inner, _)
-            | Self::Labels(inner, _)
-            | Self::Not(inner)
-            | Self::Negate(inner)
-            | Self::Plus(inner)
-            | Self::IsNull(inner) => visit(inner),
-            Self::Index(left, right) | Self::Text(_, left, right) | Self::In(left, right) => {
-                visit(left);
-                visit(right);
-            }
-            Self::Slice(list, from, to) => {
-                visit(list);
-                from.iter().chain(to).for_each(|bound| visit(bound));
-            }
-            Self::Comparison(first, rest) => {
-                visit(first);
-                rest.iter().for_each(|(_, operand)| visit(operand));
-            }
-            Self::Arithmetic(first, rest) => {
-                visit(first);
-                rest.iter().for_each(|(_, operand)| visit(operand));
-            }
-            Self::Case { subject, branches, other } => {
-                subject.iter().chain(other).for_each(|part| visit(part));
-                for (condition, value) in branches {
-                    visit(condition);
-                    visit(value);
-                }
-            }
-            Self::Comprehension { list, condition, map, .. } => {
-                visit(list);
-                condition.iter().chain(map).for_each(|part| visit(part));
-            }
-            Self::Quantifier { list, condition, .. } => {
-                visit(list);
-                visit(condition);
-            }
-            Self::Reduce { start, list, step, .. } => {
-                [start, list, step].into_iter().for_each(|part| visit(part));
-            }
+            Self::In(item, list) => Some((slot_of(item)?, Self::clone(list))),
+            _ => self
+                .as_equality()?
+                .into_iter()
+                .find_map(|(side, id)| Some((slot_of(side)?, Self::List(vec![id.clone()])))),
         }
+    }
+
+    /// The key and the value, if this is an equality between an expression of one slot and one of other slots.
+    pub(crate) fn as_join_key(&self, slot: Slot) -> Option<(&Self, &Self)> {
+        self.as_equality().filter(|_| !self.is_volatile())?.into_iter().find(|(key, value)| {
+            let read = value.slots();
+            key.slots().into_iter().eq([slot]) && !read.is_empty() && !read.contains(&slot)
+        })
+    }
+
+    /// The two sides of an equality, both ways round.
+    fn as_equality(&self) -> Option<[(&Self, &Self); 2]> {
+        let Self::Comparison(left, rest) = self else { return None };
+        let [(Comparison::Equal, right)] = &rest[..] else { return None };
+        Some([(left, right), (right, left)])
+    }
+
+    /// Whether its value is a boolean or null, whatever its operands are.
+    pub(crate) fn is_boolean(&self) -> bool {
+        matches!(
+            self,
+            Self::Comparison(..)
+                | Self::And(_)
+                | Self::Or(_)
+                | Self::Xor(_)
+                | Self::Not(_)
+                | Self::IsNull(_)
+                | Self::IsNode(_)
+                | Self::Labels(..)
+                | Self::Text(..)
+                | Self::In(..)
+                | Self::Quantifier { .. }
+        )
+    }
+
+    /// Whether it has a value for every row in which some slots hold entities or null.
+    pub(crate) fn cannot_fail(&self, is_entity: &dyn Fn(Slot) -> bool) -> bool {
+        let holds_entity = |owner: &Self| matches!(owner, Self::Slot(slot) if is_entity(*slot));
+        let mut is_safe = match self {
+            Self::Constant(_)
+            | Self::Slot(_)
+            | Self::Parameter(_)
+            | Self::Comparison(..)
+            | Self::IsNull(_) => true,
+            Self::Property(owner, _) | Self::Labels(owner, _) | Self::MapProjection(owner, _) => {
+                holds_entity(owner)
+            }
+            Self::And(items) | Self::Or(items) => items.iter().all(Self::is_boolean),
+            Self::Not(inner) => inner.is_boolean(),
+            Self::Text(test, ..) => *test != TextTest::Matches,
+            Self::In(_, list) => matches!(**list, Self::List(_) | Self::Constant(Value::List(_))),
+            Self::List(_) | Self::Map(_) => true,
+            _ => false,
+        };
+        self.each_child(&mut |child| is_safe = is_safe && child.cannot_fail(is_entity));
+        is_safe
+    }
+
+    /// Whether it builds no list, map or text, so that a whole batch of its values takes little time and memory.
+    pub(crate) fn is_light(&self) -> bool {
+        let mut is_light = match self {
+            Self::Constant(_) | Self::Slot(_) | Self::Parameter(_) | Self::Property(..) => true,
+            Self::Call(function, _) => matches!(function.name, "type" | "id" | "coalesce"),
+            Self::Quantifier { .. } | Self::Text(TextTest::Matches, ..) => false,
+            _ => self.is_boolean(),
+        };
+        self.each_child(&mut |child| is_light = is_light && child.is_light());
+        is_light
     }
 }

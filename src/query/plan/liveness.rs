@@ -81,6 +81,7 @@ impl Analysis {
             | Operator::ExpandMany { .. }
             | Operator::ShortestPath(_)
             | Operator::Endpoints(_)
+            | Operator::Projected(_)
             | Operator::BindPath(_) => self.read_columns(usize::MAX),
         }
     }

@@ -1,45 +1,55 @@
 //! What a statement does: operators, one behind the other.
 //!
-//! `lower` writes a plan in which each MATCH is still a [`Pattern`]. [`solve`] replaces those by operators that read the
+//! The binder writes a plan in which each MATCH is still a [`Pattern`]. The [`Planner`] replaces those by operators that read the
 //! graph, once it is known which labels and indexes there are.
 //!
 //! A row is a list of values. Names are gone: each variable has a *slot*, its place in the row. Rows only grow, until a
 //! projection makes new ones.
 
+mod benefit;
 mod describe;
+mod describe_projected;
+mod estimates;
 mod expression;
+mod join_order;
 mod liveness;
 mod names;
-mod narrow;
+mod operands;
+mod optimizer;
 mod pattern;
+mod predicate;
 mod printer;
-mod push_down;
+mod projected;
 mod row_order;
-mod solve;
-mod written;
+mod slot_set;
+mod statistics;
 
 use std::{collections::BTreeSet, sync::Arc};
 
 pub use self::describe::Description;
 pub(crate) use self::{
+    benefit::Benefit,
     describe::describe,
+    estimates::estimate_rows,
     expression::{Expr, ProjectedEntry},
+    join_order::Planner,
     liveness::live_slots,
     names::Names,
-    narrow::{Wanted, narrow},
+    optimizer::{Annotation, ProjectionPlan, Wanted, narrow, plan_for_projection, push_down},
     pattern::{
         Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,
     },
-    push_down::push_down,
+    projected::{IndexOrder, IndexScan, Projected, Scan, Seek, Traversal},
     row_order::{RowOrder, keep_row_order},
-    solve::solve,
+    slot_set::SlotSet,
+    statistics::{Statistics, near_ends},
 };
 use super::{
     eval::{Aggregate, AggregateKind},
     fragment::Fragment,
     graph::{Direction, Index, SchemaChange},
+    parser::ast::{Length, Shortest},
     procedures::Procedure,
-    syntax::ast::{Length, Shortest},
 };
 
 /// A value's place in a row.
@@ -53,7 +63,7 @@ pub(crate) type Plan = Vec<Operator>;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Operator {
-    /// Finds a pattern. Never runs: `solve` replaces it.
+    /// Finds a pattern. Never runs: the planner replaces it.
     Match(Pattern),
 
     /// The nodes that are like this, which is the same for all rows.
@@ -97,6 +107,8 @@ pub(crate) enum Operator {
         slot: Slot,
         is_start: bool,
     },
+    /// Any of those, on a projection.
+    Projected(Projected),
     /// Makes a path of what was found.
     BindPath(PatternPath),
 
@@ -310,6 +322,8 @@ pub(crate) struct Expand {
     pub(crate) is_list: bool,
     /// The pattern leads the other way.
     pub(crate) is_reversed: bool,
+    /// The relationship comes from a scan, so it is not null and has the right type.
+    pub(crate) is_scanned: bool,
     /// `None`: all rows, and all of each.
     pub(crate) wanted: Option<Wanted>,
 }

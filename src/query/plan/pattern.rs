@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     super::{
         graph::Direction,
-        syntax::ast::{Length, Shortest},
+        parser::ast::{Length, Shortest},
     },
     Expr, Plan, Properties, RowOrder, Slot,
 };
@@ -68,6 +68,16 @@ pub(crate) struct PatternRelationship {
     /// Where the way goes that a list of relationships took.
     pub(crate) route: Option<Slot>,
     pub(crate) shortest: Option<Shortest>,
+    /// Which of several merged `MATCH` clauses it is from.
+    pub(crate) clause: usize,
+}
+
+impl PatternRelationship {
+    /// Whether both could match the same relationship, and may not.
+    pub(crate) fn must_differ_from(&self, other: &Self) -> bool {
+        let shares_type = self.kinds.iter().any(|kind| other.kinds.contains(kind));
+        self.clause == other.clause && (shares_type || self.kinds.is_empty() || other.kinds.is_empty())
+    }
 }
 
 /// A path that has a name.

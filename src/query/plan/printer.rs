@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::{
     super::{
         eval::show,
-        syntax::ast::{LabelExpression, Quantifier},
+        parser::ast::{LabelExpression, Quantifier},
     },
     Expr, Names, ProjectedEntry, Slot,
-    written::{comparison, text_test},
+    optimizer::fragment_text::{comparison, text_test},
 };
 
 /// Bytes after which a list or an expression ends in an ellipsis.

@@ -81,7 +81,8 @@ fn mark_operator(operator: &mut Operator, input: Rows, wanted: RowOrder) -> Rows
         }
         Operator::Aggregate { keys, .. } if keys.is_empty() => Rows::AtMostOne,
         Operator::Aggregate { is_input_ordered, .. } => {
-            *is_input_ordered = input == Rows::Ordered;
+            // Sorting the groups by their keys only serves to hide the order of the store.
+            *is_input_ordered = input == Rows::Ordered || wanted == RowOrder::Any;
             input
         }
         Operator::Sort { .. } | Operator::Unwind { .. } | Operator::Union(_) | Operator::Procedure { .. } => {

@@ -175,5 +175,5 @@ pub(crate) async fn compare<S: Scene>(count: usize, mut make: impl AsyncFnMut(Co
 
 #[test]
 fn in_memory() {
-    block_on(compare(4000, async |conditions| Database::new(conditions)));
+    block_on(compare(6000, async |conditions| Database::new(conditions)));
 }

@@ -107,7 +107,9 @@ impl Graph {
                     names.properties.extend(content.properties.keys().map(|&name| name.to_owned()));
                 }
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) => unreachable!("only coordinators ask this"),
+            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) => {
+                unreachable!("clients do not ask this")
+            }
         }
         (found, names)
     }

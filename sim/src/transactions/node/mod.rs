@@ -2,9 +2,9 @@
 //! simulator runs.
 
 mod admission;
-pub(super) mod cache;
 pub(super) mod commit;
 pub(super) mod locks;
+pub(super) mod projection;
 pub(super) mod propose;
 pub(super) mod reader;
 mod replication;

@@ -48,8 +48,6 @@ pub(crate) struct Snapshot {
     /// The transaction that validates its read set here.
     validator: Option<Attempt>,
     admitted: BTreeMap<usize, usize>,
-    /// It has the invalidations of all partitions.
-    uses_cache: bool,
 }
 
 impl Snapshot {
@@ -59,49 +57,31 @@ impl Snapshot {
         window: LeaderWindow,
         validator: Option<Attempt>,
     ) -> Self {
-        Self {
-            sim: sim.clone(),
-            session: session.clone(),
-            window,
-            validator,
-            admitted: BTreeMap::new(),
-            uses_cache: false,
-        }
+        Self { sim: sim.clone(), session: session.clone(), window, validator, admitted: BTreeMap::new() }
     }
 
     pub(crate) fn timestamp(&self) -> Timestamp {
         self.window.through
     }
 
-    /// Gets the invalidations of all partitions, which allows cached reads.
-    pub(crate) async fn enable_cache(&mut self) {
-        let (sim, timestamp, mut is_complete) = (&self.sim, self.timestamp(), true);
-        for partition in 0..sim.with(|world| world.profile.partitions) {
-            let since = sim.with(|world| world.cache.invalidations.position(group_of(partition)));
-            let index = admission::admit(sim, partition, self.window).await;
-            self.admitted.insert(partition, index);
-            let news = sim.with(|world| {
-                intact(replica_at(world, partition, index).store.news(group_of(partition), since))
-            });
-            faults::delay(sim).await;
-            match news {
-                Some(news) => {
-                    sim.with(|world| world.cache.invalidations.enter(group_of(partition), &news, timestamp));
-                }
-                None => is_complete = false,
-            }
-        }
-        self.uses_cache = is_complete;
+    /// Admits the reader to a partition, and asks whether it may have changed since an earlier snapshot.
+    pub(super) async fn has_changed(&mut self, partition: usize, since: Timestamp) -> bool {
+        let index = admission::admit(&self.sim, partition, self.window).await;
+        self.admitted.insert(partition, index);
+        let is_unchanged = self.sim.with(|world| {
+            intact(replica_at(world, partition, index).store.is_unchanged(group_of(partition), since))
+        });
+        faults::delay(&self.sim).await;
+        !is_unchanged
+    }
+
+    pub(super) fn page_limit(&self) -> u32 {
+        self.sim.with(|world| world.choices.one_of(Topic::ReadMode, 5, &[u32::MAX, u32::MAX, 1, 2, 3]))
     }
 
     /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction.
     pub(crate) async fn page(&mut self, partition: usize, request: &ReadRequest) -> Option<ReadResponse> {
         let (sim, session, timestamp) = (&self.sim, &self.session, self.timestamp());
-        if let Some(page) =
-            sim.with(|world| world.cache.get(partition, request, timestamp)).filter(|_| self.uses_cache)
-        {
-            return Some(page);
-        }
         faults::delay(sim).await;
         let mut index = match self.admitted.get(&partition) {
             Some(index) => *index,
@@ -119,9 +99,6 @@ impl Snapshot {
             }
             if page.met.is_empty() {
                 self.admitted.insert(partition, index);
-                if self.uses_cache {
-                    sim.with(|world| world.cache.insert(partition, &request, &page));
-                }
                 return Some(page);
             }
             sim.with(|world| world.situations.count(Situation::LockedRowRead));

@@ -13,13 +13,14 @@ use super::{
 use crate::transactions::{
     data::{Origin, PROPERTIES},
     history::Kind,
+    node::projection,
     profile::Mix,
 };
 
 /// Runs a read-only transaction.
 pub(super) async fn query(client: &Client) {
     let mut transaction = Transaction::begin(client, Kind::Query).await;
-    reread_from_cache(&mut transaction, 700).await;
+    use_projection(&mut transaction, 700).await;
     for _ in 0..=client.below(4) {
         read(&mut transaction).await;
     }
@@ -32,7 +33,7 @@ pub(super) async fn update(client: &Client) -> End {
     if client.chance(500) {
         transaction.only_looks_at(PROPERTIES.into_iter().filter(|_| client.chance(300)).collect());
     }
-    reread_from_cache(&mut transaction, 150).await;
+    use_projection(&mut transaction, 100).await;
     for _ in 0..client.one_of(&[0, 1, 1, 1, 2, 3]) {
         read(&mut transaction).await;
     }
@@ -50,25 +51,11 @@ pub(super) async fn update(client: &Client) -> End {
     if constraints::hold(&mut transaction).await { transaction.commit().await } else { transaction.close() }
 }
 
-/// With this chance the transaction uses the read cache, and repeats the latest reads that are in it.
-async fn reread_from_cache(transaction: &mut Transaction<'_>, permille: u32) {
+/// With this chance the transaction advances the projection to its snapshot.
+async fn use_projection(transaction: &mut Transaction<'_>, permille: u32) {
     let client = transaction.client;
-    if !client.chance(permille) {
-        return;
-    }
-    transaction.snapshot.enable_cache().await;
-    let count = client.below(5);
-    let cached: Vec<_> = client.sim.with(|world| {
-        world
-            .cache
-            .questions()
-            .rev()
-            .take(count)
-            .map(|(partition, question)| (partition, question.clone()))
-            .collect()
-    });
-    for (partition, question) in cached {
-        transaction.read(partition, &question, usize::MAX).await;
+    if client.chance(permille) && client.sim.with(|world| world.has_change_rows) {
+        projection::advance(&client.sim, &mut transaction.snapshot).await;
     }
 }
 

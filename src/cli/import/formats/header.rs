@@ -24,6 +24,8 @@ pub(super) struct Header {
     pub(super) is_typed: bool,
     /// `export` wrote it: a `'` stands before texts that a spreadsheet would run.
     pub(super) is_guarded: bool,
+    /// Blanks stand around its names, so those around cells are layout too.
+    pub(super) is_padded: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -115,7 +117,8 @@ impl Header {
                 }
             }
         }
-        Some(Self { line: row.line, separator, columns, is_typed, is_guarded })
+        let is_padded = row.cells.iter().any(|cell| cell.padded.is_some());
+        Some(Self { line: row.line, separator, columns, is_typed, is_guarded, is_padded })
     }
 }
 

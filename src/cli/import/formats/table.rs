@@ -182,7 +182,7 @@ struct Table<'t> {
 
 impl Table<'_> {
     fn take(&self, row: &Row, load: &mut Load) -> Result<(), ClusterError> {
-        let Header { columns, is_typed, is_guarded, .. } = self.header;
+        let Header { columns, is_typed, is_guarded, is_padded, .. } = self.header;
         if row.cells.iter().skip(columns.len()).any(|cell| !cell.text.is_empty()) {
             let (cells, columns) = (row.cells.len(), columns.len());
             return Err(wrong(format!(
@@ -197,6 +197,9 @@ impl Table<'_> {
             {
                 continue;
             }
+            // A column that is declared as text keeps its cells as they are written.
+            let is_verbatim = column.role == Role::Property && column.holds == Some(Type::Text) && !is_padded;
+            let text = if is_verbatim { cell.padded.as_deref().unwrap_or(&cell.text) } else { text };
             let unguarded = (*is_guarded && text.contains('\'')).then(|| formula::unguard(text));
             let text = &*column.completed(unguarded.as_deref().unwrap_or(text));
             // Several columns make one key.

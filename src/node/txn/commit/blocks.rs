@@ -132,6 +132,8 @@ impl Transaction {
                 writes.entry(self.shell.partition_of_node(&source)).or_default().push(write);
             }
         }
+        // In the order of their rows, so that each chunk reads and writes one range of the store.
+        writes.values_mut().for_each(|writes| writes.sort_unstable_by(|a, b| a.place.cmp(&b.place)));
         Ok(writes)
     }
 
@@ -143,14 +145,15 @@ impl Transaction {
         let nodes = self.write_set.nodes.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
         let nodes: BTreeSet<Identity> = nodes.map(|(identity, _)| *identity).collect();
         let edges = self.write_set.edges.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
-        let edges: BTreeSet<Identity> = edges.map(|(identity, _)| *identity).collect();
+        let edges: Vec<_> =
+            edges.map(|(id, changed)| (*id, changed.place.as_ref().map(|(source, _)| *source))).collect();
         for nodes in Vec::from_iter(nodes).chunks(8 * bound!(NAMED_MAX)) {
             self.living(nodes.iter().copied().collect())
                 .await?
                 .iter()
                 .for_each(|found| self.write_set.rest_on(found));
         }
-        for edges in Vec::from_iter(edges).chunks(bound!(NAMED_MAX)) {
+        for edges in edges.chunks(8 * bound!(NAMED_MAX)) {
             self.edges(edges.iter().copied().collect())
                 .await?
                 .iter()

@@ -82,11 +82,14 @@ impl Transaction {
         // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
         let _work = self.shell.drain.guard();
         activity.begin_commit()?;
+        let (shell, writes) = (Arc::clone(&self.shell), prepared.writes.values().map(Vec::len).sum());
         let committed = self.commit_writes(prepared.writes, prepared.terms).await;
         if committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict) {
             activity.reopen();
         }
-        Ok(committed?)
+        committed?;
+        shell.await_projection(writes).await;
+        Ok(())
     }
 
     /// Commits one batch of a statement, which can still be aborted.

@@ -131,8 +131,7 @@ impl Transactions {
     ) -> Result<(), ClusterError> {
         batch.retain(|(_, reply)| !reply.is_closed());
         let mut transaction = self.begin().await?;
-        // The transaction writes, so it does not use the read cache.
-        transaction.make_deferred_reads().await?;
+        transaction.expect_writes();
         let catalogue = self.catalogue()?;
         let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
         let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());

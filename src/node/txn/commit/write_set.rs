@@ -191,6 +191,11 @@ impl WriteSet {
         }
     }
 
+    /// Notes where an edge is stored, so that the commit does not look for it in all partitions.
+    pub(crate) fn locate(&mut self, edge: &Relationship) {
+        self.places.insert(edge.id.0, (edge.start.0, Arc::clone(&edge.kind)));
+    }
+
     /// Whether this transaction has created the node.
     pub(crate) fn has_created(&self, node: &Identity) -> bool {
         self.nodes.get(node).is_some_and(|changed| changed.first.is_some())

@@ -10,7 +10,7 @@ use crate::{
     node::{
         probe::{self, Event},
         txn::{
-            CacheUse, Locality, Transaction, conflict,
+            Locality, Transaction, conflict,
             read::read_set::{ReadSavepoint, ReadValidation},
             statement::{autocommit::context, graph::failure, results::Buffer},
         },
@@ -94,7 +94,7 @@ impl Transaction {
         }
         probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: timestamp });
         (self.timestamp, self.since, self.admitted) = (timestamp, since, GroupMap::default());
-        (self.cache_use, self.locality) = (CacheUse::Untried, Locality::Distributed);
+        (self.projection, self.locality) = (None, Locality::Distributed);
         self.write_set.forget_bases();
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    read_set::CachedRead,
+    lookup::Living,
     requests::PartitionRead,
     scan::{Part, resumed},
 };
@@ -13,11 +13,10 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid,
-        mvcc::{Ends, ReadOp},
+        mvcc::{Ends, Identity, ReadOp},
     },
     node::txn::{
         Transaction,
-        cache::entities::{Link, LinksOf, Living, warm},
         statement::values,
         supervision::reservation::{Reservation, cluster_error},
     },
@@ -29,16 +28,10 @@ use crate::{
 const PAGE: usize = 32_768;
 /// The lowest limit of one partition's response, however many partitions are read.
 const PART_MIN: usize = 64;
-/// From this many nodes on, admission to all partitions pays off.
-const MANY: usize = 8;
 
 /// The resume point of an expansion. Nodes are named by their positions in it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Rest {
-    /// The first node that is not expanded yet.
-    next: usize,
-    /// The expansion is already recorded as a cached read.
-    is_recorded: bool,
     /// Outgoing edges are stored with their source, so each partition is read for its own nodes.
     leaving: Vec<(Part, Vec<usize>)>,
     /// Incoming edges may be in any partition.
@@ -56,7 +49,10 @@ impl Rest {
 struct Step {
     from: usize,
     is_incoming: bool,
-    link: Link,
+    relationship: Arc<Relationship>,
+    /// The relationship is visible while its target is in this generation.
+    target_generation: u64,
+    far: Identity,
 }
 
 impl Transaction {
@@ -65,26 +61,15 @@ impl Transaction {
         expansion: &Expansion,
         after: Option<&[u8]>,
     ) -> Result<Page<Hop>, ClusterError> {
-        // A read that began at a few nodes by identity must not depend on other partitions.
-        if expansion.direction != Direction::Out
-            || expansion.from.len() >= bound!(MANY)
-            || self.admitted.len() == self.shell.partitions().count()
-        {
-            self.fetch_invalidations().await;
-        }
-        let mut rest: Rest = after.map(resumed).transpose()?.unwrap_or_default();
-        let kinds: Arc<[String]> = expansion.kinds.iter().map(ToString::to_string).collect();
-        if self.uses_cache() && !std::mem::replace(&mut rest.is_recorded, true) {
-            self.record_cached(|| CachedRead::Hops(expansion.clone()));
-        }
-        let mut steps =
-            if rest.parts() == 0 { self.cached_steps(expansion, &kinds, &mut rest) } else { Vec::new() };
+        let mut rest = after.map_or_else(|| Ok(self.first_parts(expansion)), resumed)?;
+        let (kinds, mut steps) =
+            (Vec::from_iter(expansion.kinds.iter().map(ToString::to_string)), Vec::new());
         let mut memory = self.page_memory();
         if rest.parts() > 0 {
-            steps.extend(self.ask_steps(&expansion.from, &kinds, &mut rest, &mut memory).await?);
+            steps = self.ask_steps(&expansion.from, &kinds, &mut rest, &mut memory).await?;
         }
         let mut items = self.follow(expansion, steps).await?;
-        let is_last = rest.parts() == 0 && rest.next >= expansion.from.len();
+        let is_last = rest.parts() == 0;
         if is_last && !self.write_set.edges.is_empty() {
             items.extend(self.new_hops(expansion).await?);
         }
@@ -99,39 +84,20 @@ impl Transaction {
         })
     }
 
-    /// The steps of the next nodes that are in the read cache. Notes in `rest` which partitions have the others.
-    fn cached_steps(&self, expansion: &Expansion, kinds: &Arc<[String]>, rest: &mut Rest) -> Vec<Step> {
-        // A node's cached relationships come all at once, which is too many for small pages.
-        let memory = (self.uses_cache() && self.page_shift == 0).then(|| self.shell.cache.read());
-        let sides: &[bool] = match expansion.direction {
-            Direction::Out => &[false],
-            Direction::In => &[true],
-            Direction::Both => &[false, true],
-        };
-        let (mut steps, mut leaving) = (Vec::new(), BTreeMap::<PartitionId, Vec<usize>>::new());
-        rest.entered.clear();
-        while let Some(&NodeId(node)) = expansion
-            .from
-            .get(rest.next)
-            .filter(|_| steps.len() < (bound!(PAGE) >> self.page_shift).max(1) && !mutant!(M286))
-        {
-            let from = rest.next;
-            rest.next += 1;
-            for &is_incoming in sides.iter().filter(|_| !self.write_set.has_created(&node)) {
-                let of = LinksOf { node, is_incoming, kinds: Arc::clone(kinds) };
-                match memory.as_ref().and_then(|memory| memory.links(&of, self.timestamp)) {
-                    Some(links) => {
-                        warm(links.iter().map(|link| &link.relationship));
-                        steps.extend(links.iter().map(|link| Step { from, is_incoming, link: link.clone() }));
-                    }
-                    None if is_incoming => rest.entered.push(from),
-                    None => {
-                        leaving
-                            .entry(self.shell.partition_of_node(&Cid::from_digest(node)))
-                            .or_default()
-                            .push(from);
-                    }
-                }
+    /// The partitions that may have relationships of the nodes.
+    fn first_parts(&self, expansion: &Expansion) -> Rest {
+        let (mut rest, mut leaving) = (Rest::default(), BTreeMap::<PartitionId, Vec<usize>>::new());
+        let stored =
+            expansion.from.iter().enumerate().filter(|(_, node)| !self.write_set.has_created(&node.0));
+        for (from, node) in stored {
+            if expansion.direction != Direction::In {
+                leaving
+                    .entry(self.shell.partition_of_node(&Cid::from_digest(node.0)))
+                    .or_default()
+                    .push(from);
+            }
+            if expansion.direction != Direction::Out {
+                rest.entered.push(from);
             }
         }
         rest.leaving =
@@ -139,14 +105,14 @@ impl Transaction {
         if !rest.entered.is_empty() {
             rest.entering = self.shell.partitions().map(Part::whole).collect();
         }
-        steps
+        rest
     }
 
     /// Reads one page from each remaining partition.
     async fn ask_steps(
         &mut self,
         from: &[NodeId],
-        kinds: &Arc<[String]>,
+        kinds: &[String],
         rest: &mut Rest,
         memory: &mut Reservation,
     ) -> Result<Vec<Step>, ClusterError> {
@@ -170,31 +136,21 @@ impl Transaction {
             rest.leaving.iter_mut().map(|(part, places)| (std::slice::from_mut(part), &*places, false));
         let mut steps = Vec::new();
         for (parts, places, is_incoming) in leaving.chain([(&mut rest.entering[..], &rest.entered, true)]) {
-            let mut links = vec![Vec::new(); places.len()];
-            // The first `whole` nodes have all their relationships in these responses.
-            let is_first = parts.first().is_some_and(|part| part.after.is_none());
-            let mut whole = if is_first && self.uses_cache() { places.len() } else { 0 };
             for (part, answer) in parts.iter_mut().zip(&mut answers) {
                 for found in &answer.found {
-                    if let (Some(links), Some(edge)) = (links.get_mut(found.of as usize), &found.edge) {
-                        links.push(Link {
+                    if let (Some(&from), Some(edge)) = (places.get(found.of as usize), &found.edge) {
+                        steps.push(Step {
+                            from,
+                            is_incoming,
                             relationship: memory.relationship(found)?,
-                            far: if is_incoming { edge.source } else { edge.target },
                             target_generation: edge.target_generation,
+                            far: if is_incoming { edge.source } else { edge.target },
                         });
                     }
                 }
-                if answer.resume.is_some() {
-                    whole = whole.min(answer.found.last().map_or(0, |last| last.of as usize));
+                if !mutant!(M286) || answer.resume.is_none() || part.after.is_none() {
+                    part.after = answer.resume;
                 }
-                part.after = answer.resume;
-            }
-            for (place, links) in places.iter().zip(&links).take(whole) {
-                let of = LinksOf { node: from[*place].0, is_incoming, kinds: Arc::clone(kinds) };
-                self.shell.cache.write().keep_links(of, links.clone(), self.timestamp);
-            }
-            for (&from, links) in places.iter().zip(links) {
-                steps.extend(links.into_iter().map(|link| Step { from, is_incoming, link }));
             }
         }
         rest.leaving.retain(|(part, _)| part.after.is_some());
@@ -207,23 +163,23 @@ impl Transaction {
         // A partition knows whether the sources of its edges are live, but not the targets.
         let entered = if steps.iter().any(|step| step.is_incoming) { &expansion.from[..] } else { &[] };
         let ids: Vec<_> =
-            steps.iter().map(|step| step.link.far).chain(entered.iter().map(|node| node.0)).collect();
-        if self.uses_cache() {
-            self.record_nodes(&ids);
-        }
+            steps.iter().map(|step| step.far).chain(entered.iter().map(|node| node.0)).collect();
         let mut far = self.stored_nodes(&ids).await?;
         let entered = far.split_off(steps.len());
-        let hop = |(Step { from, is_incoming, link }, far): (Step, Option<Living>)| {
+        let hop = |(Step { from, is_incoming, relationship, target_generation, .. }, far): (
+            Step,
+            Option<Living>,
+        )| {
             let far = far?;
             let target = if is_incoming { entered[from].as_ref()? } else { &far };
             let is_second =
                 is_incoming && expansion.direction == Direction::Both && far.node.id == target.node.id;
-            if target.generation != link.target_generation && !mutant!(M250) || is_second {
+            if target.generation != target_generation && !mutant!(M250) || is_second {
                 return None;
             }
             Some(Hop {
                 from,
-                relationship: self.write_set.edge(link.relationship)?,
+                relationship: self.write_set.edge(relationship)?,
                 node: self.write_set.node(far.node)?,
             })
         };

@@ -5,10 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    read_set::CachedRead,
-    requests::{NAMED_MAX, PartitionRead},
-};
+use super::requests::{NAMED_MAX, PartitionRead};
 use crate::{
     error::ClusterError,
     graph::{
@@ -16,18 +13,20 @@ use crate::{
         mvcc::{Found, Identity, ReadOp, ReadResponse},
     },
     hashed::HashMap,
-    node::txn::{
-        Transaction,
-        cache::entities::{Living, warm},
-        statement::values,
-        supervision::reservation::cluster_error,
-    },
+    node::txn::{Transaction, statement::values, supervision::reservation::cluster_error},
     placement::PartitionId,
     query::{Monitor as _, Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema},
 };
 
 /// Nodes in one partition's response to lookups.
 const FOUND_MAX: u32 = 1024;
+
+/// A live node, with its generation.
+#[derive(Clone, Debug)]
+pub(crate) struct Living {
+    pub(crate) node: Arc<Node>,
+    pub(crate) generation: u64,
+}
 
 impl Transaction {
     /// Reads live nodes by identity from the partitions, without the write set.
@@ -47,54 +46,45 @@ impl Transaction {
         Ok(found.filter(|found| !found.deleted).collect())
     }
 
-    /// Like [`Self::living`], in the order of `ids`, and from the read cache if allowed. The caller must record the cached reads.
+    /// Like [`Self::living`], decoded and in the order of `ids`.
     pub(crate) async fn stored_nodes(
         &mut self,
         ids: &[Identity],
     ) -> Result<Vec<Option<Living>>, ClusterError> {
-        let (mut nodes, missed): (Vec<_>, Vec<_>) = {
-            let memory = self.uses_cache().then(|| self.shell.cache.read());
-            // Look all up before cloning any: a reference count update would stall on each lookup.
-            let known: Vec<_> = ids.iter().map(|id| memory.as_ref()?.node(id, self.timestamp)).collect();
-            warm(known.iter().flatten().copied().flatten().map(|living| &living.node));
-            let missed = (0..ids.len()).filter(|place| known[*place].is_none()).collect();
-            (known.into_iter().map(|known| known?.clone()).collect(), missed)
-        };
-        if missed.is_empty() {
-            return Ok(nodes);
+        if ids.is_empty() {
+            return Ok(Vec::new());
         }
-        let mut read: HashMap<Identity, Option<Living>> =
-            missed.iter().map(|place| (ids[*place], None)).collect();
-        let (stored, mut page) = (self.living(read.keys().copied().collect()).await?, self.page_memory());
+        let (stored, mut page) = (self.living(ids.iter().copied().collect()).await?, self.page_memory());
         page.add_found(&stored)?;
+        let mut read = HashMap::default();
         for found in stored {
-            read.insert(
-                found.identity,
-                Some(Living { node: page.node(&found)?, generation: found.generation }),
-            );
+            read.insert(found.identity, Living { node: page.node(&found)?, generation: found.generation });
         }
-        missed.into_iter().for_each(|place| nodes[place].clone_from(&read[&ids[place]]));
-        if self.uses_cache() {
-            let mut memory = self.shell.cache.write();
-            read.into_iter().for_each(|(id, node)| memory.keep_node(id, node, self.timestamp));
-        }
-        Ok(nodes)
+        Ok(ids.iter().map(|id| read.get(id).cloned()).collect())
     }
 
-    /// Like [`Self::stored_nodes`], and records the cached reads, for a caller whose other reads do not cover them.
-    async fn recorded_nodes(&mut self, ids: Vec<Identity>) -> Result<Vec<Option<Living>>, ClusterError> {
-        let nodes = self.stored_nodes(&ids).await?;
-        if self.uses_cache() {
-            self.record_cached(|| CachedRead::Nodes(ids));
+    /// Edges by identity, each with its source if that is known. For any other, every partition is read.
+    pub(crate) async fn edges(
+        &mut self,
+        ids: BTreeMap<Identity, Option<Identity>>,
+    ) -> Result<Vec<Found>, ClusterError> {
+        let mut by_partition = BTreeMap::<Option<PartitionId>, Vec<Identity>>::new();
+        for (id, source) in ids {
+            let partition = source.map(|source| self.shell.partition_of_node(&Cid::from_digest(source)));
+            by_partition.entry(partition).or_default().push(id);
         }
-        Ok(nodes)
-    }
-
-    /// Edges by identity. An identity does not locate an edge, so every partition is read.
-    pub(crate) async fn edges(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
+        let mut rounds = vec![Vec::new()];
+        for (partition, ids) in by_partition {
+            for question in ids.chunks(bound!(NAMED_MAX)).map(|named| ReadOp::Edges(named.to_vec())) {
+                match partition {
+                    Some(partition) => rounds[0].push(PartitionRead::new(partition, question)),
+                    None => rounds.push(self.everywhere(question)),
+                }
+            }
+        }
         let (mut found, mut memory) = (Vec::new(), self.page_memory());
-        for named in Vec::from_iter(ids).chunks(bound!(NAMED_MAX)) {
-            let answers = self.ask(self.everywhere(ReadOp::Edges(named.to_vec()))).await?;
+        for requests in rounds.into_iter().filter(|requests| !requests.is_empty()) {
+            let answers = self.ask(requests).await?;
             memory.add_answers(&answers)?;
             found.extend(self.with_living_targets(answers).await?);
         }
@@ -119,7 +109,7 @@ impl Transaction {
                 edges.push((edge.target_generation, found));
             }
         }
-        let edges = edges.into_iter().zip(self.recorded_nodes(targets).await?);
+        let edges = edges.into_iter().zip(self.stored_nodes(&targets).await?);
         Ok(edges
             .filter_map(|((life, found), target)| (target?.generation == life).then_some(found))
             .collect())
@@ -199,8 +189,9 @@ impl Transaction {
         &mut self,
         ids: &[NodeId],
     ) -> Result<Vec<Option<Arc<Node>>>, ClusterError> {
-        let unknown = ids.iter().map(|id| id.0).filter(|id| !self.write_set.nodes.contains_key(id)).collect();
-        let mut stored = self.recorded_nodes(unknown).await?.into_iter();
+        let unknown: Vec<_> =
+            ids.iter().map(|id| id.0).filter(|id| !self.write_set.nodes.contains_key(id)).collect();
+        let mut stored = self.stored_nodes(&unknown).await?.into_iter();
         let node = |id: &NodeId| match self.write_set.nodes.get(&id.0) {
             Some(changed) => changed.now.clone(),
             None => stored.next().flatten().map(|living| living.node),
@@ -210,15 +201,15 @@ impl Transaction {
 
     pub(crate) async fn edges_named(
         &mut self,
-        ids: &[RelationshipId],
+        ids: &[(Option<NodeId>, RelationshipId)],
     ) -> Result<Vec<Option<Arc<Relationship>>>, ClusterError> {
-        let unknown: BTreeSet<Identity> =
-            ids.iter().filter(|id| !self.write_set.edges.contains_key(&id.0)).map(|id| id.0).collect();
+        let unknown = ids.iter().filter(|(_, id)| !self.write_set.edges.contains_key(&id.0));
+        let unknown = unknown.map(|(source, id)| (id.0, source.map(|source| source.0))).collect();
         let (mut read, mut memory) = (BTreeMap::new(), self.page_memory());
         for found in self.edges(unknown).await? {
             read.insert(found.identity, memory.relationship(&found)?);
         }
-        let edge = |id: &RelationshipId| match self.write_set.edges.get(&id.0) {
+        let edge = |(_, id): &(_, RelationshipId)| match self.write_set.edges.get(&id.0) {
             Some(changed) => changed.now.clone(),
             None => read.get(&id.0).cloned(),
         };

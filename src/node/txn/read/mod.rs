@@ -7,7 +7,7 @@
 //! | `scan` | all nodes or relationships, page by page |
 //! | `requests` | retries requests, and resolves the locks that they meet |
 //! | `transport` | batches requests by leader, and serves other nodes' |
-//! | `pushdown` | fragments and cache invalidations on other nodes |
+//! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
 //! | `read_set` | records reads, and drives their validation |
 //! | `repeated` | validation below feature level 9 |

@@ -15,9 +15,9 @@ use crate::{
         transaction::Seen,
     },
     level::FeatureLevel,
-    node::txn::{Transaction, Transactions, locks::resolver::partition_of},
+    node::txn::{Transaction, Transactions, locks::resolver::partition_of, statement::values},
     placement::PartitionId,
-    query::{Direction, Expansion, Pool, Share},
+    query::{Direction, Expansion, Pool, Read, Share},
     raft::GroupMap,
     txn::{Attempt, LocalReads, PropertySet, Timestamp},
 };
@@ -26,14 +26,6 @@ use crate::{
 const SAVED_PREDICATES_MAX: usize = 4096;
 /// Change rows in the first page of a validation request, which is served without a change of thread.
 pub(crate) const FIRST_PAGE_CHANGES: u32 = 64;
-
-/// A read that the cache or a pushed-down fragment has served.
-#[derive(Clone, Debug)]
-pub(crate) enum CachedRead {
-    Nodes(Vec<Identity>),
-    Hops(Expansion),
-    Pages(Vec<PartitionRead>),
-}
 
 /// All that a transaction has read.
 #[derive(Debug)]
@@ -70,6 +62,15 @@ impl Reads {
             }
         }
         self.charge();
+    }
+
+    /// Records the pages that a fragment has read on other nodes.
+    pub(crate) fn add_pushed_down(&mut self, requests: Vec<PartitionRead>) {
+        self.add_questions(&Vec::from_iter(&requests));
+        self.charge();
+        if let Some(repeated) = &mut self.repeated {
+            repeated.defer(requests);
+        }
     }
 
     fn add_questions(&mut self, requests: &[&PartitionRead]) {
@@ -135,33 +136,29 @@ impl Reads {
 }
 
 impl Transaction {
-    /// Records a read that did not reach the partitions as a request of this transaction.
-    pub(crate) fn record_cached(&mut self, read: impl FnOnce() -> CachedRead) {
-        if self.is_read_only() {
-            return;
-        }
-        let read = read();
-        match &read {
-            CachedRead::Nodes(nodes) => self.record_nodes(nodes),
-            CachedRead::Pages(requests) => self.reads.add_questions(&Vec::from_iter(requests)),
-            CachedRead::Hops(expansion) => self.record_hops(expansion),
+    /// Records a statement's read from the projection.
+    pub(crate) fn record_projected(&mut self, read: Read) {
+        let everywhere = self.shell.partitions().map(PartitionId::group);
+        match read {
+            Read::Nodes(filter) => {
+                self.reads.keys.add(everywhere, &ReadOp::NodesLike(vec![values::filter(&filter)]));
+            }
+            Read::NodesById(nodes) => self.record_nodes(&Vec::from_iter(nodes.iter().map(|node| node.0))),
+            Read::Hops(expansion) => self.record_hops(&expansion),
+            Read::Relationships(kinds) => {
+                self.reads
+                    .keys
+                    .add(everywhere, &ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
+            }
         }
         self.reads.charge();
-        if let Some(repeated) = &mut self.reads.repeated {
-            repeated.defer(read);
-        }
     }
 
-    /// Records the keys of nodes that were read by identity.
-    pub(crate) fn record_nodes(&mut self, nodes: &[Identity]) {
-        if self.is_read_only() {
-            return;
-        }
+    fn record_nodes(&mut self, nodes: &[Identity]) {
         for node in nodes {
             let partition = self.shell.partition_of_node(&Cid::from_digest(*node));
             self.reads.keys.add([partition.group()], &ReadOp::Nodes(vec![*node]));
         }
-        self.reads.charge();
     }
 
     fn record_hops(&mut self, Expansion { from, direction, kinds, .. }: &Expansion) {

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    read_set::CachedRead,
-    requests::{NAMED_MAX, PartitionRead, View},
-};
+use super::requests::{NAMED_MAX, PartitionRead, View};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
@@ -47,7 +44,8 @@ pub(crate) struct RepeatedReads {
     nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
     /// The other read requests, with the digests of their results.
     others: Vec<Repeat>,
-    deferred: Vec<CachedRead>,
+    /// The pages that fragments have read.
+    deferred: Vec<Vec<PartitionRead>>,
     /// Deferred seeks, which a single-node commit never has to make.
     seeks: Vec<Filter>,
     memory: Share,
@@ -201,17 +199,13 @@ impl RepeatedReads {
     }
 
     /// Notes a read that has to be made against the partitions if the transaction goes on to write.
-    pub(crate) fn defer(&mut self, read: CachedRead) {
+    pub(crate) fn defer(&mut self, requests: Vec<PartitionRead>) {
         if self.lost.is_some() {
             return;
         }
-        let bytes = match &read {
-            CachedRead::Nodes(nodes) => size_of_val(&nodes[..]),
-            CachedRead::Hops(expansion) => size_of_val(&expansion.from[..]),
-            CachedRead::Pages(requests) => size_of_val(&requests[..]),
-        };
-        self.deferred.push(read);
-        self.hold(size_of::<CachedRead>() + bytes);
+        let bytes = size_of_val(&requests) + size_of_val(&requests[..]);
+        self.deferred.push(requests);
+        self.hold(bytes);
     }
 
     /// Whether every read has the same result at this timestamp and, if `committing`, no older transaction is about to change it.
@@ -260,19 +254,10 @@ impl Transaction {
     pub(crate) async fn make_deferred_reads(&mut self) -> Result<(), ClusterError> {
         self.expect_writes();
         // A read leaves the list only when it has completed: this future may be dropped while the transaction lives on.
-        while let Some(read) =
+        while let Some(requests) =
             self.reads.repeated.as_ref().and_then(|repeated| repeated.deferred.last().cloned())
         {
-            match read {
-                CachedRead::Nodes(nodes) => drop(self.living(nodes.into_iter().collect()).await?),
-                CachedRead::Pages(requests) => drop(self.ask(requests).await?),
-                CachedRead::Hops(expansion) => {
-                    let mut resume = self.hops(&expansion, None).await?.resume;
-                    while let Some(after) = resume {
-                        resume = self.hops(&expansion, Some(&after)).await?.resume;
-                    }
-                }
-            }
+            self.ask(requests).await?;
             self.reads.repeated.as_mut().and_then(|repeated| repeated.deferred.pop());
         }
         self.reads.repeated.as_ref().map_or(Ok(()), RepeatedReads::check)

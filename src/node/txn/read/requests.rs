@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
 
-use super::transport::{AdmittedRead, ReadOptions, ResponseMemory};
+use super::transport::{AdmittedRead, ReadOptions, Replicas, ResponseMemory};
 use crate::{
     error::ClusterError,
     graph::mvcc::{ReadOp, ReadResponse, Until},
@@ -96,6 +96,7 @@ impl Transactions {
                 timestamp: view.timestamp,
                 wants_blocks: view.committing.is_none(),
                 window: self.window.get(),
+                replicas: Replicas::Any,
             },
         );
         let mut pending: Vec<_> =
@@ -116,6 +117,8 @@ impl Transactions {
             if !mutant!(M248) {
                 reading.window = None;
             }
+            // Only the leader is sure to have applied the resolution of a lock.
+            reading.replicas = Replicas::Leader;
             let mut failure = None;
             for (mut one, looked) in std::mem::take(&mut pending).into_iter().zip(looked) {
                 let partition = requests[one.place].partition;
@@ -173,7 +176,12 @@ impl Transactions {
             admitted: Index::ZERO,
             ignored: Vec::new(),
         };
-        let reading = ReadOptions { timestamp: Timestamp::ZERO, wants_blocks: true, window: None };
+        let reading = ReadOptions {
+            timestamp: Timestamp::ZERO,
+            wants_blocks: true,
+            window: None,
+            replicas: Replicas::Leader,
+        };
         let memory = ResponseMemory::new(&self.internal_activity());
         let began = Instant::now();
         for attempt in 0.. {

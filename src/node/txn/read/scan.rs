@@ -5,16 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{
-    read_set::CachedRead,
-    requests::{PartitionRead, View},
-};
+use super::requests::{PartitionRead, View};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::mvcc::{Filter, ReadOp, ReadResponse, Until},
     node::txn::{
-        CacheUse, Transaction, Transactions,
-        cache::entities::{NodePage, PageOf, warm},
+        Transaction, Transactions,
         statement::values,
         supervision::reservation::{Cost, Reservation, cluster_error},
     },
@@ -29,8 +25,8 @@ const PAGE: u32 = 1024;
 /// Entities that a scan requests in its first round, which may be enough, and in each later one.
 const FIRST_ROUND: u32 = 4 * FIRST_PAGE;
 const ROUND: u32 = 64 * FIRST_PAGE;
-/// Rounds whose nodes are cached: a long scan must not push out everything else.
-const ROUNDS_KEPT: u32 = 3;
+
+type NodePage = Page<Arc<Node>>;
 
 /// The part of a partition that is left to scan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -61,10 +57,15 @@ impl Part {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Scan {
     labels: Vec<String>,
+    /// Earlier versions cache the pages if this is set.
     is_kept: bool,
 }
 
 impl Scan {
+    fn new(labels: &[Arc<str>]) -> Self {
+        Self { labels: labels.iter().map(ToString::to_string).collect(), is_kept: false }
+    }
+
     fn question(&self) -> Arc<ReadOp> {
         Arc::new(ReadOp::NodesLike(vec![Filter { labels: self.labels.clone(), equal: Vec::new() }]))
     }
@@ -93,10 +94,6 @@ impl Rest {
         self.parts.drain(..count).collect()
     }
 
-    fn scan(&self, labels: &[Arc<str>]) -> Scan {
-        Scan { labels: labels.iter().map(ToString::to_string).collect(), is_kept: self.rounds <= ROUNDS_KEPT }
-    }
-
     fn into_resume(mut self, read: impl IntoIterator<Item = Read>) -> Option<Vec<u8>> {
         let left = read.into_iter().map(|(part, after)| Part { after, ..part });
         self.parts.extend(left.filter(|part| part.after.is_some()));
@@ -110,11 +107,23 @@ pub(crate) fn resumed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClusterErr
         .map_err(|_| ClusterError::new(ErrorCode::Internal, "a page's end is malformed"))
 }
 
-fn page_of(answer: ReadResponse, memory: &mut Reservation) -> Result<NodePage, ClusterError> {
-    Ok(Page {
-        items: answer.found.iter().map(|found| memory.node(found)).collect::<Result<_, _>>()?,
-        resume: answer.resume,
-    })
+async fn pages_of(
+    answers: Vec<ReadResponse>,
+    memory: &mut Reservation,
+) -> Result<Vec<NodePage>, ClusterError> {
+    memory.add_answers(&answers)?;
+    let mut pages = Vec::with_capacity(answers.len());
+    for ReadResponse { found, resume, .. } in answers {
+        pages.push(Page {
+            items: found.iter().map(|found| memory.node(found)).collect::<Result<_, _>>()?,
+            resume,
+        });
+        if found.len() >= bound!(FIRST_PAGE) as usize {
+            // The driver may need this thread.
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(pages)
 }
 
 /// The nodes of some pages, and where each ends.
@@ -153,29 +162,10 @@ impl Transaction {
             self.page_shift,
         );
         let mut memory = self.page_memory();
-        let (mut items, read) = if asked.equal.is_empty() && !self.may_write() {
-            self.fetch_invalidations().await;
-            let scan = rest.scan(&filter.labels);
-            let view = View {
-                activity: &self.activity,
-                timestamp: self.timestamp,
-                committing: None,
-                admitted: &mut self.admitted,
-            };
-            let pages = self.shell.pages(&scan, &parts, view, self.cache_use, &mut memory).await?;
-            let (nodes, read) = together(parts, pages);
-            self.record_pages(&scan, &read);
-            (nodes, read)
-        } else {
-            let question = Arc::new(ReadOp::NodesLike(vec![asked]));
-            parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
-            let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
-            memory.add_answers(&answers)?;
-            together(
-                parts,
-                answers.into_iter().map(|answer| page_of(answer, &mut memory)).collect::<Result<_, _>>()?,
-            )
-        };
+        let question = Arc::new(ReadOp::NodesLike(vec![asked]));
+        parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
+        let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+        let (mut items, read) = together(parts, pages_of(answers, &mut memory).await?);
         // The partitions have already filtered by label.
         items.retain(|node| {
             !self.write_set.nodes.contains_key(&node.id.0)
@@ -220,14 +210,13 @@ impl Transaction {
             // Other nodes do not report which properties the fragment has read.
             self.activity.reads_all_properties();
         }
-        let (scan, mut memory) = (rest.scan(labels), self.page_memory());
+        let (scan, mut memory) = (Scan::new(labels), self.page_memory());
         let there = routes
             .iter()
             .map(|(peer, parts)| shell.apply_at(*peer, timestamp, &scan, parts.clone(), fragment));
         let view =
             View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
-        let (outcomes, pages) =
-            join(join_all(there), shell.pages(&scan, &own, view, self.cache_use, &mut memory)).await;
+        let (outcomes, pages) = join(join_all(there), shell.pages(&scan, &own, view, &mut memory)).await;
         let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
         for (parts, outcome) in routes.into_values().zip(outcomes) {
             let parts = parts.into_iter().map(|(part, _)| part);
@@ -244,8 +233,7 @@ impl Transaction {
         }
         let view =
             View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
-        pages
-            .extend(shell.pages(&scan, &own[pages.len()..], view, CacheUse::Unavailable, &mut memory).await?);
+        pages.extend(shell.pages(&scan, &own[pages.len()..], view, &mut memory).await?);
         let (nodes, mut read) = together(own, pages);
         read.extend(applied);
         self.record_pages(&scan, &read);
@@ -253,14 +241,15 @@ impl Transaction {
     }
 
     fn record_pages(&mut self, scan: &Scan, read: &[Read]) {
-        self.record_cached(|| {
-            let question = scan.question();
-            let ask = |(part, end): &Read| PartitionRead {
-                until: Some(end.clone().map_or(Until::End, Until::Place)),
-                ..part.ask(&question)
-            };
-            CachedRead::Pages(read.iter().map(ask).collect())
-        });
+        if self.is_read_only() {
+            return;
+        }
+        let question = scan.question();
+        let ask = |(part, end): &Read| PartitionRead {
+            until: Some(end.clone().map_or(Until::End, Until::Place)),
+            ..part.ask(&question)
+        };
+        self.reads.add_pushed_down(read.iter().map(ask).collect());
     }
 
     pub(crate) async fn find_edges(
@@ -268,7 +257,6 @@ impl Transaction {
         kinds: &[Arc<str>],
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Relationship>>, ClusterError> {
-        self.fetch_invalidations().await;
         let mut rest = self.rest(after)?;
         let parts = rest.take(bound!(FIRST_ROUND, 2), self.page_shift);
         let question = Arc::new(ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
@@ -289,54 +277,16 @@ impl Transaction {
 }
 
 impl Transactions {
-    /// The next page of each part, from the read cache if the reader has its invalidations. With `Untried`, fetches them first.
+    /// The next page of each part.
     pub(crate) async fn pages(
         &self,
         scan: &Scan,
         parts: &[Part],
-        mut view: View<'_>,
-        cache_use: CacheUse,
+        view: View<'_>,
         memory: &mut Reservation,
     ) -> Result<Vec<NodePage>, ClusterError> {
-        let uses_cache = scan.is_kept
-            && match cache_use {
-                CacheUse::Enabled => true,
-                CacheUse::Unavailable => false,
-                CacheUse::Untried => {
-                    self.fetch_invalidations(
-                        parts.iter().map(|part| PartitionId(part.partition)).collect(),
-                        &mut view,
-                    )
-                    .await
-                }
-            };
-        let (timestamp, labels, question) =
-            (view.timestamp, Arc::<[String]>::from(&scan.labels[..]), scan.question());
-        let name = |part: &Part| PageOf {
-            partition: PartitionId(part.partition),
-            labels: Arc::clone(&labels),
-            after: part.after.clone(),
-        };
-        let recall = |part| {
-            let memory = uses_cache.then(|| self.cache.read())?;
-            memory.page(&name(part), timestamp).inspect(|page| warm(page.items.iter())).cloned()
-        };
-        let mut pages: Vec<_> = parts.iter().map(recall).collect();
-        let missed: Vec<usize> = (0..parts.len()).filter(|place| pages[*place].is_none()).collect();
-        let requests: Vec<_> = missed.iter().map(|place| parts[*place].ask(&question)).collect();
-        let answers = self.ask(&requests, view).await?;
-        memory.add_answers(&answers)?;
-        for (place, answer) in missed.into_iter().zip(answers) {
-            let page = page_of(answer, memory)?;
-            if uses_cache {
-                self.cache.write().keep_page(name(&parts[place]), page.clone(), timestamp);
-            }
-            if page.items.len() >= bound!(FIRST_PAGE) as usize {
-                // The driver may need this thread.
-                tokio::task::yield_now().await;
-            }
-            pages[place] = Some(page);
-        }
-        Ok(pages.into_iter().flatten().collect())
+        let question = scan.question();
+        let requests: Vec<_> = parts.iter().map(|part| part.ask(&question)).collect();
+        pages_of(self.ask(&requests, view).await?, memory).await
     }
 }

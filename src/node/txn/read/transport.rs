@@ -1,4 +1,4 @@
-//! Sends read requests to the partitions' leaders, batched per node, and serves them there.
+//! Sends read requests to a local replica or to the partitions' leaders, batched per node, and serves them there.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -17,11 +17,11 @@ use tonic::Request;
 use super::requests::PartitionRead;
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
+    graph::mvcc::{ChangeQuery, Entities, Quota, ReadOp, ReadRequest, ReadResponse},
     limits::{ANSWER_BYTES_MAX, ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
     net,
     node::{
-        handle::{Admission, RequestError, of_request},
+        handle::{Admission, GroupHint, RequestError, of_request},
         probe::{self, Step},
         routing::Route,
         state::local::LocalReads,
@@ -59,6 +59,15 @@ pub(crate) struct ReadOptions {
     pub(crate) wants_blocks: bool,
     /// `None` for a linearizable read, which must see all that was acknowledged so far, not only what is below the timestamp.
     pub(crate) window: Option<LeaderWindow>,
+    pub(crate) replicas: Replicas,
+}
+
+/// Which replicas may serve a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replicas {
+    Leader,
+    /// Also this node's follower or learner, once it has applied the reader's admission index.
+    Any,
 }
 
 /// The memory of the responses to one request, which several threads fill.
@@ -158,6 +167,7 @@ impl AdmittedRead {
         match &*self.ask.question {
             ReadOp::Record(_) => 1,
             ReadOp::Conflicts(query) if self.ask.after.is_none() => 4 + query.reads.predicates.len() / 16,
+            ReadOp::Changes(ChangeQuery { entities: Entities::All, .. }) => 4,
             ReadOp::Nodes(named) | ReadOp::Edges(named) => named.len(),
             ReadOp::NodesLike(filters)
                 if filters.iter().all(|filter| !filter.labels.is_empty() && !filter.equal.is_empty()) =>
@@ -173,6 +183,14 @@ impl AdmittedRead {
     fn is_selective(&self) -> bool {
         let is_hop = matches!(&*self.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
         self.ask.after.is_none() && (is_hop || self.rows() <= ROWS_IN_PLACE)
+    }
+
+    /// Whether most partitions have no results, which their leaders know from memory.
+    fn is_pruned(&self) -> bool {
+        match &*self.ask.question {
+            ReadOp::NodesLike(filters) => filters.iter().any(|filter| !filter.equal.is_empty()),
+            question => matches!(question, ReadOp::In(_) | ReadOp::Names { .. }),
+        }
     }
 
     fn answer(
@@ -222,7 +240,16 @@ impl Transactions {
         self.coordinator.handle.shared.peer
     }
 
-    /// Reads partitions, each at its leader.
+    /// This node's follower or learner, if it can serve a read.
+    fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
+        let group =
+            Some(read.ask.partition.group()).filter(|_| read.admitted > Index::ZERO && !read.is_pruned())?;
+        let replica = self.coordinator.handle.hint(group)?;
+        let has_applied = replica.applied() >= read.admitted || mutant!(M353);
+        (has_applied && !replica.leads() && self.coordinator.routing.keeps_up(group)).then_some(replica)
+    }
+
+    /// Reads partitions, each at a local replica or at its leader.
     pub(crate) async fn read_all(
         &self,
         visits: Vec<AdmittedRead>,
@@ -230,13 +257,42 @@ impl Transactions {
         memory: &ResponseMemory,
         attempt: u32,
     ) -> Vec<Answer> {
-        let leaders: Vec<_> =
-            visits.iter().map(|visit| self.leader_of(visit.ask.partition, attempt)).collect();
+        let mut followers = Vec::new();
+        let route = |(place, visit): (usize, &AdmittedRead)| {
+            let follower = (reading.replicas == Replicas::Any).then(|| self.follower_for(visit)).flatten();
+            let Some(follower) = follower else { return self.leader_of(visit.ask.partition, attempt) };
+            followers.push((place, visit.ask.partition, follower));
+            Some(self.peer())
+        };
+        let servers: Vec<_> = visits.iter().enumerate().map(route).collect();
+        let mut answers = self.read_routed(visits, &servers, reading, memory, attempt).await;
+        for (place, partition, replica) in followers {
+            // The leader may answer where a follower fails, or is replaced by an empty one meanwhile.
+            let is_same = self
+                .coordinator
+                .handle
+                .hint(partition.group())
+                .is_some_and(|now| Arc::ptr_eq(&now, &replica));
+            if !is_same || answers[place].as_ref().is_err_and(|error| error.code() != ErrorCode::TooLarge) {
+                answers[place] = Err(ClusterError::NoLeader);
+            }
+        }
+        answers
+    }
+
+    async fn read_routed(
+        &self,
+        visits: Vec<AdmittedRead>,
+        leaders: &[Option<PeerId>],
+        reading: ReadOptions,
+        memory: &ResponseMemory,
+        attempt: u32,
+    ) -> Vec<Answer> {
         if leaders.iter().all(|leader| *leader == Some(self.peer())) {
             return self.read_here(visits, reading, memory).await;
         }
         let mut routes: BTreeMap<PeerId, Vec<AdmittedRead>> = BTreeMap::new();
-        for (visit, leader) in visits.into_iter().zip(&leaders) {
+        for (visit, leader) in visits.into_iter().zip(leaders) {
             if let Some(leader) = leader {
                 routes.entry(*leader).or_default().push(visit);
             }
@@ -273,6 +329,7 @@ impl Transactions {
         partitions: &[(PartitionId, Index)],
         timestamp: Timestamp,
         window: Option<LeaderWindow>,
+        replicas: Replicas,
     ) -> Vec<Result<Index, ClusterError>> {
         let (handle, until) = (&self.coordinator.handle, Instant::now() + ADMISSION);
         let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
@@ -300,8 +357,13 @@ impl Transactions {
                     None => None,
                 }
             } else {
-                match handle.hint(partition.group()).filter(|hint| hint.leads() && hint.fault().is_none()) {
-                    Some(hint) if hint.applied() >= admitted => Some(Ok(admitted)),
+                match handle
+                    .hint(partition.group())
+                    .filter(|hint| hint.fault().is_none() && (hint.leads() || replicas == Replicas::Any))
+                {
+                    Some(hint) if hint.applied() >= admitted || !hint.leads() && mutant!(M353) => {
+                        Some(Ok(admitted))
+                    }
                     Some(_) => {
                         let applied =
                             timeout(left(until), handle.wait_applied(partition.group(), admitted)).await;
@@ -322,7 +384,7 @@ impl Transactions {
         indexes
     }
 
-    /// Reads partitions that this node leads.
+    /// Reads this node's replicas.
     async fn read_here(
         &self,
         visits: Vec<AdmittedRead>,
@@ -332,8 +394,9 @@ impl Transactions {
         let reads = &self.coordinator.reads;
         let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
         let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
-        for (visit, admitted) in
-            visits.into_iter().zip(self.admit(&partitions, reading.timestamp, reading.window).await)
+        for (visit, admitted) in visits
+            .into_iter()
+            .zip(self.admit(&partitions, reading.timestamp, reading.window, reading.replicas).await)
         {
             answers.push(admitted.and_then(|admitted| {
                 if reads.finds_nothing(visit.ask.partition, &visit.ask.question) {
@@ -511,6 +574,7 @@ impl Transactions {
             timestamp: timestamp.unwrap_or(Timestamp::ZERO),
             wants_blocks: !request.without_blocks,
             window,
+            replicas: Replicas::Leader,
         };
         let answers = self.read_here(visits, reading, memory).await;
         let found = answers.iter().flatten().flat_map(|(_, looked)| &looked.found);

@@ -42,12 +42,14 @@ impl Transactions {
         if !statement.is_read_only() {
             return Box::pin(self.run_writing(activity, terms, &statement, parameters, waiting)).await;
         }
-        let transaction = if statement.only_calls("dbms.transactions.") {
+        let mut transaction = if statement.only_calls("dbms.transactions.") {
             // The statement reads no data, so it needs neither a new timestamp nor a quorum.
             self.at(activity, self.known().max(terms.after.unwrap_or(Timestamp::ZERO)), None)
         } else {
             self.begin_on(activity, BeginOptions { only_reads: true, ..terms }, None).await?
         };
+        transaction.scope = Scope::Autocommit;
+        activity.within(pin!(transaction.attach_projection(&statement))).await?;
         drop(waiting);
         transaction.trace_statement(&parameters);
         let timestamp = transaction.timestamp;
@@ -81,6 +83,7 @@ impl Transactions {
                 // Batches are transactions of their own, and this one only reads their input.
                 transaction.only_reads();
             }
+            activity.within(pin!(transaction.attach_projection(statement))).await?;
             transaction.trace_statement(&parameters);
             let timestamp = transaction.timestamp;
             age = Some(transaction.age());

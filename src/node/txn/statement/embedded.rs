@@ -85,7 +85,9 @@ impl Transactions {
         let activity = self.activity(&self.application, None, Map::new());
         // The application can read whole entities without a statement.
         activity.reads_all_properties();
-        self.begin_again(&activity, age).await
+        let mut transaction = self.begin_again(&activity, age).await?;
+        transaction.expect_statements();
+        Ok(transaction)
     }
 
     /// Runs a job as a task of its own, and cancels it when this future is dropped.
@@ -157,6 +159,7 @@ impl Transaction {
         let activity = Arc::clone(&self.activity);
         let running = pin!(async {
             let (statement, _plan_memory) = self.shell.prepare(&activity, text)?;
+            self.attach_projection(&statement).await?;
             if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
                 return Ok(buffer.into_table());
             }

@@ -14,9 +14,9 @@ use crate::{
         },
     },
     query::{
-        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId,
-        Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, Termination,
-        TransactionInfo, Value,
+        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, IndexKey, Map, Monitor, Node, NodeFilter,
+        NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
+        TemporaryFiles, Termination, TransactionInfo, Value,
     },
     runtime::Step,
 };
@@ -98,6 +98,26 @@ impl Graph for Transaction {
         self.shell.estimate(counted)
     }
 
+    fn projection(&self) -> Option<Arc<Projection>> {
+        self.current_projection()
+    }
+
+    fn want_indexes(&self, keys: &[IndexKey]) {
+        self.shell.projection.want_indexes(keys);
+    }
+
+    fn records_reads(&self) -> bool {
+        !self.is_read_only()
+    }
+
+    fn record_read(&mut self, read: Read) {
+        self.record_projected(read);
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        self.shell.temporary_files.clone()
+    }
+
     fn pool(&self) -> Pool {
         self.activity.pool.clone()
     }
@@ -121,6 +141,7 @@ impl Graph for Transaction {
 
     fn expect_changes(&mut self) {
         self.expect_writes();
+        self.expect_no_projection();
     }
 
     async fn commit_batch(&mut self) -> Result<bool, Failure> {
@@ -190,7 +211,15 @@ impl Graph for Transaction {
         &mut self,
         ids: &[RelationshipId],
     ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
-        self.edges_named(ids).await.map_err(read_failure)
+        self.edges_named(&Vec::from_iter(ids.iter().map(|id| (None, *id)))).await.map_err(read_failure)
+    }
+
+    async fn relationships_from(
+        &mut self,
+        ids: &[(NodeId, RelationshipId)],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        let ids = Vec::from_iter(ids.iter().map(|(source, id)| (Some(*source), *id)));
+        self.edges_named(&ids).await.map_err(read_failure)
     }
 
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
@@ -236,6 +265,10 @@ impl Graph for Transaction {
         to_properties(&relationship.properties).map_err(failure)?;
         self.write_set.set_edge(relationship);
         self.write_set.check("SET")
+    }
+
+    fn expect_deletion(&mut self, relationship: &Relationship) {
+        self.write_set.locate(relationship);
     }
 
     async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {

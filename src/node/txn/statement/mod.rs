@@ -9,6 +9,7 @@
 //! | `planning` | the plan cache and cardinality estimates |
 //! | `graph` | the transaction as the query engine sees it |
 //! | `results` | streamed and buffered rows |
+//! | `spill` | temporary files |
 //! | `values` | conversion between stored blocks and query values |
 
 pub(crate) mod autocommit;
@@ -18,4 +19,6 @@ pub(crate) mod options;
 pub(crate) mod planning;
 pub(crate) mod results;
 pub(crate) mod session;
+#[cfg(not(madsim))]
+pub(crate) mod spill;
 pub(crate) mod values;

@@ -78,7 +78,8 @@ impl Session {
             ));
         }
         let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
-        let transaction = self.transactions.begin_on(&activity, terms, None).await?;
+        let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
+        transaction.expect_statements();
         (self.is_in_transaction, self.timestamp) = (true, Some(transaction.timestamp));
         self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
         Ok(())
@@ -118,6 +119,7 @@ impl Session {
         let may_repeat = !self.open.has_statements && !statement.is_read_only();
         self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
         self.open.has_statements = true;
+        activity.within(pin!(transaction.attach_projection(&statement))).await?;
         let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
         self.timestamp = Some(transaction.timestamp);
         if let Some(buffer) = buffer {

@@ -7,7 +7,7 @@ use std::{
     pin::{Pin, pin},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
-        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
     time::Duration,
@@ -62,6 +62,7 @@ pub(crate) enum Abort {
     Terminated,
     Unauthorized,
     Stopping,
+    SnapshotTooOld,
     Interrupt(Interrupt),
 }
 
@@ -85,6 +86,11 @@ impl Abort {
             Self::Stopping => {
                 (UNAVAILABLE, "was ended because its node is stopping", "run it again at another node")
             }
+            Self::SnapshotTooOld => (
+                "Neo.TransientError.General.MemoryPoolOutOfMemoryError",
+                "kept an old snapshot while much of the graph changed",
+                "run it again and end it sooner, or raise --query-memory",
+            ),
             Self::Interrupt(Interrupt::Cancelled) => {
                 (UNAVAILABLE, "was cancelled by its caller or a stop of the node", "run it again")
             }
@@ -121,6 +127,8 @@ pub(crate) struct Activity {
     /// Conflicts since its last commit.
     pub(crate) conflicts: AtomicU32,
     pub(crate) contention: Contention,
+    /// The version of the projection that it keeps alive. 0: none.
+    pub(crate) projection_version: AtomicU64,
     /// The properties that its statements have read, in any of its attempts.
     properties: Mutex<PropertySet>,
     deadline: Option<Instant>,
@@ -187,6 +195,7 @@ impl Transactions {
             aborted: Notify::new(),
             conflicts: AtomicU32::new(0),
             contention: Contention::default(),
+            projection_version: AtomicU64::new(0),
             properties: Mutex::new(PropertySet::All),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),
@@ -316,7 +325,8 @@ impl Activity {
             return Failure { code: UNKNOWN_OUTCOME, message };
         }
         // Other clients than drivers know one code for what they may retry later.
-        let is_unavailable = matches!(reason, Abort::Interrupt(_)) && self.client.protocol != Protocol::Bolt;
+        let is_unavailable = matches!(reason, Abort::Interrupt(_) | Abort::SnapshotTooOld)
+            && self.client.protocol != Protocol::Bolt;
         let code = if is_unavailable { UNAVAILABLE } else { code };
         Failure { code, message: format!("The transaction {cause}, and is rolled back: {advice}.") }
     }

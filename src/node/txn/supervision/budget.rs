@@ -15,7 +15,7 @@ pub(crate) struct Budget {
     pub(crate) query_bytes: usize,
     pub(crate) statement_bytes: usize,
     pub(crate) transaction_bytes: usize,
-    pub(crate) cache_bytes: usize,
+    pub(crate) projection_bytes: usize,
     /// Threads for long statements. Each has a stack and a heap segment.
     pub(crate) threads: usize,
     pub(crate) timeout: Option<Duration>,
@@ -32,7 +32,7 @@ impl Budget {
             query_mib = budget.query_bytes >> 20,
             statement_mib = budget.statement_bytes >> 20,
             transaction_mib = budget.transaction_bytes >> 20,
-            read_cache_mib = budget.cache_bytes >> 20,
+            projection_mib = budget.projection_bytes >> 20,
             statement_threads = budget.threads,
             transaction_timeout = budget.timeout.map(tracing::field::debug),
             "limits for {} MiB of memory ({source})",
@@ -44,17 +44,23 @@ impl Budget {
     fn new(limits: &ResourceLimits, memory: u64) -> Self {
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let memory = size(memory);
-        // The other half is headroom for the allocator and the page cache.
-        let query_bytes =
-            limits.query_memory_bytes.map_or((memory.saturating_sub(BASE_BYTES) / 2).max(memory / 8), size);
+        // Statements get this much and the projection half of it. The rest is headroom for the allocator and the page cache.
+        let spare = (memory.saturating_sub(BASE_BYTES) / 2).max(memory / 8);
+        let query_bytes = limits.query_memory_bytes.map_or(spare, size);
         Self {
             query_bytes,
             statement_bytes: limits.statement_memory_bytes.map_or(query_bytes / 2, size),
             transaction_bytes: limits.transaction_memory_bytes.map_or(query_bytes / 2, size),
-            cache_bytes: limits.read_cache_bytes.map_or((memory / 16).min(1 << 30), size),
+            projection_bytes: limits.projection_memory_bytes.map_or(spare / 2, size),
             threads: (memory / (16 << 20)).clamp(8, 256),
             timeout: limits.transaction_timeout.filter(|timeout| !timeout.is_zero()),
         }
+    }
+
+    /// Bytes of all temporary files together.
+    #[cfg(not(madsim))]
+    pub(crate) fn spill_bytes(&self) -> u64 {
+        (self.statement_bytes as u64).saturating_mul(32)
     }
 
     /// Stored bytes that a node returns for one round of a scan. Decoded, they take up to forty times as many.
@@ -71,13 +77,14 @@ mod tests {
     fn defaults_are_the_documented_ones() {
         for (memory, expected) in [
             (512, [64, 32, 32]),
-            (1024, [256, 128, 64]),
-            (4096, [1792, 896, 256]),
-            (32_768, [16_128, 8064, 1024]),
+            (1024, [256, 128, 128]),
+            (4096, [1792, 896, 896]),
+            (32_768, [16_128, 8064, 8064]),
         ] {
             let budget = Budget::new(&ResourceLimits::default(), memory << 20);
             assert_eq!(
-                [budget.query_bytes, budget.statement_bytes, budget.cache_bytes].map(|bytes| bytes >> 20),
+                [budget.query_bytes, budget.statement_bytes, budget.projection_bytes]
+                    .map(|bytes| bytes >> 20),
                 expected
             );
         }

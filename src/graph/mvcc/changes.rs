@@ -1,0 +1,85 @@
+//! Reads the entities that have changed between two timestamps, from the [change rows](crate::graph::changes).
+
+use serde::{Deserialize, Serialize};
+
+use super::{Until, executor::Executor};
+use crate::{
+    graph::{
+        Kind,
+        changes::{self, ChangeRow, ChangeScan},
+        level,
+        transaction::first_intents,
+    },
+    storage::graph_store::{ReadView, StoreError},
+    txn::{Holder, Timestamp},
+};
+
+/// A request for the entities with a version from `since` on and below the reader's timestamp. Each is returned once, in the
+/// version that the reader sees, deleted or not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeQuery {
+    /// The timestamp of the snapshot that the reader has.
+    pub since: Timestamp,
+    /// Which entities it wants.
+    pub entities: Entities,
+}
+
+/// A choice among nodes and edges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Entities {
+    /// Both.
+    All,
+    /// Only nodes.
+    Nodes,
+    /// Only edges.
+    Edges,
+}
+
+impl ChangeQuery {
+    /// The `resume` of a partition whose change rows do not reach back to `since`.
+    pub const EXPIRED: &[u8] = &[];
+}
+
+impl<V: ReadView> Executor<'_, V> {
+    pub(super) fn changes(&mut self, ChangeQuery { since, entities }: ChangeQuery) -> Result<(), StoreError> {
+        let (view, request) = (self.view, self.look);
+        let is_complete = level::has_changes_since(view, self.group, since)? || mutant!(M338);
+        if !is_complete {
+            self.answer.resume = Some(ChangeQuery::EXPIRED.to_vec());
+            return Ok(());
+        }
+        let range = changes::range(self.group, since, request.timestamp);
+        let mut rows = ChangeScan::new(view, range, request.after.as_deref(), self.hints.changes.as_deref());
+        while let Some((key, row)) = rows.next()? {
+            if matches!(&request.until, Some(Until::Place(last)) if key > *last) {
+                break;
+            }
+            let change = ChangeRow::parse(&key, &row)?;
+            let visible = match (change.kind, entities) {
+                (Kind::Node, Entities::All | Entities::Nodes) => self.moment.node(change.identity)?,
+                (Kind::Edge, Entities::All | Entities::Edges) => self.moment.edge(change.identity)?,
+                _ => None,
+            };
+            if let Some(visible) = visible.filter(|visible| visible.head.index == change.when.index) {
+                self.add_as_seen(0, &visible)?;
+            }
+            self.examined += 1;
+            let has_limit = request.until.is_none() && self.examined >= request.limit as usize;
+            if self.is_refused || self.is_full() || has_limit {
+                self.answer.resume = Some(key);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The holders of all intents that may commit below the reader. One intent that was locked after the reader's admission
+    /// proves that its transaction commits above, so a large commit costs one seek.
+    pub(super) fn all_met(&self) -> Result<Vec<Holder>, StoreError> {
+        let intents = first_intents(self.view, self.group, self.hints.first_locks.as_ref())?.into_iter();
+        let intents = intents.filter(|intent| {
+            intent.since <= self.look.admitted.0 && !self.look.ignored.contains(&intent.holder.attempt)
+        });
+        Ok(intents.map(|intent| intent.holder).collect())
+    }
+}

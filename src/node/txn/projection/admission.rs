@@ -1,0 +1,99 @@
+//! Admits the projection's round to all partitions, with one small message to each leader. Leaders send positions, not rows.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    node::txn::{
+        Transactions,
+        calls::{Call, Reply},
+        read::transport::{ADMISSION, Replicas},
+    },
+    placement::PartitionId,
+    raft::{GroupId, GroupMap, Index},
+    txn::{LeaderWindow, Timestamp},
+};
+
+/// Asks a node to admit a reader to the partitions that it leads.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AdmissionRequest {
+    timestamp: Timestamp,
+    /// The timestamp of the snapshot that the reader has.
+    since: Timestamp,
+    window: Option<LeaderWindow>,
+    partitions: Vec<u32>,
+}
+
+/// A leader's answer for one partition.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Position {
+    admitted: Index,
+    /// The partition has neither an intent nor a version from `since` on.
+    is_unchanged: bool,
+}
+
+impl Transactions {
+    /// Returns the admission indexes, and the partitions that have to be read. Those include the ones without an answer.
+    pub(super) async fn admit_round(
+        &self,
+        timestamp: Timestamp,
+        since: Timestamp,
+    ) -> (GroupMap<Index>, Vec<GroupId>) {
+        let mut routes = BTreeMap::<_, Vec<u32>>::new();
+        for partition in self.partitions() {
+            routes.entry(self.leader_of(partition, 0)).or_default().push(partition.0);
+        }
+        let asking = routes.iter().map(|(leader, partitions)| async move {
+            let request = AdmissionRequest {
+                timestamp,
+                since,
+                window: self.window.get(),
+                partitions: partitions.clone(),
+            };
+            let Some(peer) = *leader else { return Vec::new() };
+            if peer == self.peer() {
+                return self.serve_admission(request).await;
+            }
+            let calling = self.call(peer, || Call::Admission(request), 2 * ADMISSION);
+            match self.coordinator.unless_silent(peer, calling).await {
+                Ok(Some(Reply::Admission(positions))) => positions,
+                _ => Vec::new(),
+            }
+        });
+        let (mut admitted, mut changed) = (GroupMap::default(), Vec::new());
+        for ((leader, partitions), positions) in routes.iter().zip(join_all(asking).await) {
+            for (place, partition) in partitions.iter().enumerate() {
+                let (group, position) =
+                    (PartitionId(*partition).group(), positions.get(place).copied().flatten());
+                if let Some(position) = position {
+                    admitted.insert(group, position.admitted);
+                } else if let Some(refused) = *leader {
+                    self.coordinator.routing.try_next(group, refused);
+                }
+                if !position.is_some_and(|position| position.is_unchanged) {
+                    changed.push(group);
+                }
+            }
+        }
+        (admitted, changed)
+    }
+
+    pub(crate) async fn serve_admission(&self, request: AdmissionRequest) -> Vec<Option<Position>> {
+        let AdmissionRequest { timestamp, since, window, partitions } = request;
+        self.window.hear(window);
+        let new = |partition| Some((self.coordinator.checked_partition(partition).ok()?, Index::ZERO));
+        let Some(partitions) = partitions.into_iter().map(new).collect::<Option<Vec<_>>>() else {
+            return Vec::new();
+        };
+        let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
+        let position = |((partition, _), admitted): (_, Result<Index, _>)| {
+            Some(Position {
+                admitted: admitted.ok()?,
+                is_unchanged: self.coordinator.reads.is_unchanged(partition, since),
+            })
+        };
+        partitions.into_iter().zip(indexes).map(position).collect()
+    }
+}

@@ -1,0 +1,317 @@
+//! The node's [projection](crate::query::Projection): how statements get the one that equals their snapshot.
+//!
+//! | module | role |
+//! |---|---|
+//! | `builder` | the task that builds and advances it |
+//! | `admission` | asks all leaders whether anything has changed |
+//! | `sink` | decodes entities into it |
+//! | `retained` | bounds the memory that old snapshots keep alive |
+//!
+//! The store stays the truth. Whoever gets no projection reads the store, with the same results.
+
+pub(super) mod admission;
+mod builder;
+mod retained;
+mod sink;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, Weak, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use super::{
+    Locality, Transaction, Transactions, statement::graph::failure, supervision::activity::Activity,
+};
+use crate::{
+    error::ClusterError,
+    node::probe::{self, Event},
+    query::{Benefit, Failure, IndexKey, Projection, Statement},
+    raft::{GroupMap, Index},
+    runtime::left,
+    txn::Timestamp,
+    wire::errors,
+};
+
+/// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
+const SHORT_WAIT: Duration = Duration::from_millis(20);
+/// How long a costly statement waits for a round or a build.
+const LONG_WAIT: Duration = Duration::from_secs(10);
+/// How long after its last reader the projection stops following writes.
+const IDLE_AFTER: Duration = Duration::from_secs(300);
+/// Writes from which on a commit waits for the projection, and how long at most.
+const LARGE_COMMIT_WRITES: usize = 2048;
+const BACKPRESSURE: Duration = Duration::from_secs(1);
+/// Indexes that are wanted and not built yet, at most.
+const WANTED_INDEXES_MAX: usize = 64;
+
+/// The statements' side of the projection.
+#[derive(Debug, Default)]
+pub(crate) struct ProjectionService {
+    status: watch::Sender<Status>,
+    demand: watch::Sender<Demand>,
+    /// Explicit transactions that may want a snapshot later. The builder stops at their timestamps.
+    open: Mutex<Vec<Weak<Slot>>>,
+}
+
+/// What the builder publishes.
+#[derive(Debug, Default)]
+struct Status {
+    snapshot: Option<Arc<Snapshot>>,
+    /// When the work began that the builder is busy with.
+    busy_since: Option<Instant>,
+    /// How long the leaders took to answer in the last round.
+    round_trip: Duration,
+    /// Why the last round failed.
+    error: Option<ClusterError>,
+    /// The graph does not fit.
+    is_off: bool,
+}
+
+/// What statements ask of the builder.
+#[derive(Debug, Default)]
+struct Demand {
+    timestamp: Timestamp,
+    indexes: BTreeSet<IndexKey>,
+    last_reader: Option<Instant>,
+}
+
+impl Demand {
+    /// Whether the projection follows writes while no statement asks.
+    fn is_recent(&self) -> bool {
+        self.last_reader.is_some_and(|last| last.elapsed() < IDLE_AFTER)
+    }
+
+    /// Returns whether the builder has to hear of it.
+    fn raise(&mut self, timestamp: Timestamp) -> bool {
+        let is_later = timestamp > self.timestamp;
+        self.timestamp = self.timestamp.max(timestamp);
+        is_later
+    }
+}
+
+/// A projection, and the timestamps at which it equals the store.
+#[derive(Clone, Debug)]
+struct Snapshot {
+    projection: Arc<Projection>,
+    /// Counts the projections that this node has published.
+    version: u64,
+    from: Timestamp,
+    through: Timestamp,
+    /// Each partition's admission index for `through`.
+    admitted: GroupMap<Index>,
+}
+
+/// Where a transaction keeps its snapshot.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    timestamp: Timestamp,
+    activity: Arc<Activity>,
+    snapshot: OnceLock<Arc<Snapshot>>,
+}
+
+impl Slot {
+    fn fill(&self, snapshot: &Arc<Snapshot>) {
+        if self.snapshot.set(Arc::clone(snapshot)).is_ok() {
+            self.activity.projection_version.store(snapshot.version, Relaxed);
+        }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        if let Some(snapshot) = self.snapshot.get() {
+            let _ = self.activity.projection_version.compare_exchange(snapshot.version, 0, Relaxed, Relaxed);
+        }
+    }
+}
+
+impl ProjectionService {
+    /// Starts the builder, which does nothing until a statement wants the projection.
+    pub(super) fn start(transactions: &Arc<Transactions>) {
+        let demand = transactions.projection.demand.subscribe();
+        tokio::spawn(builder::run(Arc::downgrade(transactions), demand));
+    }
+
+    /// Asks for indexes in later snapshots.
+    pub(super) fn want_indexes(&self, keys: &[IndexKey]) {
+        self.demand.send_if_modified(|Demand { indexes, .. }| {
+            let before = indexes.len();
+            indexes.extend(keys.iter().take(WANTED_INDEXES_MAX.saturating_sub(before)).cloned());
+            indexes.len() > before
+        });
+    }
+
+    /// A snapshot that holds at this timestamp or a later one. `None`: it is not worth waiting for.
+    async fn reach(
+        &self,
+        timestamp: Timestamp,
+        benefit: Benefit,
+        deadline: Duration,
+    ) -> Result<Option<Arc<Snapshot>>, ClusterError> {
+        let (mut status, began) = (self.status.subscribe(), Instant::now());
+        loop {
+            let (until, error) = {
+                let status = status.borrow_and_update();
+                if let Some(snapshot) = status.snapshot.as_ref().filter(|known| known.through >= timestamp) {
+                    return Ok(Some(Arc::clone(snapshot)));
+                }
+                let since = status.busy_since.unwrap_or(began);
+                match (&status.error, benefit) {
+                    _ if status.is_off => (began, None),
+                    (None, Benefit::Large) => (since + LONG_WAIT, None),
+                    (None, _) => (since.min(began) + SHORT_WAIT + 3 * status.round_trip, None),
+                    // The store would need the same partitions, and would wait for them as long.
+                    (Some(error), Benefit::Large) if errors::is_passing(error) => {
+                        (began + deadline, Some(error.clone()))
+                    }
+                    (Some(_), _) => (began, None),
+                }
+            };
+            self.demand.send_if_modified(|demand| {
+                demand.last_reader = Some(began);
+                demand.raise(timestamp)
+            });
+            if Instant::now() >= until || timeout(left(until), status.changed()).await.is_err() {
+                return error.map_or(Ok(None), Err);
+            }
+        }
+    }
+
+    fn open(&self) -> MutexGuard<'_, Vec<Weak<Slot>>> {
+        self.open.lock().expect("no holder of this lock panics")
+    }
+
+    /// The open transactions that have no snapshot yet and start at a timestamp or later, oldest first.
+    fn open_from(&self, timestamp: Timestamp) -> Vec<Arc<Slot>> {
+        let mut slots = Vec::new();
+        self.open().retain(|slot| {
+            let slot =
+                slot.upgrade().filter(|slot| slot.timestamp >= timestamp && slot.snapshot.get().is_none());
+            slot.map(|slot| slots.push(slot)).is_some()
+        });
+        slots.sort_by_key(|slot| slot.timestamp);
+        slots
+    }
+}
+
+impl Transactions {
+    /// Backpressure: a large commit waits a little for a projection that is in use. Else the next readers would, or would read
+    /// the store.
+    pub(crate) async fn await_projection(&self, writes: usize) {
+        let ProjectionService { status, demand, .. } = &self.projection;
+        let is_needed = writes >= bound!(LARGE_COMMIT_WRITES, 8) && status.borrow().snapshot.is_some();
+        if !is_needed || !demand.borrow().is_recent() {
+            return;
+        }
+        let until = Instant::now() + BACKPRESSURE;
+        let waiting = async {
+            let Ok(timestamp) = self.allocate_timestamp(until).await else { return };
+            demand.send_if_modified(|demand| demand.raise(timestamp));
+            let is_over = |status: &Status| {
+                status.error.is_some()
+                    || status.snapshot.as_ref().is_none_or(|latest| latest.through >= timestamp)
+            };
+            drop(status.subscribe().wait_for(is_over).await);
+        };
+        // The commit has succeeded either way.
+        let _ = timeout(BACKPRESSURE, Box::pin(waiting)).await;
+    }
+}
+
+impl Transaction {
+    /// Has the builder keep the snapshot of an explicit transaction, should it pass that timestamp before a statement asks.
+    pub(crate) fn expect_statements(&mut self) {
+        let slot = Arc::downgrade(self.projection.insert(self.empty_slot()));
+        let mut open = self.shell.projection.open();
+        if open.len() == open.capacity() {
+            open.retain(|slot| slot.strong_count() > 0);
+            let kept = open.len();
+            open.reserve(kept);
+        }
+        open.push(slot);
+    }
+
+    /// A statement that may write has begun: later ones will read the store.
+    pub(crate) fn expect_no_projection(&mut self) {
+        self.projection.take_if(|slot| slot.snapshot.get().is_none());
+    }
+
+    /// Gets the projection for a statement, if that is worth the wait.
+    pub(crate) async fn attach_projection(&mut self, statement: &Statement) -> Result<(), Failure> {
+        if !self.write_set.is_empty() {
+            self.projection = None;
+            return Ok(());
+        }
+        let (shell, benefit) = (Arc::clone(&self.shell), statement.benefit());
+        // Below feature level 9 there are no change rows.
+        let is_possible = self.reads.repeated.is_none() && shell.budget.projection_bytes > 0;
+        if benefit < Benefit::Small || !is_possible {
+            return Ok(());
+        }
+        let latest = match self.snapshot() {
+            Some(_) => None,
+            None => {
+                let reaching = shell.projection.reach(self.timestamp, benefit, shell.coordinator.deadline);
+                reaching.await.map_err(failure)?
+            }
+        };
+        let metrics = &shell.coordinator.handle.shared.metrics.projection;
+        let snapshot = self.snapshot().cloned().or(latest);
+        let Some(snapshot) = snapshot.filter(|snapshot| self.move_to(snapshot, benefit)) else {
+            metrics.misses.inc();
+            return Ok(());
+        };
+        metrics.hits.inc();
+        if self.admitted.is_empty() {
+            self.admitted.clone_from(&snapshot.admitted);
+        }
+        if !self.snapshot().is_some_and(|own| Arc::ptr_eq(own, &snapshot)) {
+            // A new slot: the builder may be about to fill the old one, for the old timestamp.
+            self.projection = None;
+            self.projection.insert(self.empty_slot()).fill(&snapshot);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a snapshot is this transaction's. One that has read nothing yet can take a later start timestamp for that.
+    fn move_to(&mut self, snapshot: &Snapshot, benefit: Benefit) -> bool {
+        if snapshot.from <= self.timestamp {
+            return true;
+        }
+        let has_read_nothing = self.reads.keys.is_empty()
+            && (self.admitted.is_empty() || self.is_shared_snapshot() && self.statements == 0);
+        // An explicit transaction keeps the snapshot of its beginning wherever the store is quick enough.
+        if !(has_read_nothing || mutant!(M352)) || !(self.is_autocommit() || benefit == Benefit::Large) {
+            return false;
+        }
+        probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: snapshot.through });
+        (self.timestamp, self.admitted) = (snapshot.through, GroupMap::default());
+        self.locality = Locality::Distributed;
+        true
+    }
+
+    /// The projection that equals what the transaction sees.
+    pub(crate) fn current_projection(&self) -> Option<Arc<Projection>> {
+        let snapshot =
+            self.snapshot().filter(|_| self.write_set.is_empty() && self.reads.repeated.is_none())?;
+        Some(Arc::clone(&snapshot.projection))
+    }
+
+    fn snapshot(&self) -> Option<&Arc<Snapshot>> {
+        self.projection.as_ref()?.snapshot.get()
+    }
+
+    fn empty_slot(&self) -> Arc<Slot> {
+        Arc::new(Slot {
+            timestamp: self.timestamp,
+            activity: Arc::clone(&self.activity),
+            snapshot: OnceLock::new(),
+        })
+    }
+}

@@ -1,0 +1,294 @@
+//! One clause after the other.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{
+    super::{
+        error::Error,
+        eval::Kind,
+        parser::ast::{self, Clause, ClauseKind, Expression, ExpressionKind, Name, Projection, RemoveItem},
+        plan::{Assignment, Expr, Names, Operator, RowOrder, SetItem},
+        value::Value,
+    },
+    Binder, Type,
+    patterns::{NewNames, type_conflict},
+    scope::Variable,
+};
+
+impl Binder<'_> {
+    /// Binds the clauses of one query, and says what its columns are.
+    pub(super) fn clauses(&mut self, clauses: &[Clause]) -> Result<Vec<Arc<str>>, Error> {
+        let Some((last, rest)) = clauses.split_last() else { return Ok(Vec::new()) };
+        if self.imports_by_with && !matches!(clauses[0].kind, ClauseKind::With(_)) {
+            self.scope.names.clear();
+        }
+        for clause in rest {
+            if let ClauseKind::Return(_) = clause.kind {
+                let message = "RETURN ends a query: use WITH to go on, or UNION for another query";
+                return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
+            }
+            self.clause(clause)?;
+        }
+        match &last.kind {
+            ClauseKind::Return(projection) => {
+                if projection.has_star && self.scope.names.is_empty() {
+                    let message = "There are no variables for *: name something in the clauses before";
+                    return Err(Error::syntax("NoVariablesInScope", last.at, message));
+                }
+                self.projection(projection, last.at, 0)
+            }
+            ClauseKind::Call(call) if rest.is_empty() => self.standalone_call(call, last.at),
+            ClauseKind::Match { .. } | ClauseKind::Unwind { .. } | ClauseKind::With(_)
+                if !self.only_reads =>
+            {
+                let message = "A query cannot end here: add RETURN, or a clause that writes";
+                Err(Error::syntax("InvalidClauseComposition", last.at, message))
+            }
+            _ => self.clause(last).and_then(|()| self.check_budget(last.at)).map(|()| Vec::new()),
+        }
+    }
+
+    fn clause(&mut self, clause: &Clause) -> Result<(), Error> {
+        self.check_budget(clause.at)?;
+        let writes = matches!(
+            clause.kind,
+            ClauseKind::Create(_)
+                | ClauseKind::Merge { .. }
+                | ClauseKind::Set(_)
+                | ClauseKind::Remove(_)
+                | ClauseKind::Delete { .. }
+                | ClauseKind::Foreach { .. }
+        );
+        if writes && self.only_reads {
+            let message = "A subquery in an expression only reads: write in CALL { }, or behind it";
+            return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
+        }
+        match &clause.kind {
+            ClauseKind::Match { is_optional: false, patterns, condition } => {
+                self.find(patterns, condition.as_ref(), NewNames::Allowed)
+            }
+            ClauseKind::Match { is_optional: true, patterns, condition } => {
+                let first = self.scope.width;
+                let (plan, ()) =
+                    self.capture(|binder| binder.find(patterns, condition.as_ref(), NewNames::Allowed))?;
+                self.plan.push(Operator::Optional {
+                    plan,
+                    slots: (first..self.scope.width).collect(),
+                    order: RowOrder::Any,
+                });
+                Ok(())
+            }
+            ClauseKind::Unwind { list, variable } => self.unwind(list, variable),
+            ClauseKind::With(projection) => self.with(projection, clause.at),
+            ClauseKind::Return(projection) => self.projection(projection, clause.at, 0).map(|_| ()),
+            ClauseKind::Create(patterns) => self.create(patterns),
+            ClauseKind::Merge { pattern, on_create, on_match } => self.merge(pattern, on_create, on_match),
+            ClauseKind::Set(items) => self.set(items),
+            ClauseKind::Remove(items) => self.remove(items),
+            ClauseKind::Delete { detaches, entities } => self.delete(entities, *detaches),
+            ClauseKind::Foreach { variable, list, body } => self.foreach(variable, list, body),
+            ClauseKind::Call(call) => self.procedure(call, clause.at),
+            ClauseKind::Subquery { query, imports, batches } => {
+                let width = self.scope.width;
+                self.call_subquery(query, imports.as_ref())?;
+                batches.as_ref().map_or(Ok(()), |batches| self.in_batches(batches, width))
+            }
+        }
+    }
+
+    fn with(&mut self, projection: &Projection, at: usize) -> Result<(), Error> {
+        let is_named = |item: &ast::ProjectionItem| {
+            item.has_alias || matches!(item.expression.kind, ExpressionKind::Variable(_))
+        };
+        if let Some(item) = projection.items.iter().find(|item| !is_named(item)) {
+            let message = "What WITH passes on needs a name: add AS";
+            return Err(Error::syntax("NoExpressionAlias", item.expression.at, message));
+        }
+        self.projection(projection, at, self.scope.keep).map(|_| ())
+    }
+
+    fn unwind(&mut self, list: &Expression, variable: &Name) -> Result<(), Error> {
+        let (list, kind) = self.expression(list)?;
+        if self.scope.names.contains_key(&variable.text) {
+            return Err(super::patterns::already_bound(variable));
+        }
+        let item = if kind.kind == Kind::LIST { kind.item() } else { Type::ANY };
+        let slot = self.scope.define(&variable.text, item);
+        self.plan.push(Operator::Unwind { list, slot });
+        Ok(())
+    }
+
+    /// A variable that is, or may be, a node or relationship.
+    fn entity(&self, name: &Name, accepts: Kind) -> Result<&Variable, Error> {
+        let variable = self.variable(&name.text, name.at)?;
+        if variable.kind.kind.meets(accepts) {
+            return Ok(variable);
+        }
+        let wanted = if accepts == Kind::NODE { "a node" } else { "a node or a relationship" };
+        Err(type_conflict(name, &variable.kind, wanted))
+    }
+
+    fn owner(&mut self, entity: &Expression) -> Result<Expr, Error> {
+        let (bound, kind) = self.expression(entity)?;
+        if kind.kind.meets(Kind::NODE.or(Kind::RELATIONSHIP)) {
+            return Ok(bound);
+        }
+        let message = format!("Only nodes and relationships keep properties, not {}", kind.name());
+        Err(Error::syntax("InvalidArgumentType", entity.at, message))
+    }
+
+    /// The operators of subqueries run for all rows before any is written. Where they take along a part of an expression that
+    /// reads what the clause writes, as in `SET a.n = coalesce(a.n, COUNT { .. }) + 1`, the clause runs row by row instead.
+    pub(super) fn set(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
+        let (mut plan, ()) = self.capture(|binder| binder.set_at_once(items))?;
+        let is_more_than_subquery = |operator: &Operator| match operator {
+            Operator::Rollup { plan, .. } => matches!(plan.first(), Some(Operator::Unwind { .. })),
+            _ => !matches!(operator, Operator::FindEndpoint { .. } | Operator::Set(_)),
+        };
+        if plan.iter().any(is_more_than_subquery) && reads_own_writes(items) {
+            let is_assignment = |item: &ast::SetItem| {
+                matches!(item, ast::SetItem::Property { .. } | ast::SetItem::Dynamic { .. })
+            };
+            let mut groups = items.chunk_by(|a, b| is_assignment(a) && is_assignment(b));
+            let (each, ()) = self.capture(|binder| groups.try_for_each(|group| binder.set_at_once(group)))?;
+            plan = vec![Operator::Perform { plan: each, list: None, names: Names::default() }];
+        }
+        self.plan.extend(plan);
+        Ok(())
+    }
+
+    fn set_at_once(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
+        let mut bound = Vec::new();
+        for item in items {
+            match item {
+                ast::SetItem::Property { entity, name, value } => {
+                    assign(
+                        &mut bound,
+                        Assignment {
+                            entity: self.owner(entity)?,
+                            name: text(name),
+                            value: self.expression(value)?.0,
+                        },
+                    );
+                }
+                ast::SetItem::Dynamic { entity, name, value } => {
+                    let (entity, name) = (self.owner(entity)?, self.expression(name)?.0);
+                    assign(&mut bound, Assignment { entity, name, value: self.expression(value)?.0 });
+                }
+                ast::SetItem::Replace { entity, value } | ast::SetItem::Merge { entity, value } => bound
+                    .push(SetItem::Properties {
+                        entity: self.entity(entity, Kind::NODE.or(Kind::RELATIONSHIP))?.slot,
+                        value: self.expression(value)?.0,
+                        replaces: matches!(item, ast::SetItem::Replace { .. }),
+                    }),
+                ast::SetItem::Labels { entity, labels } => {
+                    let entity = self.entity(entity, Kind::NODE)?.slot;
+                    bound.push(SetItem::Labels { entity, labels: labels.clone(), removes: false });
+                }
+            }
+        }
+        self.plan.push(Operator::Set(bound));
+        Ok(())
+    }
+
+    /// REMOVE sets properties to null.
+    fn remove(&mut self, items: &[RemoveItem]) -> Result<(), Error> {
+        let mut bound = Vec::new();
+        for item in items {
+            let (entity, name) = match item {
+                RemoveItem::Property { entity, name } => (self.owner(entity)?, text(name)),
+                RemoveItem::Dynamic { entity, name } => (self.owner(entity)?, self.expression(name)?.0),
+                RemoveItem::Labels { entity, labels } => {
+                    let entity = self.entity(entity, Kind::NODE)?.slot;
+                    bound.push(SetItem::Labels { entity, labels: labels.clone(), removes: true });
+                    continue;
+                }
+            };
+            assign(&mut bound, Assignment { entity, name, value: Expr::NULL });
+        }
+        self.plan.push(Operator::Set(bound));
+        Ok(())
+    }
+
+    fn delete(&mut self, entities: &[Expression], detaches: bool) -> Result<(), Error> {
+        let mut bound = Vec::new();
+        for entity in entities {
+            if let ExpressionKind::Labels(..) = entity.kind {
+                let message = "DELETE deletes nodes and relationships: use REMOVE for labels";
+                return Err(Error::syntax("InvalidDelete", entity.at, message));
+            }
+            let (expr, kind) = self.expression(entity)?;
+            if !kind.kind.meets(Kind::NODE.or(Kind::RELATIONSHIP).or(Kind::PATH)) {
+                let message = format!("DELETE deletes nodes, relationships and paths, not {}", kind.name());
+                return Err(Error::syntax("InvalidArgumentType", entity.at, message));
+            }
+            bound.push(expr);
+        }
+        // In `DELETE n DELETE r` the node has no relationship left.
+        match self.plan.last_mut() {
+            Some(Operator::Delete { entities, detaches: before }) if *before == detaches => {
+                entities.extend(bound);
+            }
+            _ => self.plan.push(Operator::Delete { entities: bound, detaches }),
+        }
+        Ok(())
+    }
+
+    fn foreach(&mut self, variable: &Name, list: &Expression, body: &[Clause]) -> Result<(), Error> {
+        let (list_lowered, kind) = self.expression(list)?;
+        let mut scope = self.scope.fork();
+        let slot = scope.define(&variable.text, kind.item());
+        let mut inner = self.inner(scope);
+        for clause in body {
+            let only_writes = !matches!(
+                clause.kind,
+                ClauseKind::Match { .. }
+                    | ClauseKind::Unwind { .. }
+                    | ClauseKind::With(_)
+                    | ClauseKind::Return(_)
+                    | ClauseKind::Call(_)
+                    | ClauseKind::Subquery { .. }
+            );
+            if !only_writes {
+                let message = "FOREACH only writes: use UNWIND to read for each item";
+                return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
+            }
+            inner.clause(clause)?;
+        }
+        self.plan.push(Operator::Perform {
+            plan: inner.plan,
+            list: Some((list_lowered, slot)),
+            names: inner.first_names,
+        });
+        Ok(())
+    }
+}
+
+/// Whether the values of a SET may read, outside of subqueries, something that it writes.
+fn reads_own_writes(items: &[ast::SetItem]) -> bool {
+    let (mut written, mut values) = (BTreeSet::new(), Vec::new());
+    for item in items {
+        let ast::SetItem::Property { name, value, .. } = item else { return true };
+        written.insert(name);
+        values.push(value);
+    }
+    let is_read = |part: &Expression| match &part.kind {
+        ExpressionKind::Property(_, name) => written.contains(name),
+        ExpressionKind::Function { name, .. } => {
+            ["keys", "properties"].iter().any(|all| name.eq_ignore_ascii_case(all))
+        }
+        kind => matches!(kind, ExpressionKind::Index(..) | ExpressionKind::MapProjection { .. }),
+    };
+    values.iter().any(|value| value.any(&is_read))
+}
+
+fn assign(items: &mut Vec<SetItem>, assignment: Assignment) {
+    match items.last_mut() {
+        Some(SetItem::Assignments(before)) => before.push(assignment),
+        _ => items.push(SetItem::Assignments(vec![assignment])),
+    }
+}
+
+fn text(name: &Arc<str>) -> Expr {
+    Expr::Constant(Value::String(Arc::clone(name)))
+}

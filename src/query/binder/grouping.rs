@@ -1,0 +1,234 @@
+//! Expressions behind an aggregation, where the rows are gone.
+//!
+//! They can use what the rows were grouped by, and aggregates. `RETURN a.x, a.x + count(b)` works, since `a.x` is the same
+//! for all rows of a group.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    super::{
+        error::Error,
+        eval::{Aggregate, AggregateKind, Kind},
+        parser::ast::{Expression, ExpressionKind},
+        plan::{Expr, Plan, Slot},
+    },
+    Binder, Type,
+    budget::VARIABLE_UNITS,
+    expressions::is_aggregate,
+    patterns::{ambiguous, asks_graph, undefined},
+    scope::{Scope, Variable},
+    slots_read,
+};
+
+/// What there is behind an aggregation or DISTINCT.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Grouping {
+    /// The names before it, and the operators.
+    pub(super) before: Scope,
+    pub(super) plan: Plan,
+    /// What the rows were grouped by, and where it lies now.
+    pub(super) keys: Vec<(Expr, Variable)>,
+    pub(super) aggregates: Vec<(Aggregate, Variable)>,
+    /// Keys and aggregates with variables or subqueries of their own, as written: binder them twice gives different slots.
+    pub(super) written: Vec<(Expression, Variable)>,
+    /// Where new aggregates go. `None`: there can be no more, since ORDER BY and WHERE come too late.
+    pub(super) next: Option<Slot>,
+    /// Names of columns, which ORDER BY and WHERE can use.
+    pub(super) aliases: BTreeMap<Arc<str>, Variable>,
+    /// Whether a longer expression can be a key. Not where an aggregate is near: the language refuses `a + b + count(*)`,
+    /// even if the rows were grouped by `a + b`.
+    pub(super) takes_long_keys: bool,
+}
+
+impl Grouping {
+    /// The variables that the rows were grouped by, and the columns: what a subquery behind it can see.
+    pub(super) fn names(&self) -> impl Iterator<Item = (&Arc<str>, &Variable)> {
+        let keys = self.before.names.iter().filter_map(|(name, before)| {
+            let is_key = |(key, _): &&(Expr, Variable)| *key == Expr::Slot(before.slot);
+            self.keys.iter().find(is_key).map(|(_, behind)| (name, behind))
+        });
+        self.aliases.iter().chain(keys)
+    }
+
+    /// Adds a key, which `written` means unless `*` brought it.
+    pub(super) fn add_key(&mut self, key: Expr, written: Option<&Expression>, variable: Variable) {
+        self.written.extend(
+            written
+                .filter(|written| defines_slots(written))
+                .map(|written| (written.clone(), variable.clone())),
+        );
+        self.keys.push((key, variable));
+    }
+
+    fn find_written(&self, expression: &Expression) -> Option<&Variable> {
+        self.written.iter().find(|(written, _)| written == expression).map(|(_, variable)| variable)
+    }
+}
+
+fn defines_slots(expression: &Expression) -> bool {
+    asks_graph(expression)
+        || expression.any(&|part| {
+            matches!(
+                part.kind,
+                ExpressionKind::ListComprehension { .. }
+                    | ExpressionKind::Quantifier { .. }
+                    | ExpressionKind::Reduce { .. }
+            )
+        })
+}
+
+impl Binder<'_> {
+    /// Binds an expression behind an aggregation.
+    pub(super) fn behind<T>(
+        &mut self,
+        grouping: &mut Grouping,
+        rule: impl FnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let outer = self.grouping.replace(std::mem::take(grouping));
+        let result = rule(self);
+        *grouping = std::mem::replace(&mut self.grouping, outer).unwrap_or_default();
+        result
+    }
+
+    /// Binds something as if it stood before the aggregation.
+    fn before<T>(
+        &mut self,
+        grouping: &mut Grouping,
+        in_aggregate: bool,
+        rule: impl FnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut swap = |binder: &mut Self| {
+            std::mem::swap(&mut binder.scope, &mut grouping.before);
+            std::mem::swap(&mut binder.plan, &mut grouping.plan);
+        };
+        swap(self);
+        self.in_aggregate = in_aggregate;
+        let result = rule(self);
+        self.in_aggregate = false;
+        swap(self);
+        result
+    }
+
+    /// Binds what means something else behind an aggregation. `None`: its parts do.
+    pub(super) fn grouped(
+        &mut self,
+        grouping: &mut Grouping,
+        expression: &Expression,
+    ) -> Result<Option<(Expr, Type)>, Error> {
+        self.budget.spend((grouping.keys.len() + grouping.aggregates.len()) * VARIABLE_UNITS);
+        if is_aggregate(expression) {
+            return self.aggregate(grouping, expression).map(Some);
+        }
+        // Names that are in scope here belong to a comprehension around this. Those from outside of a subquery stay.
+        if let ExpressionKind::Variable(name) = &expression.kind {
+            let known = [&self.scope.names, &grouping.aliases, &self.scope.outer];
+            if let Some(variable) = known.iter().find_map(|names| names.get(name)) {
+                return Ok(Some((Expr::Slot(variable.slot), variable.kind.clone())));
+            }
+        }
+        let can_be_key = match &expression.kind {
+            ExpressionKind::Variable(_) | ExpressionKind::Property(..) => true,
+            ExpressionKind::Literal(_) | ExpressionKind::Parameter(_) => false,
+            _ => grouping.takes_long_keys,
+        };
+        if can_be_key && let Some(variable) = self.key(grouping, expression) {
+            return Ok(Some((Expr::Slot(variable.slot), variable.kind)));
+        }
+        let ExpressionKind::Variable(name) = &expression.kind else { return Ok(None) };
+        let Some(variable) = grouping.before.names.get(name) else {
+            return Err(undefined(name, expression.at));
+        };
+        let is_in_key = grouping.keys.iter().any(|(key, _)| key.slots().contains(&variable.slot));
+        if grouping.next.is_none() && (grouping.takes_long_keys || !is_in_key) {
+            return Err(undefined(name, expression.at));
+        }
+        Err(ambiguous(name, expression.at))
+    }
+
+    /// The key that an expression repeats, provided that its names still mean what they meant before the aggregation.
+    fn key(&mut self, grouping: &mut Grouping, expression: &Expression) -> Option<Variable> {
+        let width = grouping.before.width;
+        let bound = self.before(grouping, false, |binder| binder.operand(expression));
+        grouping.before.width = width;
+        let (plan, bound) = bound.ok().filter(|(_, bound)| !bound.is_volatile())?;
+        let by_value = grouping.keys.iter().find(|(key, _)| *key == bound).map(|(_, variable)| variable);
+        let key = by_value.or_else(|| grouping.find_written(expression))?;
+        let reads = slots_read(&plan, &bound, width);
+        let read =
+            |name: &Arc<str>| grouping.before.names.get(name).filter(|before| reads.contains(&before.slot));
+        let is_shadowed = |(name, column): (&Arc<str>, &Variable)| {
+            let Some(before) = read(name) else { return false };
+            let is_same = grouping
+                .keys
+                .iter()
+                .any(|(key, behind)| *key == Expr::Slot(before.slot) && behind.slot == column.slot);
+            // In `n.name AS n ORDER BY n.name`, only the earlier `n` can have that property.
+            let is_own_property = column.slot == key.slot
+                && matches!(before.kind.kind, Kind::NODE | Kind::RELATIONSHIP)
+                && matches!(&bound, Expr::Property(owner, _) if **owner == Expr::Slot(before.slot));
+            !is_same && !is_own_property
+        };
+        let reads_local = self.scope.names.keys().any(|name| read(name).is_some());
+        (!reads_local && !grouping.aliases.iter().any(is_shadowed)).then(|| key.clone())
+    }
+
+    fn aggregate(&mut self, grouping: &mut Grouping, expression: &Expression) -> Result<(Expr, Type), Error> {
+        if !self.scope.names.is_empty() {
+            let message = "An aggregation cannot be inside a comprehension: name it in a WITH before";
+            return Err(Error::syntax("InvalidAggregation", expression.at, message));
+        }
+        if let Some(variable) = grouping.find_written(expression) {
+            return Ok((Expr::Slot(variable.slot), variable.kind.clone()));
+        }
+        let place = grouping.plan.len();
+        let (aggregate, kind) = self.before(grouping, true, |binder| binder.aggregate_call(expression))?;
+        if let Some((_, variable)) = grouping.aggregates.iter().find(|(known, _)| *known == aggregate) {
+            grouping.plan.truncate(place);
+            return Ok((Expr::Slot(variable.slot), variable.kind.clone()));
+        }
+        let Some(slot) = grouping.next else {
+            let message = "Only aggregations that are returned can be used here: give it a column";
+            return Err(Error::syntax("UndefinedVariable", expression.at, message));
+        };
+        grouping.next = Some(slot + 1);
+        let variable = Variable { slot, kind: kind.clone() };
+        grouping.written.extend(defines_slots(expression).then(|| (expression.clone(), variable.clone())));
+        grouping.aggregates.push((aggregate, variable));
+        Ok((Expr::Slot(slot), kind))
+    }
+
+    fn aggregate_call(&mut self, expression: &Expression) -> Result<(Aggregate, Type), Error> {
+        let ExpressionKind::Function { name, is_distinct, arguments } = &expression.kind else {
+            let aggregate =
+                Aggregate { kind: AggregateKind::CountRows, is_distinct: false, arguments: Vec::new() };
+            return Ok((aggregate, Type::of(Kind::INTEGER)));
+        };
+        let (kind, count) = AggregateKind::named(name).unwrap_or((AggregateKind::Count, 1));
+        if arguments.len() != count {
+            let message = format!("{name}() takes {count} argument{}", if count == 1 { "" } else { "s" });
+            return Err(Error::syntax("InvalidNumberOfArguments", expression.at, message));
+        }
+        let mut bound = Vec::new();
+        let mut item = Type::ANY;
+        for (place, argument) in arguments.iter().enumerate() {
+            let (argument, kind) = self.expression(argument)?;
+            if argument.is_volatile() {
+                let message = format!(
+                    "What {name}() takes must not change from call to call: name it in a WITH before"
+                );
+                return Err(Error::syntax("NonConstantExpression", expression.at, message));
+            }
+            bound.push(argument);
+            if place == 0 {
+                item = kind;
+            }
+        }
+        let result = match kind {
+            AggregateKind::CountRows | AggregateKind::Count => Type::of(Kind::INTEGER),
+            AggregateKind::Collect => Type::list(item),
+            AggregateKind::Min | AggregateKind::Max => item,
+            _ => Type::ANY,
+        };
+        Ok((Aggregate { kind, is_distinct: *is_distinct, arguments: bound }, result))
+    }
+}

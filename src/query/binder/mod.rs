@@ -1,0 +1,304 @@
+//! From a tree to a plan: finds out what names mean, and refuses what cannot work.
+//!
+//! Expressions become [`Expr`], which never waits. Where one asks the graph (a pattern as a condition, a subquery), an
+//! operator that fills a slot goes before, for a whole batch of rows at a time, and the expression reads the slot.
+
+mod branches;
+mod budget;
+mod calls;
+mod clauses;
+mod creates;
+mod expressions;
+mod grouping;
+mod merge;
+mod operators;
+mod patterns;
+mod projection;
+mod scope;
+mod subqueries;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use self::{
+    budget::{Budget, VARIABLE_UNITS},
+    grouping::Grouping,
+    scope::{Scope, Type},
+};
+use super::{
+    error::Error,
+    graph::{Index, SchemaChange},
+    parser::ast::{Body, ClauseKind, Query, SchemaCommand, Statement},
+    plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots},
+    procedures::Procedures,
+};
+use crate::limits::SUBQUERY_NESTING_MAX;
+
+/// Running a plan inside another takes the stack of so many levels of an expression.
+const SUBQUERY_LEVELS: usize = 4;
+
+/// What a statement means.
+#[derive(Debug, Default)]
+pub(crate) struct BoundStatement {
+    /// What it does, before the graph's indexes are known.
+    pub(crate) plan: Plan,
+    pub(crate) columns: Vec<Arc<str>>,
+    /// The parameters that it cannot do without.
+    pub(crate) parameters: BTreeSet<Arc<str>>,
+    /// The properties that it names.
+    pub(crate) properties: Vec<Arc<str>>,
+    /// The names of the slots before the first projection.
+    pub(crate) names: Names,
+    pub(crate) writes: bool,
+    pub(crate) benefit: Benefit,
+    /// Slots of its widest row.
+    pub(crate) width: usize,
+    /// About the units of a meter that planning it takes.
+    pub(crate) planning_work: usize,
+    /// How deep planning and running it recurse.
+    pub(crate) levels: usize,
+}
+
+pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
+    let mut parameters = statement.parameters.clone();
+    match &statement.body {
+        Body::Query(query) => {
+            let budget = Budget::default();
+            let mut binder = Binder::new(procedures, &budget, Scope::default());
+
+            let columns = binder.query(query)?;
+            binder.check_budget(query.at)?;
+            let depth = binder.plan.iter().map(Operator::depth).max().unwrap_or(0);
+            if depth > SUBQUERY_NESTING_MAX {
+                return Err(too_deep(query.at));
+            }
+            let (width, levels) = (budget.width_max.get(), statement.levels + depth * SUBQUERY_LEVELS);
+            check_batches(&binder.plan, query.at)?;
+            if let Some(place) =
+                binder.plan.iter().position(|operator| matches!(operator, Operator::Batches(_)))
+                && let [Operator::Batches(batches), rest @ ..] = &mut binder.plan[place..]
+            {
+                batches.exports.extend(live_slots(rest, width, columns.len()));
+                batches.consumer = super::plan::Consumer::of(rest);
+            }
+            keep_row_order(&mut binder.plan);
+            // A call without parentheses takes its arguments from parameters that the statement does not name.
+            if let Some(Operator::Procedure { arguments, .. }) = binder.plan.first() {
+                parameters.extend(arguments.iter().filter_map(|argument| match argument {
+                    Expr::Parameter(name) => Some(Arc::clone(name)),
+                    _ => None,
+                }));
+            }
+            let writes = binder.plan.iter().any(Operator::writes);
+            Ok(BoundStatement {
+                benefit: Benefit::of(&binder.plan, width),
+                plan: binder.plan,
+                writes,
+                columns,
+                parameters,
+                properties: statement.properties.clone(),
+                names: binder.first_names,
+                width,
+                planning_work: budget.work(),
+                levels,
+            })
+        }
+        Body::Schema(command) => {
+            let is_constraint = matches!(
+                command,
+                SchemaCommand::CreateConstraint { .. } | SchemaCommand::Drop { is_constraint: true, .. }
+            );
+            let change = schema_change(command);
+            let plan = vec![Operator::ChangeSchema { change, is_constraint }];
+            Ok(BoundStatement { plan, parameters, writes: true, ..BoundStatement::default() })
+        }
+    }
+}
+
+fn too_deep(at: usize) -> Error {
+    let message = format!(
+        "More than {SUBQUERY_NESTING_MAX} subqueries are nested: name some of their results in a WITH"
+    );
+    Error::syntax("UnexpectedSyntax", at, message)
+}
+
+/// Other writes would be committed with a batch, or repeated with the statement after batches were.
+fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
+    fn is_batches(operator: &Operator) -> bool {
+        matches!(operator, Operator::Batches { .. })
+    }
+    fn holds_batches(operator: &Operator) -> bool {
+        operator.children().any(|inner| is_batches(inner) || holds_batches(inner))
+    }
+    let is_not_alone =
+        plan.iter().any(is_batches) && plan.iter().filter(|operator| operator.writes()).count() > 1;
+    if is_not_alone || plan.iter().any(holds_batches) {
+        let message = "CALL { } IN TRANSACTIONS is the only clause of its statement that writes, and in no subquery or UNION";
+        return Err(Error::syntax("InvalidClauseComposition", at, message));
+    }
+    Ok(())
+}
+
+struct Binder<'a> {
+    procedures: &'a Procedures,
+    budget: &'a Budget,
+    /// Subqueries around this one.
+    depth: usize,
+    /// The names of the slots before the first projection.
+    first_names: Names,
+    scope: Scope,
+    plan: Plan,
+    /// Set behind an aggregation, where only what it left can be read.
+    grouping: Option<Grouping>,
+    /// Whether this is a subquery in an expression, which only reads.
+    only_reads: bool,
+    /// Whether this is the argument of a function over many rows.
+    in_aggregate: bool,
+    /// Whether this is a `CALL { }` without a list of variables, which sees only those that a leading WITH imports.
+    imports_by_with: bool,
+}
+
+impl<'a> Binder<'a> {
+    fn new(procedures: &'a Procedures, budget: &'a Budget, scope: Scope) -> Self {
+        Self {
+            procedures,
+            budget,
+            depth: 0,
+            imports_by_with: false,
+            first_names: scope.slot_names.clone(),
+            scope,
+            plan: Plan::new(),
+            grouping: None,
+            only_reads: false,
+            in_aggregate: false,
+        }
+    }
+
+    /// One for a subquery.
+    fn inner(&self, scope: Scope) -> Self {
+        // Copies of scopes inside one another are alive at the same time.
+        self.budget.spend(
+            (scope.names.len() + scope.outer.len() + scope.hidden.len())
+                * VARIABLE_UNITS
+                * (1 + self.depth).pow(2).min(64),
+        );
+        Self {
+            only_reads: self.only_reads,
+            depth: self.depth + 1,
+            ..Self::new(self.procedures, self.budget, scope)
+        }
+    }
+
+    fn check_budget(&self, at: usize) -> Result<(), Error> {
+        self.budget.width_max.update(|width| width.max(self.scope.width));
+        if self.depth > SUBQUERY_NESTING_MAX { Err(too_deep(at)) } else { self.budget.check(at) }
+    }
+
+    /// Binds something, and returns the operators that it needs instead of adding them to the plan.
+    fn capture<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<(Plan, T), Error> {
+        let outer = std::mem::take(&mut self.plan);
+        let result = rule(self);
+        let plan = std::mem::replace(&mut self.plan, outer);
+        Ok((plan, result?))
+    }
+
+    /// Evaluates an expression once for each row, into a slot.
+    fn store(&mut self, value: Expr) -> Expr {
+        if let Expr::Slot(_) = value {
+            return value;
+        }
+        let slot = self.scope.slot();
+        self.plan.push(Operator::Extend(vec![(slot, value)]));
+        Expr::Slot(slot)
+    }
+
+    /// Binds a query, whose rows are its columns. Without RETURN there are none.
+    fn query(&mut self, query: &Query) -> Result<Vec<Arc<str>>, Error> {
+        let [part] = &query.parts[..] else { return self.union(query) };
+        self.clauses(part)
+    }
+
+    fn union(&mut self, query: &Query) -> Result<Vec<Arc<str>>, Error> {
+        let mut plans = Vec::new();
+        let mut first: Option<Vec<Arc<str>>> = None;
+        for part in &query.parts {
+            let mut binder = self.inner(self.scope.fork());
+            binder.imports_by_with = self.imports_by_with;
+
+            let columns = binder.clauses(part)?;
+            let at = part.last().map_or(query.at, |clause| clause.at);
+            if !matches!(part.last().map(|clause| &clause.kind), Some(ClauseKind::Return(_))) {
+                return Err(Error::syntax(
+                    "InvalidClauseComposition",
+                    at,
+                    "Each part of a UNION ends with RETURN",
+                ));
+            }
+            let wanted = first.get_or_insert_with(|| columns.clone());
+            let by_name: BTreeMap<_, Slot> = columns.iter().zip(0..).collect();
+            let places = wanted.iter().map(|name| by_name.get(name).copied());
+            let Some(places) = places.collect::<Option<Vec<_>>>().filter(|_| columns.len() == wanted.len())
+            else {
+                let message =
+                    format!("All parts of a UNION return the same columns, here {}", wanted.join(", "));
+                return Err(Error::syntax("DifferentColumnsInUnion", at, message));
+            };
+            if !places.iter().copied().eq(0..places.len()) {
+                let items = places.into_iter().map(Expr::Slot).collect();
+                binder.project(0, items, wanted);
+            }
+            plans.push((binder.plan, binder.first_names));
+        }
+        let columns = first.unwrap_or_default();
+        self.plan.push(Operator::Union(plans));
+        if !query.keeps_duplicates {
+            self.plan.push(Operator::Distinct((0..columns.len()).collect()));
+        }
+        Ok(columns)
+    }
+}
+
+/// The slots below `width` that an expression and its operators read.
+fn slots_read(plan: &Plan, value: &Expr, width: usize) -> BTreeSet<Slot> {
+    let mut slots = live_slots(plan, width, 0);
+    slots.extend(value.slots().range(..width));
+    slots
+}
+
+fn schema_change(command: &SchemaCommand) -> SchemaChange {
+    let create = |name: &Option<Arc<str>>,
+                  label: &Arc<str>,
+                  properties: &[Arc<str>],
+                  (is_unique, is_required),
+                  if_missing| {
+        let kind = match (is_unique, is_required) {
+            (false, false) => "index",
+            (true, false) => "constraint",
+            (false, true) => "required",
+            (true, true) => "key",
+        };
+        let name = name.clone().unwrap_or_else(|| format!("{kind}_{label}_{}", properties.join("_")).into());
+        let index = Index {
+            name,
+            label: Arc::clone(label),
+            properties: properties.to_vec(),
+            is_unique,
+            is_required,
+            progress: 0.0,
+        };
+        SchemaChange::Create { index, if_missing }
+    };
+    match command {
+        SchemaCommand::CreateIndex { name, label, properties, if_missing } => {
+            create(name, label, properties, (false, false), *if_missing)
+        }
+        SchemaCommand::CreateConstraint { name, label, properties, is_unique, is_required, if_missing } => {
+            create(name, label, properties, (*is_unique, *is_required), *if_missing)
+        }
+        SchemaCommand::Drop { name, if_there, .. } => {
+            SchemaChange::Drop { name: Arc::clone(name), if_there: *if_there }
+        }
+    }
+}

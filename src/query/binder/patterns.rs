@@ -1,0 +1,367 @@
+//! Patterns that are looked for.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    super::{
+        error::Error,
+        eval::Kind,
+        parser::ast::{self, Comparison, Expression, ExpressionKind, LabelExpression, Name, Quantifier},
+        plan::{
+            Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot,
+            StepSubquery, SubqueryCondition,
+        },
+    },
+    Binder, Type,
+    branches::Operand,
+    budget::{RANK_UNITS, VARIABLE_UNITS},
+    slots_read,
+};
+
+/// What a pattern can mean by a name that it is the first to use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NewNames {
+    Allowed,
+    /// The pattern is a condition: it says something of what is known.
+    Refused,
+}
+
+/// A pattern while it is put together.
+#[derive(Default)]
+struct Builder<'p> {
+    pattern: Pattern,
+    /// The place of each node in the pattern.
+    places: BTreeMap<Slot, usize>,
+    /// Relationships that this clause has named.
+    relationships: BTreeSet<&'p str>,
+    /// Properties come after all names are known: they may use any.
+    nodes: Vec<(usize, &'p Expression)>,
+    edges: Vec<(usize, &'p Expression)>,
+    conditions: Vec<&'p Expression>,
+}
+
+impl Binder<'_> {
+    /// Finds patterns for which a condition holds.
+    pub(super) fn find(
+        &mut self,
+        patterns: &[ast::Pattern],
+        condition: Option<&Expression>,
+        names: NewNames,
+    ) -> Result<(), Error> {
+        let (first, mut builder) = (self.scope.width, Builder::default());
+        for pattern in patterns {
+            self.pattern(&mut builder, pattern, names)?;
+        }
+        let Builder { mut pattern, nodes, edges, mut conditions, .. } = builder;
+        let width = self.scope.width;
+        // Such a value is not known before the search, so its equality is a condition on the match.
+        let reads_pattern = |(plan, value): &Operand| slots_read(plan, value, width).last() >= Some(&first);
+        for (node, map) in nodes {
+            for (name, value) in entries(map)? {
+                let (name, operand) = (Arc::clone(name), self.operand(value)?);
+                if !operand.0.is_empty() && reads_pattern(&operand) {
+                    let condition = Expr::property_equals(pattern.nodes[node].slot, name, operand.1);
+                    add_condition(&mut pattern, (operand.0, condition), width, None);
+                } else {
+                    self.plan.extend(operand.0);
+                    pattern.nodes[node].equal.push((name, operand.1));
+                }
+            }
+        }
+        for (edge, map) in edges {
+            for (name, value) in entries(map)? {
+                let (name, operand) = (Arc::clone(name), self.operand(value)?);
+                if reads_pattern(&operand) || operand.1.is_volatile() {
+                    let condition = self.each_has_property(&pattern.relationships[edge], name, operand.1);
+                    add_condition(&mut pattern, (operand.0, condition), width, None);
+                } else {
+                    self.plan.extend(operand.0);
+                    pattern.relationships[edge].properties.push((name, operand.1));
+                }
+            }
+        }
+        condition.into_iter().for_each(|condition| conjuncts(condition, &mut conditions));
+        let has_shortest = patterns.iter().any(|pattern| pattern.shortest.is_some());
+        for condition in conditions {
+            let operand = self.capture(|binder| binder.condition(condition))?;
+            let step = if has_shortest && !operand.0.is_empty() {
+                self.step_subquery(condition, width)?
+            } else {
+                None
+            };
+            add_condition(&mut pattern, operand, width, step);
+        }
+        self.spend_on_pattern(&pattern, patterns.first().map_or(0, |pattern| pattern.at))?;
+        self.plan.push(Operator::Match(pattern));
+        Ok(())
+    }
+
+    /// Charges the search for a join order: each step ranks all parts that are left, and looks at all conditions.
+    pub(super) fn spend_on_pattern(&self, pattern: &Pattern, at: usize) -> Result<(), Error> {
+        let parts = pattern.nodes.len() + pattern.relationships.len();
+        let values = pattern.nodes.iter().flat_map(|node| &node.equal).map(|(_, value)| value);
+        let labels: usize = pattern.nodes.iter().map(|node| node.labels.len()).sum();
+        let size = labels
+            + pattern.subqueries.len()
+            + values.chain(&pattern.conditions).map(Expr::size).sum::<usize>();
+        let ranking =
+            parts.saturating_mul(RANK_UNITS + pattern.relationships.len() + pattern.conditions.len());
+        self.budget.spend(parts.saturating_mul(ranking.saturating_add(4 * size * VARIABLE_UNITS)));
+        self.check_budget(at)
+    }
+
+    /// The condition that a relationship, or each step of a variable-length one, has a property.
+    fn each_has_property(&mut self, edge: &PatternRelationship, name: Arc<str>, value: Expr) -> Expr {
+        if edge.length.is_none() {
+            return Expr::property_equals(edge.slot, name, value);
+        }
+        let slot = self.scope.slot();
+        let condition = Expr::property_equals(slot, name, value).into();
+        Expr::Quantifier { kind: Quantifier::All, slot, list: Expr::Slot(edge.slot).into(), condition }
+    }
+
+    /// What `all()` or `none()` demands of one item, so that a search can check it at each step.
+    fn step_subquery(&mut self, condition: &Expression, width: usize) -> Result<Option<StepSubquery>, Error> {
+        let ExpressionKind::Quantifier {
+            kind: kind @ (Quantifier::All | Quantifier::None),
+            variable,
+            list,
+            condition,
+        } = &condition.kind
+        else {
+            return Ok(None);
+        };
+        if asks_graph(list) {
+            return Ok(None);
+        }
+        let (list, items) = self.list_operand(list)?;
+        let (slot, (mut plan, condition)) = self.with_local(variable, items.item(), |binder| {
+            binder.capture(|binder| binder.condition(condition))
+        })?;
+        let (reads, is_volatile) = (slots_read(&plan, &condition, width), condition.is_volatile());
+        plan.push(Operator::Filter(vec![if *kind == Quantifier::All {
+            condition
+        } else {
+            Expr::Not(condition.into())
+        }]));
+        Ok((!is_volatile).then_some(StepSubquery { list, slot, plan, reads }))
+    }
+
+    /// Drops rows for which a condition does not hold.
+    pub(super) fn filter(&mut self, condition: &Expression) -> Result<(), Error> {
+        let condition = self.condition(condition)?;
+        self.plan.push(Operator::Filter(vec![condition]));
+        Ok(())
+    }
+
+    fn pattern<'p>(
+        &mut self,
+        builder: &mut Builder<'p>,
+        pattern: &'p ast::Pattern,
+        names: NewNames,
+    ) -> Result<(), Error> {
+        let mut left = self.node(builder, &pattern.start, names)?;
+        let start = builder.pattern.nodes[left].slot;
+        let mut segments = Vec::new();
+        for (relationship, node) in &pattern.steps {
+            let edge = self.relationship(builder, relationship, names)?;
+            let right = self.node(builder, node, names)?;
+            let mut edge = PatternRelationship { left, right, shortest: pattern.shortest, ..edge };
+            if edge.length.is_some() && pattern.variable.is_some() {
+                edge.route = Some(self.scope.slot());
+            }
+            segments.push(match edge.route {
+                Some(route) => Segment::Route(route),
+                None => Segment::Step(edge.slot, builder.pattern.nodes[right].slot),
+            });
+            builder.pattern.relationships.push(edge);
+            left = right;
+        }
+        let Some(name) = &pattern.variable else { return Ok(()) };
+        if self.scope.names.contains_key(&name.text) {
+            return Err(already_bound(name));
+        }
+        let slot = self.scope.define(&name.text, Type::of(Kind::PATH));
+        builder.pattern.paths.push(PatternPath { slot, start, segments });
+        Ok(())
+    }
+
+    fn node<'p>(
+        &mut self,
+        builder: &mut Builder<'p>,
+        node: &'p ast::NodePattern,
+        names: NewNames,
+    ) -> Result<usize, Error> {
+        let (slot, is_bound) = match &node.variable {
+            None => (self.scope.slot(), false),
+            Some(name) => match self.scope.names.get(&name.text) {
+                Some(variable) if variable.kind.kind.meets(Kind::NODE) => (variable.slot, true),
+                Some(variable) => return Err(type_conflict(name, &variable.kind, "a node")),
+                None if names == NewNames::Refused => return Err(undefined(&name.text, name.at)),
+                None if self.scope.hidden.contains(&name.text) => return Err(ambiguous(&name.text, name.at)),
+                None => (self.scope.define(&name.text, Type::of(Kind::NODE)), false),
+            },
+        };
+        let place = *builder.places.entry(slot).or_insert_with(|| {
+            builder.pattern.nodes.push(PatternNode { slot, is_bound, labels: Vec::new(), equal: Vec::new() });
+            builder.pattern.nodes.len() - 1
+        });
+        if let Some(labels) = &node.labels {
+            match plain_labels(labels) {
+                Some(labels) => builder.pattern.nodes[place].labels.extend(labels),
+                None => {
+                    let condition = Expr::Labels(Expr::Slot(slot).into(), labels.clone());
+                    builder.pattern.conditions.push(condition);
+                }
+            }
+        }
+        builder.nodes.extend(node.properties.iter().map(|properties| (place, properties)));
+        builder.conditions.extend(&node.condition);
+        Ok(place)
+    }
+
+    fn relationship<'p>(
+        &mut self,
+        builder: &mut Builder<'p>,
+        relationship: &'p ast::RelationshipPattern,
+        names: NewNames,
+    ) -> Result<PatternRelationship, Error> {
+        let (wanted, what) = match relationship.length {
+            None => (Type::of(Kind::RELATIONSHIP), "a relationship"),
+            Some(_) => (Type::list(Type::of(Kind::RELATIONSHIP)), "a list of relationships"),
+        };
+        let (slot, is_bound) = match &relationship.variable {
+            None => (self.scope.slot(), false),
+            Some(name) => match self.scope.names.get(&name.text) {
+                Some(variable) if !variable.kind.kind.meets(wanted.kind) => {
+                    return Err(type_conflict(name, &variable.kind, what));
+                }
+                Some(_) if builder.relationships.contains(&*name.text) => {
+                    let message = format!(
+                        "{} is in this pattern twice, but no relationship can be: take two names",
+                        name.text
+                    );
+                    return Err(Error::syntax("RelationshipUniquenessViolation", name.at, message));
+                }
+                Some(variable) => (variable.slot, true),
+                None if names == NewNames::Refused => return Err(undefined(&name.text, name.at)),
+                None if self.scope.hidden.contains(&name.text) => return Err(ambiguous(&name.text, name.at)),
+                None => (self.scope.define(&name.text, wanted), false),
+            },
+        };
+        builder.relationships.extend(relationship.variable.iter().map(|name| &*name.text));
+        // A list that is known is compared with what is found.
+        let (slot, is_bound) = if is_bound && relationship.length.is_some() {
+            let found = self.scope.slot();
+            let is_same = vec![(Comparison::Equal, Expr::Slot(slot))];
+            builder.pattern.conditions.push(Expr::Comparison(Expr::Slot(found).into(), is_same));
+            (found, false)
+        } else {
+            (slot, is_bound)
+        };
+        let edge = builder.pattern.relationships.len();
+        builder.edges.extend(relationship.properties.iter().map(|properties| (edge, properties)));
+        if let (Some(condition), Some(_)) = (&relationship.condition, relationship.length) {
+            let message = "WHERE looks at one relationship: write all(r IN .. WHERE ..) behind the pattern";
+            return Err(Error::syntax("UnexpectedSyntax", condition.at, message));
+        }
+        builder.conditions.extend(&relationship.condition);
+        Ok(PatternRelationship {
+            slot,
+            is_bound,
+            left: 0,
+            right: 0,
+            direction: relationship.direction,
+            kinds: relationship.kinds.clone(),
+            properties: Vec::new(),
+            length: relationship.length,
+            route: None,
+            shortest: None,
+            clause: 0,
+        })
+    }
+}
+
+/// The map of a pattern that is looked for.
+fn entries(map: &Expression) -> Result<&[(Arc<str>, Expression)], Error> {
+    let ExpressionKind::Map(entries) = &map.kind else {
+        let message = "A parameter cannot be all properties of a pattern: write {name: $name}";
+        return Err(Error::syntax("InvalidParameterUse", map.at, message));
+    };
+    Ok(entries)
+}
+
+/// Adds a condition to a pattern whose slots end at `width`.
+fn add_condition(
+    pattern: &mut Pattern,
+    (mut plan, condition): Operand,
+    width: usize,
+    step: Option<StepSubquery>,
+) {
+    if plan.is_empty() {
+        return pattern.conditions.push(condition);
+    }
+    let reads = slots_read(&plan, &condition, width);
+    plan.push(Operator::Filter(vec![condition]));
+    pattern.subqueries.push(SubqueryCondition { plan, reads, step });
+}
+
+/// The labels, if all of them are wanted and nothing else.
+fn plain_labels(labels: &LabelExpression) -> Option<Vec<Arc<str>>> {
+    match labels {
+        LabelExpression::Label(label) => Some(vec![Arc::clone(label)]),
+        LabelExpression::And(items) => {
+            let items = items.iter().map(plain_labels).collect::<Option<Vec<_>>>()?;
+            Some(items.into_iter().flatten().collect())
+        }
+        _ => None,
+    }
+}
+
+/// What must all hold for a condition to hold.
+fn conjuncts<'p>(condition: &'p Expression, found: &mut Vec<&'p Expression>) {
+    match &condition.kind {
+        ExpressionKind::And(items) => items.iter().for_each(|item| conjuncts(item, found)),
+        _ => found.push(condition),
+    }
+}
+
+/// Whether operators must go before it.
+pub(super) fn asks_graph(expression: &Expression) -> bool {
+    expression.any(&|part| match &part.kind {
+        ExpressionKind::Pattern(_)
+        | ExpressionKind::Subquery(..)
+        | ExpressionKind::PatternComprehension { .. } => true,
+        ExpressionKind::Function { name, .. } => is_endpoint(name),
+        _ => false,
+    })
+}
+
+/// `startNode()` and `endNode()`: a relationship only knows the names of its nodes.
+pub(super) fn is_endpoint(function: &str) -> bool {
+    function.eq_ignore_ascii_case("startNode") || function.eq_ignore_ascii_case("endNode")
+}
+
+pub(super) fn undefined(name: &str, at: usize) -> Error {
+    Error::syntax("UndefinedVariable", at, format!("Variable {name} is not defined here"))
+}
+
+/// A variable behind an aggregation that may have had other values in other rows.
+pub(super) fn ambiguous(name: &str, at: usize) -> Error {
+    let message = format!("{name} may differ within a group: make it an item of its own, in a WITH before");
+    Error::syntax("AmbiguousAggregationExpression", at, message)
+}
+
+pub(super) fn already_bound(name: &Name) -> Error {
+    let message =
+        format!("{} is defined already: take another name, or leave out what describes it", name.text);
+    Error::syntax("VariableAlreadyBound", name.at, message)
+}
+
+pub(super) fn type_conflict(name: &Name, found: &Type, wanted: &str) -> Error {
+    let message = format!("{} is {}, not {wanted}: take another name", name.text, found.name());
+    Error::syntax("VariableTypeConflict", name.at, message)
+}

@@ -1,0 +1,98 @@
+//! The shortest paths that meet conditions which the shortest of all do not: every path is tried, one length after the other.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    super::{
+        error::Error,
+        graph::{Expansion, Graph, NodeFilter},
+        plan::ShortestPath,
+        value::{NodeId, Value},
+    },
+    BATCH, ROW_WORK, Row, STEP_WORK, Session, Stage,
+    expand::Matcher,
+    memory::hops_bytes,
+    shortest::{Step, step_row},
+};
+
+const NAME: &str = "shortestPath() with a condition that the shortest path does not meet";
+
+/// Paths of one length, by their last node.
+type Ways = BTreeMap<NodeId, Vec<Vec<Step>>>;
+
+impl Stage {
+    pub(super) async fn detours<G: Graph>(
+        &mut self,
+        sought: &ShortestPath,
+        mut row: Row,
+        session: &mut Session<G>,
+    ) -> Result<Vec<Row>, Error> {
+        let mut found = Vec::new();
+        let ends = [sought.expand.from, sought.expand.to].map(|slot| row.values.get(slot).cloned());
+        let [Some(Value::Node(from)), Some(Value::Node(to))] = ends else { return Ok(found) };
+        let (mut ways, mut length) = (Ways::from([(from.id, vec![Vec::new()])]), 0);
+        // The paths of this row count as long as it is searched.
+        let mut memory = Self { place: self.place, ..Self::default() };
+        while found.is_empty() && !ways.is_empty() && sought.length.max.is_none_or(|max| length < max) {
+            length += 1;
+            ways = memory.lengthen(ways, sought, &mut row, session).await?;
+            if let Some(arrived) = ways.get(&to.id).filter(|_| length >= sought.length.min) {
+                let mut paths = std::iter::repeat(Arc::clone(&from)).zip(arrived.iter().cloned());
+                self.offer(sought, &row, &mut paths, &mut found, session).await?;
+            }
+        }
+        memory.held.release(&session.run.meter);
+        Ok(found)
+    }
+
+    /// Adds to each path each relationship that it has not taken yet.
+    async fn lengthen<G: Graph>(
+        &mut self,
+        ways: Ways,
+        sought: &ShortestPath,
+        row: &mut Row,
+        session: &mut Session<G>,
+    ) -> Result<Ways, Error> {
+        let (expand, mut longer) = (&sought.expand, Ways::new());
+        for part in Vec::from_iter(ways).chunks(BATCH) {
+            let from = part.iter().map(|(node, _)| *node).collect();
+            let (direction, kinds) = (expand.direction, expand.kinds.clone());
+            let expansion = Expansion { from, direction, kinds, to: NodeFilter::default() };
+            let mut resume = None;
+            loop {
+                let page = session.expand(&expansion, resume.as_deref()).await?;
+                session.run.count_hits(self.place, page.items.len() + part.len());
+                self.held.add(hops_bytes(&page.items), NAME, &session.run.meter)?;
+                let mut verdicts = Vec::new();
+                for hops in page.items.chunks(session.run.batch) {
+                    let filtered = hops.iter().filter(|_| !sought.step_filter.is_empty());
+                    let steps =
+                        filtered.map(|hop| step_row(sought, row, &hop.relationship, &hop.node)).collect();
+                    verdicts.extend(self.filter_steps(sought, steps, session).await?);
+                }
+                for (place, hop) in page.items.into_iter().enumerate() {
+                    let (edge, values) = (&hop.relationship, &mut row.values);
+                    if verdicts.get(place) == Some(&false)
+                        || !Matcher::new(expand).accepts_step(edge, &hop.node, values, &session.run.env())?
+                    {
+                        continue;
+                    }
+                    let step = [(Arc::clone(edge), Arc::clone(&hop.node))];
+                    for way in &part[hop.from].1 {
+                        session.run.meter.tick(ROW_WORK + way.len())?;
+                        if way.iter().all(|(taken, _)| taken.id != edge.id) {
+                            self.held.add((way.len() + 4) * size_of::<Step>(), NAME, &session.run.meter)?;
+                            longer.entry(hop.node.id).or_default().push([&way[..], &step].concat());
+                        }
+                    }
+                }
+                session.checkpoint(STEP_WORK).await?;
+                resume = page.resume;
+                if resume.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(longer)
+    }
+}

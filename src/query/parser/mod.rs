@@ -1,0 +1,18 @@
+//! From text to a tree.
+//!
+//! [`lexer`] cuts a statement into tokens, [`cursor`] walks over them, and the other files have a function for each rule of
+//! the grammar. The tree says what was written; what names mean is found out in `binder`.
+
+pub(crate) mod ast;
+mod clauses;
+mod cursor;
+mod expressions;
+mod lexer;
+mod patterns;
+mod primary;
+mod schema;
+mod transactions;
+
+pub(crate) use self::cursor::parse;
+#[cfg(feature = "node")]
+pub(crate) use self::lexer::outline;
