@@ -5,6 +5,7 @@
 //! | a node or edge by identity | node or edge, identity |
 //! | nodes by labels and values | node, each label, each value |
 //! | edges by type or endpoint | edge, type, source or target |
+//! | edges by type and values | edge, type, each value |
 //! | any edge that was found | detached, its source |
 //!
 //! The last row is needed because a single write deletes a node without new versions of its edges. Readers look targets up by
@@ -42,7 +43,7 @@ pub fn property(name: &str) -> ConflictKey {
     narrow(b'p', &[name.as_bytes()])
 }
 
-/// The key of a node's property with a value. Values that Cypher finds equal have one key.
+/// The key of a property with a value. Values that Cypher finds equal have one key.
 #[must_use]
 pub fn value(name: &str, value: &Brief) -> ConflictKey {
     narrow(b'v', &[value, name.as_bytes()])
@@ -83,12 +84,7 @@ pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
     match question {
         ReadOp::Nodes(nodes) => nodes.iter().for_each(|node| add(vec![NODE, identity(node)])),
         ReadOp::Edges(edges) => edges.iter().for_each(|edge| add(vec![EDGE, identity(edge)])),
-        ReadOp::NodesLike(filters) => {
-            for Filter { labels, equal } in filters {
-                let values = equal.iter().map(|(name, hash)| value(name, hash));
-                add([NODE].into_iter().chain(labels.iter().map(|name| label(name))).chain(values).collect());
-            }
-        }
+        ReadOp::NodesLike(filters) => filters.iter().for_each(|filter| add(passing(NODE, filter))),
         ReadOp::EdgesLike(types) => edge_predicates(types, None, add),
         ReadOp::Out(Ends { nodes, labels }) => {
             nodes.iter().for_each(|node| edge_predicates(labels, Some(source(node)), add));
@@ -101,6 +97,12 @@ pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
         ReadOp::Changes(_) => add(Vec::new()),
         ReadOp::Record(_) | ReadOp::Conflicts(_) => {}
     }
+}
+
+/// The predicate of the nodes, or the edges, that pass a filter.
+pub(super) fn passing(kind: ConflictKey, Filter { labels, equal }: &Filter) -> Predicate {
+    let values = equal.iter().map(|(name, hash)| value(name, hash));
+    [kind].into_iter().chain(labels.iter().map(|name| label(name))).chain(values).collect()
 }
 
 fn edge_predicates(types: &[String], end: Option<ConflictKey>, add: &mut dyn FnMut(Predicate)) {
@@ -155,11 +157,10 @@ impl Subject {
 
     fn keys(&self, version: Option<&Content>) -> Vec<ConflictKey> {
         let Some((properties, marks)) = version else { return Vec::new() };
-        let node = match self {
-            Self::Edge(keys) => return keys.to_vec(),
-            Self::Node(node) => node,
+        let mut keys = match self {
+            Self::Edge(keys) => keys.to_vec(),
+            Self::Node(node) => vec![NODE, identity(node)],
         };
-        let mut keys = vec![NODE, identity(node)];
         keys.extend(marks.labels.iter().map(|name| label(name)));
         // Unlike the index, this covers nodes without labels: a scan finds those by value too.
         for (name, stored) in properties.iter().filter(|_| !mutant!(M326) || !marks.labels.is_empty()) {

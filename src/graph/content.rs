@@ -175,7 +175,7 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
     }
     expected.close();
     let mut found = 0_u128;
-    for tables in [NODE..=rows::ENDED, OUT..=rows::CHANGE] {
+    for tables in [NODE..=rows::ENDED, OUT..=rows::RETIRED] {
         _ = plain(view, group, tables, None, &mut |key, row| {
             found = found.wrapping_add(row_sum(key, row));
             ControlFlow::Continue(())
@@ -211,6 +211,10 @@ impl Rows for Expected {
 
     fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
         self.open.insert(key.to_vec(), row.concat());
+    }
+
+    fn unset(&mut self, key: &[u8]) {
+        self.open.remove(key);
     }
 }
 

@@ -111,6 +111,11 @@ impl<S: Sink> Feed<S> {
         self.parked_bytes + self.generations.len() * GENERATION_BYTES
     }
 
+    /// The nodes that parked edges wait for. A reader of edges depends on their absence.
+    pub fn awaited_targets(&self) -> BTreeSet<Identity> {
+        self.parked.keys().map(|(target, _)| *target).collect()
+    }
+
     /// Begins a round. `changed` are the partitions that may have a version or an intent from [`Self::through`] on: at first, all.
     ///
     /// # Panics

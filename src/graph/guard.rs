@@ -27,7 +27,7 @@ use crate::{
 pub struct Guard {
     /// Rises whenever the constraints change.
     pub version: u64,
-    /// The constrained pairs of label and property.
+    /// The constrained pairs of label and property. An edge's type stands as [`Guard::edge_label`].
     pub watched: Vec<(String, String)>,
 }
 
@@ -54,7 +54,7 @@ pub struct Operation {
     pub(super) client_id: String,
     pub(super) request_id: u64,
     pub(super) print: Fingerprint,
-    /// The node.
+    /// The node or edge.
     pub identity: [u8; 32],
     pub(super) version: [u8; 32],
     pub(super) change: Change,
@@ -67,6 +67,31 @@ pub struct Deferred {
     pub operation: Operation,
     /// The version that it would write.
     pub block: Vec<u8>,
+}
+
+/// Where the edge of a [`Deferred`] write is. It follows that in a report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DeferredEdge {
+    pub(crate) label: String,
+    pub(crate) source: [u8; 32],
+    pub(crate) target: [u8; 32],
+}
+
+impl Deferred {
+    pub(super) fn encode(&self, edge: Option<&DeferredEdge>) -> Bytes {
+        let bytes = match edge {
+            Some(edge) => postcard::to_allocvec(&(self, edge)),
+            None => postcard::to_allocvec(self),
+        };
+        bytes.expect("plain data always encodes").into()
+    }
+
+    #[cfg(feature = "node")]
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, Option<DeferredEdge>)> {
+        let (deferred, rest) = postcard::take_from_bytes(bytes).ok()?;
+        let edge = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose().ok()?;
+        Some((deferred, edge))
+    }
 }
 
 impl Operation {
@@ -97,14 +122,28 @@ impl Guard {
         command::prefixed(KIND_DEFINE, self, &[])
     }
 
-    /// Whether a node's next block has to be checked.
-    pub(super) fn stops(&self, before: Option<&[u8]>, next: &[u8]) -> Result<bool, StoreError> {
-        if self.watched.is_empty() {
+    /// What stands for the type of edges in [`Self::watched`]. From feature level 9.
+    #[must_use]
+    pub fn edge_label(name: &str) -> String {
+        format!("\0{name}")
+    }
+
+    /// Whether the next block of a node, or of an edge of some type, has to be checked.
+    pub(super) fn stops(
+        &self,
+        edge: Option<&str>,
+        before: Option<&[u8]>,
+        next: &[u8],
+    ) -> Result<bool, StoreError> {
+        let edge = edge.filter(|_| !self.watched.is_empty()).map(Self::edge_label);
+        if self.watched.iter().all(|(label, _)| edge.as_ref().is_some_and(|edge| edge != label)) {
             return Ok(false);
         }
         let values = |block| {
-            let (block, marks) =
+            let (block, mut marks) =
                 Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+            let is_deleted = matches!(&block, Block::Version(version) if version.deleted);
+            marks.labels.extend(edge.clone().filter(|_| !is_deleted));
             let properties = block.into_properties();
             let value = |(label, name): &(String, String)| {
                 marks

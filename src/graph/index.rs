@@ -1,12 +1,13 @@
-//! Finding nodes without reading all of them: rows that follow from the blocks of nodes with labels.
+//! The label index and the property index: rows that follow from the blocks of nodes with labels.
 //!
 //! | table | key behind it | finds |
 //! |---|---|---|
 //! | `2a` labelled | label, identity | nodes that have a label |
 //! | `2b` valued | property, 16 bytes for its value, identity | nodes with labels that have a value |
+//! | `2e` retired | `2a` or `2b`, its key without the identity, timestamp, identity | nodes that lost it then |
 //!
-//! A row stays when the node changes: readers of an earlier moment need it. So whoever finds a node here looks at it. Nodes
-//! without labels have no such rows, and cost what they always did.
+//! From feature level 9 a version *retires* the rows that it no longer has, so a seek does not pass a value's former holders. A reader
+//! adds the rows retired since its timestamp. Earlier versions left their rows in place, so every candidate is checked.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +15,12 @@ use crate::{
     graph::{
         Block, Cid, Value,
         block::Marks,
-        rows::{self, LABELLED, VALUED, label_part},
+        rows::{self, KEY_PREFIX, LABELLED, RETIRED, VALUED, label_part},
     },
     limits::LABEL_BYTES_MAX,
     raft::GroupId,
+    storage::graph_store::KeyRange,
+    txn::Timestamp,
 };
 
 /// The keys of a node's rows, as one of its blocks has it.
@@ -51,6 +54,24 @@ pub(super) fn labelled(group: GroupId, label: &str) -> Vec<u8> {
 /// Where the nodes are that have this value. Nothing where no row is made for it.
 pub(super) fn valued(group: GroupId, name: &str, value: &Brief) -> Option<Vec<u8>> {
     (name.len() <= LABEL_BYTES_MAX).then(|| rows::key(group, VALUED, &[&label_part(name), value]))
+}
+
+/// Where the retired rows of a prefix are.
+pub(super) fn retired(prefix: &[u8]) -> Vec<u8> {
+    let (group, rest) = prefix.split_at(KEY_PREFIX - 1);
+    [group, &[RETIRED], rest].concat()
+}
+
+/// The key that a row gets when it is retired.
+pub(super) fn retired_key(key: &[u8], timestamp: Timestamp) -> Vec<u8> {
+    let (prefix, node) = key.split_at(key.len() - 32);
+    [&retired(prefix)[..], &timestamp.0.to_be_bytes(), node].concat()
+}
+
+/// The retired rows of one label or value that a reader may need.
+pub(super) fn retired_since(prefix: &[u8], timestamp: Timestamp) -> KeyRange {
+    let prefix = retired(prefix);
+    KeyRange { start: [&prefix[..], &timestamp.0.to_be_bytes()].concat(), ..KeyRange::prefix(&prefix) }
 }
 
 /// Stands for a value: that of another one is different.

@@ -11,7 +11,7 @@ use crate::{
         Change, Cid, Generation, Kind, Properties,
         block::{Block, EdgeBlock, Marks, VersionBlock},
         command::{Asked, Wanted},
-        guard::{self, Deferred},
+        guard::{self, Deferred, DeferredEdge},
         machine::Applying,
         operation::{Changes, GraphOperation},
         outcome::{GraphError, Outcome, Receipt, encode_outcome},
@@ -32,7 +32,7 @@ struct Done {
     version: Cid,
     change: Change,
     /// The block, where it was not written: a transaction has to do that.
-    guarded: Option<Bytes>,
+    guarded: Option<(Bytes, Option<DeferredEdge>)>,
 }
 
 impl Done {
@@ -118,12 +118,12 @@ impl<S: ReadView> Applying<'_, S> {
                 Ok(Receipt { cid, version, index })
             }
             Ok(_) if extras.breaks_constraint => Err(GraphError::Constraint),
-            Ok(Done { cid, version, change, guarded: Some(block) }) => {
+            Ok(Done { cid, version, change, guarded: Some((block, edge)) }) => {
                 let (client_id, request_id) = (client_id.to_owned(), request_id.0);
                 let (identity, version) = (*cid.digest(), *version.digest());
                 let operation = guard::Operation { client_id, request_id, print, identity, version, change };
                 let deferred = Deferred { operation, block: block.into() };
-                report.deferred = postcard::to_allocvec(&deferred).expect("plain data always encodes").into();
+                report.deferred = deferred.encode(edge.as_ref());
                 return Ok((Err(GraphError::Guarded { cid }), report));
             }
             Err(locked @ GraphError::Locked { .. }) => return Ok((Err(locked), report)),
@@ -178,8 +178,8 @@ impl<S: ReadView> Applying<'_, S> {
         permit!(self.is_node_free(cid));
         let created = Done::new(cid, cid, Change::Created);
         match self.node(cid)? {
-            None if self.defined.guard.stops(None, block)? => {
-                Ok(Ok(Done { guarded: Some(Bytes::copy_from_slice(block)), ..created }))
+            None if self.defined.guard.stops(None, None, block)? => {
+                Ok(Ok(Done { guarded: Some((Bytes::copy_from_slice(block), None)), ..created }))
             }
             None => {
                 let when = self.when(self.clock);
@@ -212,6 +212,14 @@ impl<S: ReadView> Applying<'_, S> {
         let key = rows::out_key(self.group, edge.source, &edge.label, cid);
         permit!(self.is_free(&key, cid));
         match Stored::edge_at(cid, key, |key| self.overlay.peek(key))? {
+            None if self.defined.guard.stops(Some(&edge.label), None, &block)? => {
+                let place = DeferredEdge {
+                    label: edge.label,
+                    source: *edge.source.digest(),
+                    target: *edge.target.digest(),
+                };
+                Ok(Ok(Done { guarded: Some((block, Some(place))), ..Done::new(cid, cid, Change::Created) }))
+            }
             None => {
                 let when = self.when(self.clock);
                 Stored::begin_edge(self.group, cid, &edge, block, when, &mut self.overlay, &mut self.sums);
@@ -323,10 +331,22 @@ impl<S: ReadView> Applying<'_, S> {
         }
         let version = Cid::of(&block);
         let done = Done::new(identity, version, change);
-        if !marks.labels.is_empty() && self.defined.guard.stops(Some(&entity.block), &block)? {
-            return Ok(Ok(Done { guarded: Some(block), ..done }));
+        let edge = match entity.head.target {
+            Some(far) => Some((rows::parse_edge_key(&entity.key)?, far.node)),
+            None => None,
+        };
+        if (edge.is_some() || !marks.labels.is_empty())
+            && self.defined.guard.stops(edge.map(|((_, label, _), _)| label), Some(&entity.block), &block)?
+        {
+            let place = edge.map(|((source, label, _), target)| DeferredEdge {
+                label: label.to_owned(),
+                source: *source.digest(),
+                target: *target.digest(),
+            });
+            return Ok(Ok(Done { guarded: Some((block, place)), ..done }));
         }
-        let next = Next { version, generation, deleted, when: self.when(self.clock) };
+        let next =
+            Next { version, generation, deleted, when: self.when(self.clock), activation: self.activation };
         self.log_change(identity, entity.head.kind(), next.when, Some(entity.head.index));
         if deleted && !mutant!(M179) {
             self.living.remove(identity);

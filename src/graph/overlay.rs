@@ -256,6 +256,10 @@ impl<S: ReadView> Rows for Overlay<'_, S> {
     fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool) {
         self.change(key, Some(row), if is_new { Before::Absent } else { Before::Sum(0) });
     }
+
+    fn unset(&mut self, key: &[u8]) {
+        self.change(key, None, Before::Sum(0));
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     conflict,
-    mvcc::{Identity, ReadOp, ReadResponse},
+    mvcc::{Filter, Identity, ReadOp, ReadResponse},
     validation::ConflictQuery,
 };
 use crate::{
@@ -69,6 +69,14 @@ impl ReadSet {
         }
         self.searched.extend(partitions);
         conflict::predicates(question, &mut |predicate| self.insert(None, predicate));
+    }
+
+    /// Adds a search for the edges that pass a filter, whose label is their type.
+    pub fn add_edge_seek(&mut self, partitions: impl IntoIterator<Item = GroupId>, filter: &Filter) {
+        self.has_edges = true;
+        self.searched.extend(partitions);
+        filter.equal.iter().for_each(|(name, _)| self.properties.insert(conflict::property(name)));
+        self.insert(None, conflict::passing(conflict::EDGE, filter));
     }
 
     /// Adds what the results of a read depend on: an edge vanishes with its source.

@@ -45,6 +45,8 @@ pub(crate) const VALUED: u8 = 0x2b;
 pub(crate) const KEYED: u8 = 0x2c;
 /// Versions by timestamp: see `changes`.
 pub(crate) const CHANGE: u8 = 0x2d;
+/// Former rows of [`LABELLED`] and [`VALUED`]: see `index`.
+pub(crate) const RETIRED: u8 = 0x2e;
 /// Sessions by client.
 pub(crate) const SESSION: u8 = 0x30;
 /// Outcomes by client and request.
@@ -99,7 +101,12 @@ pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
 
 /// Whether a row is one of an entity's.
 pub(crate) fn is_of_graph(key: &[u8]) -> bool {
-    matches!(table_of(key), Some(NODE..=ENDED | OUT..=CHANGE))
+    matches!(table_of(key), Some(NODE..=ENDED | OUT..=RETIRED))
+}
+
+/// Whether a row is a live one of the label or the property index.
+pub(crate) fn is_of_index(key: &[u8]) -> bool {
+    matches!(table_of(key), Some(LABELLED | VALUED))
 }
 
 /// The prefix of all rows of a group.

@@ -455,6 +455,8 @@ impl Rows for Unwritten {
     fn add(&mut self, _: &[u8], _: &[&[u8]]) {}
 
     fn set(&mut self, _: &[u8], _: &[&[u8]], _: bool) {}
+
+    fn unset(&mut self, _: &[u8]) {}
 }
 
 type Item = (Vec<u8>, Bytes);

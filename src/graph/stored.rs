@@ -26,6 +26,8 @@ pub(crate) trait Rows {
     fn add(&mut self, key: &[u8], row: &[&[u8]]);
     /// A row that later versions replace, as this one may do.
     fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool);
+    /// Removes an index row of the node that is being written.
+    fn unset(&mut self, key: &[u8]);
 }
 
 impl Rows for Batch {
@@ -35,6 +37,10 @@ impl Rows for Batch {
 
     fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
         self.write(key, row, Known::Nothing);
+    }
+
+    fn unset(&mut self, key: &[u8]) {
+        self.remove(key.to_vec());
     }
 }
 
@@ -108,6 +114,8 @@ pub(crate) struct Next {
     pub(crate) generation: Generation,
     pub(crate) deleted: bool,
     pub(crate) when: When,
+    /// From when on the partition retires index rows.
+    pub(crate) activation: Option<Activation>,
 }
 
 impl Stored {
@@ -257,7 +265,7 @@ impl Stored {
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) -> Result<(), StoreError> {
-        let Next { version, generation, deleted, when } = next;
+        let Next { version, generation, deleted, when, activation } = next;
         let mut old = Vec::new();
         rows::put_history_row(&mut old, self.head.number, &[]);
         rows.add(&rows::history_key(&self.key, self.head.index), &[&old, &self.block]);
@@ -268,11 +276,18 @@ impl Stored {
             self.head.key = key.map(str::to_owned);
         }
         if self.head.kind() == Kind::Node {
-            let (found, finds) =
+            let (old, new) =
                 (index::keys(group, self.identity, &self.block), index::keys(group, self.identity, &block));
-            for key in finds.difference(&found) {
-                // It may be there from an earlier version.
+            for key in new.difference(&old) {
+                // It may be there from a version before the activation.
                 rows.set(key, &[], false);
+            }
+            let is_active = activation.is_some_and(|activation| when.index >= activation.index);
+            if let Some(timestamp) = when.number.filter(|_| is_active) {
+                for key in old.difference(&new) {
+                    rows.unset(key);
+                    rows.set(&index::retired_key(key, timestamp), &[], false);
+                }
             }
         }
         let before = self.head.clone();
@@ -389,7 +404,8 @@ impl Builder {
                 {
                     return Err(damaged);
                 }
-                last.append(group, Next { version, generation, deleted, when }, block, rows, sums)
+                let next = Next { version, generation, deleted, when, activation: self.activation };
+                last.append(group, next, block, rows, sums)
             }
             (Block::Node(_), None) if rows::node_key(group, version) == key => {
                 self.last = Some(Stored::begin_node(group, version, block, when, rows, sums));

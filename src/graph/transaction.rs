@@ -571,7 +571,8 @@ impl<S: ReadView> Applying<'_, S> {
     fn follow(&mut self, mut entity: Stored, then: Option<Vec<u8>>, when: When) -> Result<(), StoreError> {
         let Some(then) = then else { return Ok(()) };
         let (block, generation) = (Bytes::from(then), Generation::FIRST);
-        let next = Next { version: Cid::of(&block), generation, deleted: false, when };
+        let next =
+            Next { version: Cid::of(&block), generation, deleted: false, when, activation: self.activation };
         self.log_change(entity.identity, entity.head.kind(), when, Some(entity.head.index));
         entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
     }
@@ -648,7 +649,13 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
                     self.living.remove(next.identity);
                 }
                 self.log_change(current.identity, current.head.kind(), when, Some(current.head.index));
-                let next = Next { version, generation: next.generation, deleted: next.deleted, when };
+                let next = Next {
+                    version,
+                    generation: next.generation,
+                    deleted: next.deleted,
+                    when,
+                    activation: self.activation,
+                };
                 current.append(group, next, block, &mut self.overlay, &mut self.sums)
             }
             (Ok(Block::Node(_)), None) => {

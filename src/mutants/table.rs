@@ -723,4 +723,8 @@ mutants! {
         "a first statement on the store, then a scan after another reader has advanced the projection";
     M353 Node Safety "a follower serves a read before it has applied the admission index",
         "a second read of a partition, on a node whose replica lags";
+    M354 Transactions Safety "a reader leaves out the index rows that were retired after its timestamp",
+        "a change of a label or value between a reader's start and its seek";
+    M355 Transactions Safety "a membership filter leaves out retired index rows",
+        "a filter that is filled after a value is gone, and an older reader of that value";
 }

@@ -217,6 +217,23 @@ pub trait Graph: Send {
 
     /// Changes indexes and constraints. Tells whether that made a difference.
     fn change_schema(&mut self, change: SchemaChange) -> impl Future<Output = Result<bool, Failure>> + Send;
+
+    /// The indexes and constraints on relationships. Their label is a type.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Like [`Graph::change_schema`], for those. Nodes and relationships share the names, and either method drops any.
+    fn change_relationship_schema(
+        &mut self,
+        _change: SchemaChange,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        let message = "This graph has no indexes or constraints on relationships".to_owned();
+        async { Err(Failure { code: Error::SEMANTIC, message }) }
+    }
 }
 
 impl<G: Graph> Graph for &mut G {
@@ -383,6 +400,14 @@ impl<G: Graph> Graph for &mut G {
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         (**self).change_schema(change).await
+    }
+
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        (**self).relationship_indexes()
+    }
+
+    async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        (**self).change_relationship_schema(change).await
     }
 }
 

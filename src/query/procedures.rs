@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use super::{
+    EntityKind,
     context::Context,
     error::Error,
     eval::{Kind, equal},
@@ -26,6 +27,8 @@ enum Body {
     Table(Vec<Vec<Value>>),
     /// Tells something about the graph or the program.
     Report(fn(&Schema, &Context) -> Vec<Vec<Value>>),
+    /// A row for some of the indexes and constraints, which get their numbers from 0.
+    Rules(fn(usize, EntityKind, &Index) -> Option<Vec<Value>>),
     ShowTransactions,
     TerminateTransactions,
 }
@@ -44,15 +47,13 @@ impl Default for Procedures {
 
 impl Procedures {
     fn built_in() -> Self {
-        let report = |name: &str, columns: &[(&str, Kind)], body| {
+        let without_arguments = |name: &str, columns: &[(&str, Kind)], body| {
             let columns = columns.iter().map(|(name, kind)| (Arc::from(*name), *kind)).collect();
-            Arc::new(Procedure {
-                name: name.into(),
-                arguments: Vec::new(),
-                columns,
-                body: Body::Report(body),
-            })
+            Arc::new(Procedure { name: name.into(), arguments: Vec::new(), columns, body })
         };
+        let report =
+            |name, columns: &[(&str, Kind)], body| without_arguments(name, columns, Body::Report(body));
+        let rules = |name, columns: &[(&str, Kind)], row| without_arguments(name, columns, Body::Rules(row));
         const INDEX: [(&str, Kind); 10] = [
             ("id", Kind::INTEGER),
             ("name", Kind::STRING),
@@ -125,18 +126,11 @@ impl Procedures {
                     yes(),
                 ]]
             }),
-            report("db.indexes", &INDEX, |schema, _| {
-                let indexes = schema
-                    .indexes
-                    .iter()
-                    .enumerate()
-                    .filter(|(_, index)| index.is_unique || !index.is_required);
-                indexes.map(|(id, index)| index_row(id, index)).collect()
+            rules("db.indexes", &INDEX, |id, kind, index| {
+                (index.is_unique || !index.is_required).then(|| index_row(id, kind, index))
             }),
-            report("db.constraints", &CONSTRAINT, |schema, _| {
-                let constraints =
-                    schema.indexes.iter().enumerate().filter(|(_, index)| index.is_constraint());
-                constraints.map(|(id, index)| constraint_row(id, index)).collect()
+            rules("db.constraints", &CONSTRAINT, |id, kind, index| {
+                index.is_constraint().then(|| constraint_row(id, kind, index))
             }),
         ])
     }
@@ -158,14 +152,18 @@ fn number(id: usize) -> Value {
     Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))
 }
 
-fn index_row(id: usize, index: &Index) -> Vec<Value> {
+fn entity_type(kind: EntityKind) -> Value {
+    text(if kind == EntityKind::Node { "NODE" } else { "RELATIONSHIP" })
+}
+
+fn index_row(id: usize, kind: EntityKind, index: &Index) -> Vec<Value> {
     vec![
         number(id + 1),
         Value::String(Arc::clone(&index.name)),
         text(if index.progress >= 1.0 { "ONLINE" } else { "POPULATING" }),
         Value::Float(index.progress * 100.0),
         text("RANGE"),
-        text("NODE"),
+        entity_type(kind),
         texts([&index.label]),
         texts(&index.properties),
         text("range-1.0"),
@@ -173,16 +171,19 @@ fn index_row(id: usize, index: &Index) -> Vec<Value> {
     ]
 }
 
-fn constraint_row(id: usize, index: &Index) -> Vec<Value> {
+fn constraint_row(id: usize, kind: EntityKind, index: &Index) -> Vec<Value> {
     vec![
         number(id + 1),
         Value::String(Arc::clone(&index.name)),
-        text(match (index.is_unique, index.is_required) {
-            (true, true) => "NODE_KEY",
-            (true, false) => "UNIQUENESS",
-            (false, _) => "NODE_PROPERTY_EXISTENCE",
+        text(match (kind, index.is_unique, index.is_required) {
+            (EntityKind::Node, true, true) => "NODE_KEY",
+            (EntityKind::Node, true, false) => "UNIQUENESS",
+            (EntityKind::Node, false, _) => "NODE_PROPERTY_EXISTENCE",
+            (EntityKind::Relationship, true, true) => "RELATIONSHIP_KEY",
+            (EntityKind::Relationship, true, false) => "RELATIONSHIP_UNIQUENESS",
+            (EntityKind::Relationship, false, _) => "RELATIONSHIP_PROPERTY_EXISTENCE",
         }),
-        text("NODE"),
+        entity_type(kind),
         texts([&index.label]),
         texts(&index.properties),
         if index.is_unique { Value::String(Arc::clone(&index.name)) } else { Value::Null },
@@ -243,6 +244,12 @@ impl Procedure {
         };
         match &self.body {
             Body::Report(report) => Ok(report(schema, context)),
+            Body::Rules(row) => {
+                let of_relationships = graph.relationship_indexes()?;
+                let all = (schema.indexes.iter().map(|index| (EntityKind::Node, index)))
+                    .chain(of_relationships.iter().map(|index| (EntityKind::Relationship, index)));
+                Ok(all.enumerate().filter_map(|(id, (kind, index))| row(id, kind, index)).collect())
+            }
             Body::ShowTransactions => transactions::show(graph, &arguments[0], &context.database).await,
             Body::TerminateTransactions => transactions::terminate(graph, &arguments[0]).await,
             Body::Table(rows) => {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::guard::Guard,
-    query::{Index, SchemaChange},
+    query::{EntityKind, Index, IndexKey, SchemaChange},
 };
 
 /// All of them.
@@ -30,6 +30,9 @@ pub(crate) struct Rule {
     is_required: bool,
     /// Nothing that was there before breaks it. New writes keep to it either way.
     pub(crate) is_ready: bool,
+    /// The label is a type of relationships. From feature level 9.
+    #[serde(skip)]
+    pub(crate) is_of_relationships: bool,
 }
 
 impl Rule {
@@ -45,6 +48,25 @@ impl Rule {
         }
     }
 
+    pub(crate) fn kind(&self) -> EntityKind {
+        if self.is_of_relationships { EntityKind::Relationship } else { EntityKind::Node }
+    }
+
+    /// The index that a projection keeps for it.
+    pub(crate) fn sorted_index(&self) -> Option<IndexKey> {
+        let Index { label, properties, .. } = self.index();
+        (self.is_unique || !self.is_required).then(|| IndexKey {
+            kind: self.kind(),
+            tag: Some(label),
+            properties,
+        })
+    }
+
+    /// As a change for one kind of entities compares it: a rule of the other kind can only have its name in common.
+    pub(crate) fn compared_for(&self, kind: EntityKind) -> Index {
+        if self.kind() == kind { self.index() } else { Index { properties: Vec::new(), ..self.index() } }
+    }
+
     pub(crate) fn is_constraint(&self) -> bool {
         self.is_unique || self.is_required
     }
@@ -55,16 +77,30 @@ impl Catalogue {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        postcard::from_bytes(bytes)
-            .map_err(|_| ClusterError::new(ErrorCode::Internal, "the catalogue of indexes cannot be read"))
+        let unreadable =
+            |_| ClusterError::new(ErrorCode::Internal, "the catalogue of indexes cannot be read");
+        let (mut catalogue, rest) = postcard::take_from_bytes::<Self>(bytes).map_err(unreadable)?;
+        if !rest.is_empty() {
+            let rules: Vec<Rule> = postcard::from_bytes(rest).map_err(unreadable)?;
+            catalogue.rules.extend(rules.into_iter().map(|rule| Rule { is_of_relationships: true, ..rule }));
+        }
+        Ok(catalogue)
     }
 
+    /// The rules of relationships follow the rest, where a released program that restores a backup does not look.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data always encodes")
+        let (of_relationships, rules): (Vec<_>, _) =
+            self.rules.iter().cloned().partition(|rule| rule.is_of_relationships);
+        let of_nodes = Self { rules, ..*self };
+        let bytes = match of_relationships.is_empty() {
+            true => postcard::to_allocvec(&of_nodes),
+            false => postcard::to_allocvec(&(of_nodes, of_relationships)),
+        };
+        bytes.expect("plain data always encodes")
     }
 
-    pub(crate) fn indexes(&self) -> Vec<Index> {
-        self.rules.iter().map(Rule::index).collect()
+    pub(crate) fn indexes(&self, kind: EntityKind) -> Vec<Index> {
+        self.rules.iter().filter(|rule| rule.kind() == kind).map(Rule::index).collect()
     }
 
     pub(crate) fn constraints(&self) -> impl Iterator<Item = &Rule> {
@@ -73,9 +109,11 @@ impl Catalogue {
 
     /// What partitions have to know.
     pub(crate) fn guard(&self) -> Guard {
-        let watched = self
-            .constraints()
-            .flat_map(|rule| rule.properties.iter().map(|name| (rule.label.clone(), name.clone())));
+        let watched = self.constraints().flat_map(|rule| {
+            let label =
+                if rule.is_of_relationships { Guard::edge_label(&rule.label) } else { rule.label.clone() };
+            rule.properties.iter().map(move |name| (label.clone(), name.clone()))
+        });
         Guard { version: self.version, watched: watched.collect() }
     }
 
@@ -85,7 +123,7 @@ impl Catalogue {
     }
 
     /// Makes a change that is needed.
-    pub(crate) fn change(&mut self, change: &SchemaChange) {
+    pub(crate) fn change(&mut self, kind: EntityKind, change: &SchemaChange) {
         match change {
             SchemaChange::Create { index, .. } => {
                 self.version += u64::from(index.is_constraint());
@@ -96,8 +134,9 @@ impl Catalogue {
                     properties: index.properties.iter().map(ToString::to_string).collect(),
                     is_unique: index.is_unique,
                     is_required: index.is_required,
-                    // Nodes with labels have the rows of every index from their first day.
+                    // An index changes no result, so nothing has to wait for it.
                     is_ready: !index.is_constraint(),
+                    is_of_relationships: kind == EntityKind::Relationship,
                 });
             }
             SchemaChange::Drop { name, .. } => self.remove(|rule| rule.name == **name),

@@ -106,6 +106,70 @@ async fn a_constraint_whose_client_is_gone_is_completed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn constraints_on_relationships_hold_with_and_without_a_projection() {
+    let mut cluster = Cluster::prepare(3, 4);
+    for (node, memory) in ["64MiB", "64MiB", "0"].into_iter().enumerate() {
+        let mut command = std::process::Command::new(crate::program());
+        command.arg(format!("--projection-memory={memory}"));
+        cluster.launch_by(node, command, &cluster.command_line(node));
+    }
+    cluster.until_serving().await;
+    let mut clients = Vec::new();
+    for address in cluster.addresses() {
+        clients.push(Client::connect(vec![address], Default::default()).await.unwrap());
+    }
+    let refusal = async |client, statement| run(client, statement).await.unwrap_err().what().to_owned();
+    let (client, key) =
+        (&clients[0], "CREATE CONSTRAINT one FOR ()-[r:T]-() REQUIRE r.v IS RELATIONSHIP KEY");
+    run(client, "CREATE (a)-[:T {v: 1}]->(a)-[:T {v: 1.0}]->(:T {v: 1})<-[:Other {v: 1}]-(a)").await.unwrap();
+    assert!(refusal(client, key).await.contains("both have type T and v = 1"));
+    run(client, "MATCH ()-[r:T]->(:T) SET r.v = 2").await.unwrap();
+    run(client, key).await.unwrap();
+    run(client, "CREATE CONSTRAINT two FOR (n:T) REQUIRE n.v IS NODE KEY").await.expect("a label is no type");
+    run(client, "CREATE INDEX three FOR ()<-[r:Other]-() ON (r.v, r.w)").await.unwrap();
+    assert!(refusal(client, "CREATE INDEX one FOR (n:X) ON (n.v)").await.contains("is named one"));
+    let shown =
+        run(client, "SHOW INDEXES YIELD name, entityType WHERE entityType = 'RELATIONSHIP' RETURN name")
+            .await;
+    assert_eq!(shown.unwrap(), ["one", "three"].map(|name| [Value::String(name.into())]));
+    for client in &clients {
+        run(client, "MATCH ()-[r:T]->() SET r.v = 3 - r.v").await.expect("two may swap their values");
+        run(client, "MATCH (a)-[r:T {v: 1}]->(b) DELETE r CREATE (a)-[:T {v: 1}]->(b)").await.unwrap();
+        for (statement, expected) in [
+            ("CREATE ()-[:T {v: 2.0}]->()", "both have"),
+            ("CREATE ()-[:T {v: [5]}]->()-[:T {v: [5]}]->()", "both have"),
+            ("MATCH ()-[r:T]->() REMOVE r.v", "has type T and no v"),
+        ] {
+            assert!(refusal(client, statement).await.contains(expected), "{statement}");
+        }
+    }
+    for key in ["a", "b", "c"] {
+        cluster.command(&["node", "create", "--key", key]).await.success();
+    }
+    for value in 10..16 {
+        let (statement, property) = (format!("CREATE ()-[:T {{v: {value}}}]->()"), format!("v:={value}"));
+        let lines = ["a", "b"].map(|source| ["edge", "create", source, "T", "c", &property]);
+        let by_statements =
+            join_all(clients.iter().filter(|_| value % 2 == 0).map(|client| run(client, &statement)));
+        tokio::join!(join_all(lines.iter().map(|line| cluster.command(line))), by_statements);
+        let found = run(client, &format!("MATCH ()-[r:T {{v: {value}}}]->() RETURN r.v")).await.unwrap();
+        assert_eq!(found.len(), 1, "{value}");
+    }
+    let edge = cluster.command(&["edge", "create", "a", "T", "b", "v:=20"]).await.success().stdout;
+    cluster.command(&["edge", "create", "a", "T", "b"]).await.refused(1, "KDB-0046");
+    cluster.command(&["edge", "update", edge.trim(), "v:=10"]).await.refused(1, "KDB-0046");
+    cluster.command(&["edge", "update", edge.trim(), "v:=21"]).await.success();
+    cluster.command(&["edge", "delete", edge.trim()]).await.success();
+    run(client, "CREATE ()-[:T {v: 20}]->()-[:T {v: 21}]->()").await.unwrap();
+    cluster.command(&["edge", "create", "a", "T", "b", "v:=20"]).await.refused(1, "KDB-0046");
+    assert!(refusal(client, "DROP INDEX one").await.contains("use DROP CONSTRAINT"));
+    run(client, "DROP CONSTRAINT one").await.unwrap();
+    run(&clients[1], "CREATE ()-[:T {v: 20}]->()").await.unwrap();
+    cluster.check_digests().await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_are_unique_without_an_index() {
     let cluster = Cluster::start(4).await;
     let client = &cluster.client(PATIENCE).await;

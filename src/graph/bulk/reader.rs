@@ -1,6 +1,6 @@
 //! Reading a snapshot in one pass, without a store: as its items, or as the rows that a store would hold.
 
-use std::{io::Read, ops::ControlFlow};
+use std::{collections::BTreeSet, io::Read, ops::ControlFlow};
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::{
     graph::{
         Applied, content,
         cut::Cut,
-        layout,
+        layout, rows,
         snapshot::{self, ImportError, OF_CONTENT, SnapshotHeader},
         stored::{Builder, Rows},
     },
@@ -64,11 +64,13 @@ pub(crate) fn read_rows(
     cut: &Cut,
     visit: RowVisitor<'_>,
 ) -> Result<(), ImportError> {
-    let (mut builder, mut rows) = (Builder::new(group, false), FallibleRows { visit, result: Ok(()) });
+    let mut builder = Builder::new(group, false);
+    let mut rows = FallibleRows { visit, index_rows: BTreeSet::new(), result: Ok(()) };
     let header = read_items(group, reader, cut, |key, value| {
         snapshot::take(&mut builder, key, value, &mut rows)?;
         Ok(rows.result.clone()?)
     })?;
+    rows.flush();
     let (layout, digest) = layout::row(cut.level, builder.sums);
     rows.add(&layout::key(group), &[&layout]);
     rows.add(&Applied::key(group), &[&Applied { position: header.position, digest }.encode()]);
@@ -100,7 +102,17 @@ type RowVisitor<'v> = &'v mut dyn FnMut(&[u8], &[&[u8]]) -> Result<(), StoreErro
 /// Hands rows on until the first failure.
 struct FallibleRows<'v> {
     visit: RowVisitor<'v>,
+    /// The index rows of the last node, which its later versions may remove.
+    index_rows: BTreeSet<Vec<u8>>,
     result: Result<(), StoreError>,
+}
+
+impl FallibleRows<'_> {
+    fn flush(&mut self) {
+        for key in std::mem::take(&mut self.index_rows) {
+            self.add(&key, &[]);
+        }
+    }
 }
 
 impl Rows for FallibleRows<'_> {
@@ -111,6 +123,16 @@ impl Rows for FallibleRows<'_> {
     }
 
     fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
-        self.add(key, row);
+        if !rows::is_of_index(key) {
+            return self.add(key, row);
+        }
+        if self.index_rows.first().is_some_and(|other| other.last_chunk::<32>() != key.last_chunk()) {
+            self.flush();
+        }
+        self.index_rows.insert(key.to_vec());
+    }
+
+    fn unset(&mut self, key: &[u8]) {
+        self.index_rows.remove(key);
     }
 }

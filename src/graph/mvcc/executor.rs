@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Edge, Ends, Filter, Found, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, passes,
+    Edge, Ends, Filter, Found, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, pages::Page, passes,
     reader::MvccReader,
 };
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 /// Rows that are examined for one response, at most.
 const EXAMINED_MAX: usize = 65_536;
 /// Rows that are read at once.
-const ROWS_AT_ONCE: usize = 512;
+pub(super) const ROWS_AT_ONCE: usize = 512;
 
 pub(crate) fn read_with(
     view: &impl ReadView,
@@ -64,7 +64,7 @@ pub(super) struct Executor<'v, V> {
     pub(super) moment: MvccReader<'v, V>,
     pub(super) look: &'v ReadRequest<&'v ReadOp>,
     pub(super) hints: &'v Hints,
-    quota: Quota<'v>,
+    pub(super) quota: Quota<'v>,
     /// The quota had no room for an entity.
     pub(super) is_refused: bool,
     pub(super) answer: ReadResponse,
@@ -182,7 +182,7 @@ impl<V: ReadView> Executor<'_, V> {
 
     fn node_like(&mut self, of: u32, filter: &Filter, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
         let found = match rows::table_of(key) {
-            Some(LABELLED) if !row.is_empty() => {
+            Some(LABELLED | VALUED) if !row.is_empty() => {
                 let node =
                     Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?);
                 self.moment.seen(Stored::of_row(node, rows::node_key(self.group, node), row)?)?
@@ -374,32 +374,12 @@ impl<V: ReadView> Executor<'_, V> {
                 range = range.after(&key);
             }
         }
+        let rows = self.source_of(of, prefix, source)?;
         loop {
-            let mut page: Vec<(Vec<u8>, Bytes)> = Vec::new();
-            let (mut bytes, mut is_last) = (0, true);
             if range.is_empty() {
                 return Ok(Flow::Continue(()));
             }
-            if let Some(Some(node)) = self.hints.only.get(of as usize) {
-                let key = [prefix, node].concat();
-                page.extend((key >= range.start).then(|| (key, Bytes::new())));
-            } else if source != prefix {
-                self.view.scan(&KeyRange::prefix(source), Order::Ascending, &mut |key, _| {
-                    let key = [prefix, &key[source.len()..]].concat();
-                    page.extend((key >= range.start).then(|| (key, Bytes::new())));
-                    Flow::Continue(())
-                })?;
-            } else {
-                self.view.scan(&range, Order::Ascending, &mut |key, row| {
-                    page.push((key.to_vec(), Bytes::copy_from_slice(row)));
-                    bytes += row.len();
-                    is_last = page.len() < bound!(ROWS_AT_ONCE) && bytes < self.quota.page_bytes;
-                    if is_last { Flow::Continue(()) } else { Flow::Break(()) }
-                })?;
-            }
-            if rows::table_of(prefix) == Some(LABELLED) {
-                self.fetch_nodes(&mut page)?;
-            }
+            let Page { rows: mut page, is_last } = self.page(&rows, prefix, &range)?;
             for (key, row) in &page {
                 if let Some(Until::Place(until)) = &self.look.until
                     && place(key) > *until
@@ -418,29 +398,5 @@ impl<V: ReadView> Executor<'_, V> {
                 _ => return Ok(Flow::Continue(())),
             }
         }
-    }
-
-    /// Replaces the empty rows of a label index by the nodes' rows. Both have the same order, and skipping a row costs a tenth of a
-    /// seek, so the scan goes on while enough of the nodes have the label.
-    fn fetch_nodes(&self, page: &mut [(Vec<u8>, Bytes)]) -> Result<(), StoreError> {
-        const PASSED_MAX: usize = 8;
-        let first =
-            page.first().and_then(|(key, _)| key.last_chunk()).filter(|_| page.len() > bound!(PASSED_MAX));
-        let Some(first) = first.map(|node| rows::node_key(self.group, Cid::from_digest(*node))) else {
-            return Ok(());
-        };
-        let range = KeyRange { start: first, ..KeyRange::prefix(&rows::key(self.group, NODE, &[])) };
-        let (mut fetched, mut passed, mut bytes) = (0, 0, 0);
-        self.view.scan(&range, Order::Ascending, &mut |key, row| {
-            if page[fetched].0.last_chunk::<32>() == key.last_chunk() {
-                page[fetched].1 = Bytes::copy_from_slice(row);
-                fetched += 1;
-            }
-            (passed, bytes) = (passed + 1, bytes + row.len());
-            let goes_on = fetched < page.len()
-                && passed <= bound!(PASSED_MAX) * (fetched + 2)
-                && bytes < self.quota.page_bytes;
-            if goes_on { Flow::Continue(()) } else { Flow::Break(()) }
-        })
     }
 }

@@ -6,6 +6,7 @@
 mod changes;
 mod executor;
 mod intents;
+mod pages;
 pub mod reader;
 
 use std::collections::{BTreeMap, BTreeSet};

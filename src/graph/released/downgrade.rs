@@ -16,7 +16,7 @@ use crate::{
         layout::State,
         mvcc::reader::MvccReader,
         outcome::encode_outcome,
-        rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, When},
+        rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, RETIRED, When},
         single::Report,
         snapshot::{Export, SnapshotHeader, Unwritten},
         stored::Builder,
@@ -58,8 +58,11 @@ impl<V: ReadView + Clone> Downgrade<V> {
     /// Begins the export of a partition that has no locks, and no version with a timestamp above `latest`.
     pub(crate) fn new(view: V, group: GroupId, latest: Timestamp) -> Result<Self, DowngradeError> {
         let position = rows::applied(&view, group)?.ok_or(StoreError::NoState(group.0))?.position;
-        for (table, error) in [(LABELLED, DowngradeError::NewerBlocks), (INTENT, DowngradeError::Concurrent)]
-        {
+        for (table, error) in [
+            (LABELLED, DowngradeError::NewerBlocks),
+            (RETIRED, DowngradeError::NewerBlocks),
+            (INTENT, DowngradeError::Concurrent),
+        ] {
             if content::plain(&view, group, table..=table, None, &mut |_, _| ControlFlow::Break(()))?
                 .is_break()
             {

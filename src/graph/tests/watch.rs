@@ -43,7 +43,11 @@ fn questions() -> Vec<ReadOp> {
 
 impl History {
     fn new() -> Self {
-        let Bench { store, machine, .. } = Bench::at_level(FeatureLevel::TRANSACTIONS);
+        Self::at_level(FeatureLevel::TRANSACTIONS)
+    }
+
+    fn at_level(level: FeatureLevel) -> Self {
+        let Bench { store, machine, .. } = Bench::at_level(level);
         Self { store: Watched::new(store), machine, locked: Vec::new() }
     }
 
@@ -125,8 +129,9 @@ proptest! {
     fn a_watch_changes_no_answer(
         steps in proptest::collection::vec((0..5_u8, any::<bool>(), 0..NODES, 0..NODES, 0..=NODES), 30),
         unwatched in 0..15_u64,
+        level in proptest::sample::select(vec![FeatureLevel::TRANSACTIONS, FeatureLevel::CURRENT]),
     ) {
-        let (mut history, questions) = (History::new(), questions());
+        let (mut history, questions) = (History::at_level(level), questions());
         for (number, (what, is_edge, a, b, x)) in (1..).zip(steps) {
             let before: Vec<_> = questions.iter().map(|question| history.plain(question, number)).collect();
             history.step(number, what, history.write(is_edge, a, b, x));
@@ -147,9 +152,44 @@ proptest! {
                     }
                     prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
                 }
-                prop_assert!(!is_unchanged || !before.met.is_empty() || history.plain(question, number + 1) == before);
+                prop_assert!(!is_unchanged || !before.met.is_empty() || history.plain(question, number + 1) == before, "{question:?} at {number}: {before:?} {:?}", history.plain(question, number + 1));
             }
         }
+    }
+}
+
+#[test]
+fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
+    let mut history = History::at_level(FeatureLevel::CURRENT);
+    let labelled = ReadOp::NodesLike(vec![Filter { labels: vec!["L1".to_owned()], equal: Vec::new() }]);
+    let questions = [having(1), labelled];
+    let found = |history: &History, question, number| {
+        let (mut request, mut found) =
+            (ReadRequest { limit: 2, ..history.asking(question, number) }, Vec::new());
+        loop {
+            let page = history.store.look(GROUP, &request.borrowed(), Quota::UNLIMITED).unwrap();
+            found.extend(page.found);
+            request.after = page.resume;
+            if request.after.is_none() {
+                return found;
+            }
+        }
+    };
+    // Seven nodes get the value, lose it, get it again and are deleted. The watch begins only after that.
+    let mut expected = Vec::new();
+    for (number, (x, node)) in
+        (1..).zip([0, 1, 2, 1, NODES].into_iter().flat_map(|x| (0..7).map(move |node| (x, node))))
+    {
+        history.step(number, 3, history.write(false, node, 0, x));
+        let number = history.machine.clock().0 + 1;
+        expected.push((number, history.plain(&questions[0], number).found));
+    }
+    assert_eq!(expected.iter().map(|(_, found)| found.len()).max(), Some(7));
+    assert!(!rows_of(&history.store).keys().any(|key| crate::graph::rows::is_of_index(key)));
+    for (number, expected) in expected.iter().rev() {
+        questions
+            .iter()
+            .for_each(|question| assert_eq!(found(&history, question, *number), *expected, "at {number}"));
     }
 }
 

@@ -356,7 +356,7 @@ impl Watch {
                     self.sieves.note(key);
                     self.census.as_mut().map_or(Ok(()), |census| census.note(key, row)).ok()?;
                 }
-                (_, None) if rows::is_of_graph(key) => return None,
+                (_, None) if rows::is_of_graph(key) && !rows::is_of_index(key) => return None,
                 (_, None) => {}
             }
         }

@@ -1,14 +1,15 @@
 //! Membership filters, which tell what a partition does not hold: values of the properties in seeks, and targets of its edges.
 //!
 //! Such reads go to every partition, and nearly all have nothing. A membership filter keeps a four-byte fingerprint of each hash that
-//! has index rows. Readers fill it, a range of rows each, while batches add theirs; it is used once all rows were read. While values
+//! has index rows, live or retired. Readers fill it, a range of rows each, while batches add theirs; it is used once all rows were read. While values
 //! are few it also names their nodes, so that the one partition which has a value need not scan for it.
 
 use super::{read_some, shorter};
 use crate::{
     graph::{
+        index,
         mvcc::{Filter, Identity, ReadOp},
-        rows::{self, IN, KEY_PREFIX, VALUED, label_part},
+        rows::{self, IN, KEY_PREFIX, RETIRED, VALUED, label_part},
     },
     hashed::{HashMap, HashSet},
     limits::{LABEL_BYTES_MAX, NAMED_VALUES_MAX, SIFTED_VALUES_MAX},
@@ -39,7 +40,7 @@ struct Sieve {
 #[derive(Debug)]
 pub(super) struct Unsifted {
     sieve: usize,
-    prefix_bytes: usize,
+    prefix: Vec<u8>,
     range: KeyRange,
 }
 
@@ -135,7 +136,7 @@ impl Sieves {
         subjects(question).into_iter().find_map(|subject| {
             let sieve = self.place(subject)?;
             let Sieve { prefix, unread, .. } = &self.0[sieve];
-            Some(Unsifted { sieve, prefix_bytes: prefix.len(), range: unread.clone()? })
+            Some(Unsifted { sieve, prefix: prefix.clone(), range: unread.clone()? })
         })
     }
 
@@ -203,10 +204,18 @@ impl Sieves {
 impl Unsifted {
     /// Continues the scan, in a view that is no older than the membership filter.
     pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
-        let mut rows = Vec::new();
-        let unread = read_some(view, &self.range, bound!(ROWS_AT_ONCE), |key, _| {
-            rows.push(row(key, self.prefix_bytes));
-        })?;
+        let (mut rows, mut range) = (Vec::new(), self.range.clone());
+        // Retired rows come last, so a row that moves meanwhile is met there.
+        let unread = loop {
+            let table = rows::table_of(&range.start);
+            let prefix_bytes = self.prefix.len() + usize::from(table == Some(RETIRED));
+            let unread =
+                read_some(view, &range, bound!(ROWS_AT_ONCE), |key, _| rows.push(row(key, prefix_bytes)))?;
+            if unread.is_some() || table != Some(VALUED) || mutant!(M355) {
+                break unread;
+            }
+            range = KeyRange::prefix(&index::retired(&self.prefix));
+        };
         Ok(Sifted { sieve: self.sieve, rows, unread })
     }
 }

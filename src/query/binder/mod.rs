@@ -111,7 +111,13 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
                 SchemaCommand::CreateConstraint { .. } | SchemaCommand::Drop { is_constraint: true, .. }
             );
             let change = schema_change(command);
-            let plan = vec![Operator::ChangeSchema { change, is_constraint }];
+            let kind = match command {
+                SchemaCommand::CreateIndex { kind, .. } | SchemaCommand::CreateConstraint { kind, .. } => {
+                    *kind
+                }
+                SchemaCommand::Drop { .. } => super::EntityKind::Node,
+            };
+            let plan = vec![Operator::ChangeSchema { change, kind, is_constraint }];
             Ok(BoundStatement { plan, parameters, writes: true, ..BoundStatement::default() })
         }
     }
@@ -291,12 +297,18 @@ fn schema_change(command: &SchemaCommand) -> SchemaChange {
         SchemaChange::Create { index, if_missing }
     };
     match command {
-        SchemaCommand::CreateIndex { name, label, properties, if_missing } => {
+        SchemaCommand::CreateIndex { name, label, properties, if_missing, .. } => {
             create(name, label, properties, (false, false), *if_missing)
         }
-        SchemaCommand::CreateConstraint { name, label, properties, is_unique, is_required, if_missing } => {
-            create(name, label, properties, (*is_unique, *is_required), *if_missing)
-        }
+        SchemaCommand::CreateConstraint {
+            name,
+            label,
+            properties,
+            is_unique,
+            is_required,
+            if_missing,
+            ..
+        } => create(name, label, properties, (*is_unique, *is_required), *if_missing),
         SchemaCommand::Drop { name, if_there, .. } => {
             SchemaChange::Drop { name: Arc::clone(name), if_there: *if_there }
         }

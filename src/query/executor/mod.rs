@@ -276,8 +276,8 @@ impl Stage {
             Operator::Merge(merge) => self.merge(merge, session).await,
             Operator::Set(items) => self.set(items, session).await,
             Operator::Delete { entities, detaches } => self.delete(entities, *detaches, session).await,
-            Operator::ChangeSchema { change, is_constraint } => {
-                self.change_schema(change, *is_constraint, session).await
+            Operator::ChangeSchema { change, kind, is_constraint } => {
+                self.change_schema(change, *kind, *is_constraint, session).await
             }
             _ => self.pass(operator, &session.run),
         }

@@ -2,6 +2,7 @@
 
 use super::{
     super::{
+        EntityKind,
         error::Error,
         eval::{all, put},
         graph::{Graph, SchemaChange},
@@ -59,6 +60,7 @@ impl Stage {
     pub(super) async fn change_schema<G: Graph>(
         &mut self,
         change: &SchemaChange,
+        kind: EntityKind,
         is_constraint: bool,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
@@ -66,7 +68,9 @@ impl Stage {
             return Ok(self.inbox.wait());
         }
         if let SchemaChange::Drop { name, .. } = change {
-            let known = session.run.schema.indexes.iter().find(|index| index.name == *name);
+            let of_relationships = session.graph.relationship_indexes()?;
+            let known =
+                session.run.schema.indexes.iter().chain(&of_relationships).find(|index| index.name == *name);
             if let Some(index) = known.filter(|index| index.is_constraint() != is_constraint) {
                 let kind = if index.is_constraint() { "a constraint" } else { "an index" };
                 let command = if index.is_constraint() { "DROP CONSTRAINT" } else { "DROP INDEX" };
@@ -74,7 +78,10 @@ impl Stage {
                 return Err(Error::run("Neo.DatabaseError.Schema.SchemaRuleNotFound", "", message));
             }
         }
-        let is_changed = session.graph.change_schema(change.clone()).await?;
+        let is_changed = match kind {
+            EntityKind::Node => session.graph.change_schema(change.clone()).await?,
+            EntityKind::Relationship => session.graph.change_relationship_schema(change.clone()).await?,
+        };
         let counters = &mut session.run.counters;
         let count = match (change, is_constraint) {
             (SchemaChange::Create { .. }, false) => &mut counters.indexes_added,

@@ -1,5 +1,6 @@
 //! The tree of a statement, as it was written.
 
+use crate::query::EntityKind;
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::super::{graph::Direction, value::Value};
@@ -41,12 +42,14 @@ pub(crate) enum Body {
 pub(crate) enum SchemaCommand {
     CreateIndex {
         name: Option<Arc<str>>,
+        kind: EntityKind,
         label: Arc<str>,
         properties: Vec<Arc<str>>,
         if_missing: bool,
     },
     CreateConstraint {
         name: Option<Arc<str>>,
+        kind: EntityKind,
         label: Arc<str>,
         properties: Vec<Arc<str>>,
         is_unique: bool,

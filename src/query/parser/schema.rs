@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{
-    super::error::Error,
+    super::{EntityKind, error::Error},
     ast::{Clause, ClauseKind, ProcedureCall, Query, SchemaCommand, Yields},
     cursor::Cursor,
     lexer::Token,
 };
 
-/// Kinds of indexes that Neo4j tells apart. Here one kind serves all equality lookups.
+/// Kinds of indexes that Neo4j tells apart. Here one kind serves equality, ranges and prefixes.
 const INDEX_KINDS: [&str; 2] = ["RANGE", "BTREE"];
 
 impl Cursor<'_> {
@@ -75,11 +75,11 @@ impl Cursor<'_> {
         let name = self.name_unless(&["IF", "FOR"]).map(|name| name.text);
         let if_missing = self.eat_words(&["IF", "NOT", "EXISTS"]);
         self.expect_word("FOR")?;
-        let (variable, label) = self.labelled_node()?;
+        let (variable, kind, label) = self.schema_pattern()?;
         self.expect_word("ON")?;
         let properties = self.properties_of(&variable)?;
         self.skip_options()?;
-        Ok(SchemaCommand::CreateIndex { name, label, properties, if_missing })
+        Ok(SchemaCommand::CreateIndex { name, kind, label, properties, if_missing })
     }
 
     /// `CREATE INDEX ON :Label(a, b)`, as Neo4j 3 had it and tutorials still do.
@@ -88,7 +88,13 @@ impl Cursor<'_> {
         self.expect("(")?;
         let properties = self.list(|cursor| Ok(cursor.name("a property")?.text))?;
         self.expect(")")?;
-        Ok(SchemaCommand::CreateIndex { name: None, label, properties, if_missing: false })
+        Ok(SchemaCommand::CreateIndex {
+            name: None,
+            kind: EntityKind::Node,
+            label,
+            properties,
+            if_missing: false,
+        })
     }
 
     /// `name IF NOT EXISTS FOR (n:Label) REQUIRE n.a IS UNIQUE`
@@ -98,30 +104,53 @@ impl Cursor<'_> {
         if !self.eat_word("FOR") {
             self.expect_word("ON")?;
         }
-        let (variable, label) = self.labelled_node()?;
+        let (variable, kind, label) = self.schema_pattern()?;
         if !self.eat_word("REQUIRE") {
             self.expect_word("ASSERT")?;
         }
         let properties = self.properties_of(&variable)?;
         self.expect_word("IS")?;
-        let _ = self.eat_word("NODE");
+        let _ = match kind {
+            EntityKind::Node => self.eat_word("NODE"),
+            EntityKind::Relationship => self.eat_word("RELATIONSHIP") || self.eat_word("REL"),
+        };
         let (is_unique, is_required) = match () {
             () if self.eat_word("UNIQUE") => (true, false),
             () if self.eat_word("KEY") => (true, true),
             () if self.eat_words(&["NOT", "NULL"]) => (false, true),
-            () => return Err(self.unexpected("UNIQUE, NODE KEY or NOT NULL")),
+            () if kind == EntityKind::Node => return Err(self.unexpected("UNIQUE, NODE KEY or NOT NULL")),
+            () => return Err(self.unexpected("UNIQUE, RELATIONSHIP KEY or NOT NULL")),
         };
         self.skip_options()?;
-        Ok(SchemaCommand::CreateConstraint { name, label, properties, is_unique, is_required, if_missing })
+        Ok(SchemaCommand::CreateConstraint {
+            name,
+            kind,
+            label,
+            properties,
+            is_unique,
+            is_required,
+            if_missing,
+        })
     }
 
-    fn labelled_node(&mut self) -> Result<(Arc<str>, Arc<str>), Error> {
+    /// `(n:Label)` or `()-[r:TYPE]-()`, whose direction does not matter.
+    fn schema_pattern(&mut self) -> Result<(Arc<str>, EntityKind, Arc<str>), Error> {
         self.expect("(")?;
+        let kind = if self.eat(")") { EntityKind::Relationship } else { EntityKind::Node };
+        if kind == EntityKind::Relationship {
+            self.eat("<");
+            ["-", "["].into_iter().try_for_each(|symbol| self.expect(symbol))?;
+        }
         let variable = self.name("a variable")?.text;
         self.expect(":")?;
-        let label = self.name("a label")?.text;
+        let label = self.name(if kind == EntityKind::Node { "a label" } else { "a type" })?.text;
+        if kind == EntityKind::Relationship {
+            ["]", "-"].into_iter().try_for_each(|symbol| self.expect(symbol))?;
+            self.eat(">");
+            self.expect("(")?;
+        }
         self.expect(")")?;
-        Ok((variable, label))
+        Ok((variable, kind, label))
     }
 
     /// `n.a` or `(n.a, n.b)`

@@ -301,10 +301,10 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Delete { entities, detaches } => {
             (if *detaches { "DetachDelete" } else { "Delete" }, print.list(entities))
         }
-        Operator::ChangeSchema { change: SchemaChange::Create { index, .. }, is_constraint } => {
+        Operator::ChangeSchema { change: SchemaChange::Create { index, .. }, is_constraint, .. } => {
             (if *is_constraint { "CreateConstraint" } else { "CreateIndex" }, index.name.to_string())
         }
-        Operator::ChangeSchema { change: SchemaChange::Drop { name, .. }, is_constraint } => {
+        Operator::ChangeSchema { change: SchemaChange::Drop { name, .. }, is_constraint, .. } => {
             (if *is_constraint { "DropConstraint" } else { "DropIndex" }, name.to_string())
         }
     }

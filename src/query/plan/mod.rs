@@ -211,6 +211,7 @@ pub(crate) enum Operator {
     },
     ChangeSchema {
         change: SchemaChange,
+        kind: super::EntityKind,
         is_constraint: bool,
     },
 }

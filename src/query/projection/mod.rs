@@ -175,6 +175,15 @@ impl Projection {
         self.indexes.iter().find(|index| *index.key == *key)
     }
 
+    /// The identities of the entities that have these values in an index.
+    #[cfg(feature = "node")]
+    pub(crate) fn identities_with(&self, key: &IndexKey, values: &[super::Value]) -> Vec<[u8; 32]> {
+        let Some(index) = self.index(key) else { return Vec::new() };
+        let ranks = index.seek(values, &Bounds::default());
+        let entries = index.entries.iter_from(ranks.start).take(ranks.len());
+        entries.map(|entry| *self.table(key.kind).identity(entry.id)).collect()
+    }
+
     pub(crate) fn relationship_type(&self, tag: Tag) -> &RelationshipType {
         self.types.get(tag).expect("every type has had a relationship")
     }

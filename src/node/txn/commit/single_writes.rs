@@ -13,14 +13,19 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         Cid,
-        guard::{Deferred, Terms},
+        guard::{Deferred, DeferredEdge, Terms},
         transaction::{Place, Write, staging},
     },
     node::{
         routing::hooks::{Reply, TransactionHook},
-        txn::{Transactions, conflict, schema::constraints::unique, statement::values},
+        txn::{
+            Transaction, Transactions, conflict,
+            schema::violation::{Subject, unique},
+            statement::values,
+        },
     },
     placement::PartitionId,
+    types::catalogue::Catalogue,
     wire::errors,
 };
 
@@ -29,6 +34,13 @@ const OPERATIONS_MAX: usize = 256;
 /// Concurrent transactions. Each examines the intents of the others.
 const AT_ONCE: usize = 4;
 
+/// A deferred write, and who waits for it.
+struct Waiting {
+    deferred: Deferred,
+    edge: Option<DeferredEdge>,
+    reply: Reply,
+}
+
 /// Runs hooks as long as the node runs. Hooks that arrive meanwhile are batched.
 pub(crate) async fn run(
     transactions: Weak<Transactions>,
@@ -36,7 +48,7 @@ pub(crate) async fn run(
 ) {
     let (ended, mut endings) = mpsc::unbounded_channel();
     let (mut arrived, mut running) = (Vec::new(), 0);
-    let mut waiting: VecDeque<(PartitionId, Vec<(Deferred, Reply)>)> = VecDeque::new();
+    let mut waiting: VecDeque<(PartitionId, Vec<Waiting>)> = VecDeque::new();
     loop {
         tokio::select! {
             biased;
@@ -60,19 +72,19 @@ pub(crate) async fn run(
                     continue;
                 }
             };
-            let Ok(deferred) = postcard::from_bytes::<Deferred>(&bytes) else {
+            let Some((deferred, edge)) = Deferred::decode(&bytes) else {
                 tell([reply], &Err(errors::malformed("what a partition handed back cannot be read")));
                 continue;
             };
-            let has_room = |batch: &[(Deferred, Reply)]| {
+            let has_room = |batch: &[Waiting]| {
                 batch.len() < bound!(OPERATIONS_MAX, 2)
                     && is_one_chunk(
-                        batch.iter().map(|(deferred, _)| &deferred.block[..]).chain([&deferred.block[..]]),
+                        batch.iter().map(|other| &other.deferred.block[..]).chain([&deferred.block[..]]),
                     )
             };
             match waiting.iter_mut().find(|(of, batch)| *of == partition && has_room(batch)) {
-                Some((_, batch)) => batch.push((deferred, reply)),
-                None => waiting.push_back((partition, vec![(deferred, reply)])),
+                Some((_, batch)) => batch.push(Waiting { deferred, edge, reply }),
+                None => waiting.push_back((partition, vec![Waiting { deferred, edge, reply }])),
             }
         }
         while running < bound!(AT_ONCE)
@@ -105,7 +117,7 @@ fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError
 
 impl Transactions {
     /// A memory error rejects a queued write for good, so a write gets one only if it fails alone, on a node with memory to spare.
-    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<(Deferred, Reply)>) {
+    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<Waiting>) {
         let mut batches = vec![batch];
         while let Some(mut batch) = batches.pop() {
             let mut done = self.carry_out(partition, &mut batch).await;
@@ -119,7 +131,7 @@ impl Transactions {
                     continue;
                 }
             }
-            tell(batch.into_iter().map(|(_, reply)| reply), &done);
+            tell(batch.into_iter().map(|waiting| waiting.reply), &done);
         }
     }
 
@@ -127,41 +139,28 @@ impl Transactions {
     async fn carry_out(
         self: &Arc<Self>,
         partition: PartitionId,
-        batch: &mut Vec<(Deferred, Reply)>,
+        batch: &mut Vec<Waiting>,
     ) -> Result<(), ClusterError> {
-        batch.retain(|(_, reply)| !reply.is_closed());
+        batch.retain(|waiting| !waiting.reply.is_closed());
         let mut transaction = self.begin().await?;
         transaction.expect_writes();
         let catalogue = self.catalogue()?;
-        let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
-        let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
-        for (Deferred { operation, block }, _) in batch.iter() {
-            nodes.push(values::node_of(operation.identity, block)?);
-            // Of two writes with the same node or request id, the second is retried.
-            let is_first = identities.insert(operation.identity) && requests.insert(operation.name());
-            refusals.push((!is_first).then(conflict));
-        }
-        for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
-            let (breaches, mut taken) = (transaction.breaches(&constraint, &nodes).await?, BTreeSet::new());
-            for ((refusal, breach), node) in refusals.iter_mut().zip(breaches).zip(&nodes) {
-                let second = || {
-                    unique(&constraint, node)
-                        .is_some_and(|values| !taken.insert(values) && !mutant!(M268))
-                        .then(conflict)
-                };
-                *refusal = refusal.take().or(breach).or_else(second);
-            }
-        }
+        let refusals = transaction.refusals(&catalogue, batch).await?;
         let (mut writes, mut operations) = (Vec::new(), Vec::new());
-        for ((deferred, reply), refusal) in std::mem::take(batch).into_iter().zip(refusals) {
+        for (waiting, refusal) in std::mem::take(batch).into_iter().zip(refusals) {
             if let Some(refusal) = refusal {
-                tell([reply], &Err(refusal));
+                tell([waiting.reply], &Err(refusal));
                 continue;
             }
-            let place = Place::node(Cid::from_digest(deferred.operation.identity));
-            writes.push(Write { place, block: deferred.block.clone(), then: None });
-            operations.push(deferred.operation.clone());
-            batch.push((deferred, reply));
+            let Deferred { operation, block } = waiting.deferred.clone();
+            let identity = Cid::from_digest(operation.identity);
+            let place = match &waiting.edge {
+                Some(edge) => Place::edge(Cid::from_digest(edge.source), &edge.label, identity),
+                None => Place::node(identity),
+            };
+            writes.push(Write { place, block, then: None });
+            operations.push(operation);
+            batch.push(waiting);
         }
         if writes.is_empty() {
             return Ok(());
@@ -169,6 +168,64 @@ impl Transactions {
         transaction.make_deferred_reads().await?;
         let terms = Terms { version: catalogue.version, operations };
         transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
+    }
+}
+
+impl Transaction {
+    /// For each write, why it cannot be committed with the others.
+    async fn refusals(
+        &mut self,
+        catalogue: &Catalogue,
+        batch: &[Waiting],
+    ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
+        let (mut nodes, mut edges, mut refusals) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
+        for Waiting { deferred: Deferred { operation, block }, edge, .. } in batch {
+            match edge {
+                Some(DeferredEdge { label, source, target }) => {
+                    edges.push(values::relationship_of(
+                        operation.identity,
+                        label,
+                        [*source, *target],
+                        block,
+                    )?);
+                }
+                None => nodes.push(values::node_of(operation.identity, block)?),
+            }
+            // Of two writes with the same entity or request id, the second is retried.
+            let is_first = identities.insert(operation.identity) && requests.insert(operation.name());
+            refusals.push((!is_first).then(conflict));
+        }
+        let (of_edges, of_nodes): (Vec<_>, Vec<_>) =
+            (0..batch.len()).partition(|place| batch[*place].edge.is_some());
+        if !edges.is_empty() {
+            // The retry of an edge that has lost an endpoint reports that.
+            let ends = self
+                .nodes_named(&Vec::from_iter(edges.iter().flat_map(|edge| [edge.start, edge.end])))
+                .await?;
+            for (place, _) in of_edges.iter().zip(ends.chunks(2)).filter(|(_, ends)| ends.contains(&None)) {
+                refusals[*place] = Some(conflict());
+            }
+        }
+        for rule in catalogue.constraints() {
+            let (constraint, mut taken) = (rule.index(), BTreeSet::new());
+            let (places, breaches, subjects): (_, _, Vec<_>) = if rule.is_of_relationships {
+                let breaches = Box::pin(self.edge_breaches(&constraint, &edges)).await?;
+                (&of_edges, breaches, edges.iter().map(|edge| Subject::Edge(edge)).collect())
+            } else {
+                let breaches = self.breaches(&constraint, &nodes).await?;
+                (&of_nodes, breaches, nodes.iter().map(|node| Subject::Node(node)).collect())
+            };
+            for ((place, breach), subject) in places.iter().zip(breaches).zip(subjects) {
+                let second = || {
+                    unique(&constraint, subject)
+                        .is_some_and(|values| !taken.insert(values) && !mutant!(M268))
+                        .then(conflict)
+                };
+                refusals[*place] = refusals[*place].take().or(breach).or_else(second);
+            }
+        }
+        Ok(refusals)
     }
 }
 

@@ -262,6 +262,11 @@ impl WriteSet {
         self.nodes.values().filter_map(|changed| changed.now.as_ref())
     }
 
+    /// Edges that the transaction has created or changed, and not deleted.
+    pub(crate) fn living_edges(&self) -> impl Iterator<Item = &Arc<Relationship>> {
+        self.edges.values().filter_map(|changed| changed.now.as_ref())
+    }
+
     /// Edges that the transaction has created.
     pub(crate) fn new_edges(&self) -> impl Iterator<Item = &Arc<Relationship>> {
         self.edges

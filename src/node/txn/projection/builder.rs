@@ -26,10 +26,11 @@ use crate::{
         read::requests::{PartitionRead, View},
     },
     placement::PartitionId,
-    query::{EntityKind, IndexKey, ProjectionBytes},
+    query::{IndexKey, ProjectionBytes},
     raft::{GroupId, GroupMap, Index},
     runtime::left,
     txn::Timestamp,
+    types::catalogue::Rule,
     wire::errors,
 };
 
@@ -126,8 +127,9 @@ impl Builder {
                 false
             });
         }
-        let (pause, error) = match interruption {
-            None => (None, None),
+        let has_failed = matches!(interruption, Some(Interruption::Failed(_)));
+        let pause = match interruption {
+            None => None,
             Some(Interruption::Failed(error)) => {
                 tracing::debug!(%error, "the projection could not be advanced");
                 if self
@@ -138,11 +140,11 @@ impl Builder {
                     self.discard(shell);
                 }
                 let pause = if errors::is_passing(&error) { RETRY } else { 10 * RETRY + began.elapsed() };
-                (Some(pause.min(REBUILD / 2)), Some(error))
+                Some(pause.min(REBUILD / 2))
             }
             Some(Interruption::Expired) => {
                 self.discard(shell);
-                (Some(RETRY), None)
+                Some(RETRY)
             }
             Some(Interruption::TooLarge) => {
                 tracing::warn!(
@@ -152,12 +154,12 @@ impl Builder {
                 );
                 self.discard(shell);
                 self.overflows += 1;
-                (Some(REBUILD * (1 << self.overflows.min(10)) / 2), None)
+                Some(REBUILD * (1 << self.overflows.min(10)) / 2)
             }
         };
         let is_off = pause.is_some_and(|pause| pause >= REBUILD);
         status.send_if_modified(|status| {
-            (status.busy_since, status.error, status.is_off) = (None, error, is_off);
+            (status.busy_since, status.has_failed, status.is_off) = (None, has_failed, is_off);
             pause.is_some()
         });
         let metrics = &shell.coordinator.handle.shared.metrics.projection;
@@ -186,7 +188,7 @@ impl Builder {
             shell.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
                 status.round_trip = began.elapsed().min(2 * status.round_trip + Duration::from_millis(20));
-                status.error.take().is_some()
+                take(&mut status.has_failed)
             });
         }
         let changed =
@@ -282,12 +284,8 @@ impl Builder {
         if self.catalogue.replace(version) == Some(version) {
             return Ok(false);
         }
-        let key = |index: crate::query::Index| IndexKey {
-            kind: EntityKind::Node,
-            tag: Some(index.label),
-            properties: index.properties,
-        };
-        self.build_indexes(shell, shell.indexes()?.into_iter().map(key).collect()).await
+        let keys = shell.catalogue()?.rules.iter().filter_map(Rule::sorted_index).collect();
+        self.build_indexes(shell, keys).await
     }
 
     /// Returns whether the projection has gained an index.
@@ -315,30 +313,25 @@ impl Builder {
         let changes = total - std::mem::replace(&mut self.published_changes, total);
         let same = self.latest.take().filter(|_| changes == 0);
         let from = same.as_ref().map_or(through, |same| same.from);
-        let snapshot = match same.filter(|_| !has_new_index) {
-            Some(same) => Snapshot {
-                projection: Arc::clone(&same.projection),
-                version: same.version,
-                from,
-                through,
-                admitted,
-            },
-            None => {
-                self.versions += 1;
-                let editor = &mut self.feed().sink.editor;
-                let (projection, bytes) = (Arc::new(editor.snapshot()), editor.bytes().total());
-                let snapshot = Snapshot { projection, version: self.versions, from, through, admitted };
-                self.retained.add(&snapshot, bytes, changes);
-                snapshot
-            }
+        let awaited_targets = self.feed().awaited_targets().into_iter().collect();
+        let bytes = self.feed().sink.editor.bytes().total();
+        let (projection, is_new) = match same.as_ref().filter(|_| !has_new_index) {
+            Some(same) => (Arc::clone(&same.projection), false),
+            None => (Arc::new(self.feed().sink.editor.snapshot()), true),
         };
+        self.versions += u64::from(is_new);
+        let snapshot =
+            Snapshot { projection, version: self.versions, bytes, from, through, admitted, awaited_targets };
+        if is_new {
+            self.retained.add(&snapshot, changes);
+        }
         let snapshot = self.latest.insert(Arc::new(snapshot));
         let open = shell.projection.open_from(from);
         open.iter().take_while(|slot| slot.timestamp <= through).for_each(|slot| slot.fill(snapshot));
         shell
             .projection
             .status
-            .send_modify(|status| (status.snapshot, status.error) = (Some(Arc::clone(snapshot)), None));
+            .send_modify(|status| (status.snapshot, status.has_failed) = (Some(Arc::clone(snapshot)), false));
     }
 
     fn feed(&mut self) -> &mut Feed<ProjectionSink> {

@@ -16,26 +16,25 @@ mod sink;
 
 use std::{
     collections::BTreeSet,
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
 
-use super::{
-    Locality, Transaction, Transactions, statement::graph::failure, supervision::activity::Activity,
-};
+use super::{Locality, Transaction, Transactions, supervision::activity::Activity};
 use crate::{
-    error::ClusterError,
+    graph::mvcc::Identity,
     node::probe::{self, Event},
     query::{Benefit, Failure, IndexKey, Projection, Statement},
     raft::{GroupMap, Index},
     runtime::left,
     txn::Timestamp,
-    wire::errors,
 };
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
@@ -67,8 +66,8 @@ struct Status {
     busy_since: Option<Instant>,
     /// How long the leaders took to answer in the last round.
     round_trip: Duration,
-    /// Why the last round failed.
-    error: Option<ClusterError>,
+    /// The last round failed. Statements read the store, which may need fewer partitions.
+    has_failed: bool,
     /// The graph does not fit.
     is_off: bool,
 }
@@ -101,10 +100,13 @@ struct Snapshot {
     projection: Arc<Projection>,
     /// Counts the projections that this node has published.
     version: u64,
+    bytes: usize,
     from: Timestamp,
     through: Timestamp,
     /// Each partition's admission index for `through`.
     admitted: GroupMap<Index>,
+    /// The nodes that are missing for edges which are visible otherwise.
+    awaited_targets: Vec<Identity>,
 }
 
 /// Where a transaction keeps its snapshot.
@@ -148,29 +150,19 @@ impl ProjectionService {
     }
 
     /// A snapshot that holds at this timestamp or a later one. `None`: it is not worth waiting for.
-    async fn reach(
-        &self,
-        timestamp: Timestamp,
-        benefit: Benefit,
-        deadline: Duration,
-    ) -> Result<Option<Arc<Snapshot>>, ClusterError> {
+    async fn reach(&self, timestamp: Timestamp, benefit: Benefit) -> Option<Arc<Snapshot>> {
         let (mut status, began) = (self.status.subscribe(), Instant::now());
         loop {
-            let (until, error) = {
+            let until = {
                 let status = status.borrow_and_update();
                 if let Some(snapshot) = status.snapshot.as_ref().filter(|known| known.through >= timestamp) {
-                    return Ok(Some(Arc::clone(snapshot)));
+                    return Some(Arc::clone(snapshot));
                 }
                 let since = status.busy_since.unwrap_or(began);
-                match (&status.error, benefit) {
-                    _ if status.is_off => (began, None),
-                    (None, Benefit::Large) => (since + LONG_WAIT, None),
-                    (None, _) => (since.min(began) + SHORT_WAIT + 3 * status.round_trip, None),
-                    // The store would need the same partitions, and would wait for them as long.
-                    (Some(error), Benefit::Large) if errors::is_passing(error) => {
-                        (began + deadline, Some(error.clone()))
-                    }
-                    (Some(_), _) => (began, None),
+                match benefit {
+                    _ if status.is_off || status.has_failed => began,
+                    Benefit::Large => since + LONG_WAIT,
+                    _ => since.min(began) + SHORT_WAIT + 3 * status.round_trip,
                 }
             };
             self.demand.send_if_modified(|demand| {
@@ -178,7 +170,7 @@ impl ProjectionService {
                 demand.raise(timestamp)
             });
             if Instant::now() >= until || timeout(left(until), status.changed()).await.is_err() {
-                return error.map_or(Ok(None), Err);
+                return None;
             }
         }
     }
@@ -214,8 +206,7 @@ impl Transactions {
             let Ok(timestamp) = self.allocate_timestamp(until).await else { return };
             demand.send_if_modified(|demand| demand.raise(timestamp));
             let is_over = |status: &Status| {
-                status.error.is_some()
-                    || status.snapshot.as_ref().is_none_or(|latest| latest.through >= timestamp)
+                status.has_failed || status.snapshot.as_ref().is_none_or(|latest| latest.through >= timestamp)
             };
             drop(status.subscribe().wait_for(is_over).await);
         };
@@ -227,6 +218,9 @@ impl Transactions {
 impl Transaction {
     /// Has the builder keep the snapshot of an explicit transaction, should it pass that timestamp before a statement asks.
     pub(crate) fn expect_statements(&mut self) {
+        if !self.can_use_projection() {
+            return;
+        }
         let slot = Arc::downgrade(self.projection.insert(self.empty_slot()));
         let mut open = self.shell.projection.open();
         if open.len() == open.capacity() {
@@ -243,29 +237,36 @@ impl Transaction {
     }
 
     /// Gets the projection for a statement, if that is worth the wait.
+    ///
+    /// # Errors
+    /// If the transaction is aborted meanwhile.
     pub(crate) async fn attach_projection(&mut self, statement: &Statement) -> Result<(), Failure> {
+        let activity = Arc::clone(&self.activity);
+        activity.within(pin!(self.await_snapshot(statement).map(Ok))).await
+    }
+
+    async fn await_snapshot(&mut self, statement: &Statement) {
         if !self.write_set.is_empty() {
             self.projection = None;
-            return Ok(());
+            return;
         }
         let (shell, benefit) = (Arc::clone(&self.shell), statement.benefit());
-        // Below feature level 9 there are no change rows.
-        let is_possible = self.reads.repeated.is_none() && shell.budget.projection_bytes > 0;
-        if benefit < Benefit::Small || !is_possible {
-            return Ok(());
+        if benefit < Benefit::Small || !self.can_use_projection() {
+            return;
         }
         let latest = match self.snapshot() {
             Some(_) => None,
-            None => {
-                let reaching = shell.projection.reach(self.timestamp, benefit, shell.coordinator.deadline);
-                reaching.await.map_err(failure)?
-            }
+            None => shell.projection.reach(self.timestamp, benefit).await,
         };
         let metrics = &shell.coordinator.handle.shared.metrics.projection;
-        let snapshot = self.snapshot().cloned().or(latest);
+        // Batches may replace every page of their input's snapshot, and must not be aborted for that.
+        let can_keep = |snapshot: &Arc<Snapshot>| {
+            !statement.commits_in_batches() || snapshot.bytes <= shell.budget.query_bytes / 8
+        };
+        let snapshot = self.snapshot().cloned().or(latest).filter(can_keep);
         let Some(snapshot) = snapshot.filter(|snapshot| self.move_to(snapshot, benefit)) else {
             metrics.misses.inc();
-            return Ok(());
+            return;
         };
         metrics.hits.inc();
         if self.admitted.is_empty() {
@@ -276,7 +277,30 @@ impl Transaction {
             self.projection = None;
             self.projection.insert(self.empty_slot()).fill(&snapshot);
         }
-        Ok(())
+    }
+
+    /// Below feature level 9 there are no change rows.
+    fn can_use_projection(&self) -> bool {
+        self.reads.repeated.is_none() && self.shell.budget.projection_bytes > 0
+    }
+
+    /// A projection at the start timestamp or a later one, without the transaction's writes, if it has an index.
+    pub(crate) async fn projection_with(&self, index: &IndexKey) -> Option<Arc<Projection>> {
+        if !self.can_use_projection() {
+            return None;
+        }
+        let service = &self.shell.projection;
+        let snapshot = service.reach(self.timestamp, Benefit::Large).await?;
+        if snapshot.projection.index(index).is_none() {
+            service.want_indexes(std::slice::from_ref(index));
+            return None;
+        }
+        Some(Arc::clone(&snapshot.projection))
+    }
+
+    /// The nodes whose creation would add edges to the transaction's projection.
+    pub(crate) fn awaited_targets(&self) -> Vec<Identity> {
+        self.snapshot().map(|snapshot| snapshot.awaited_targets.clone()).unwrap_or_default()
     }
 
     /// Returns whether a snapshot is this transaction's. One that has read nothing yet can take a later start timestamp for that.

@@ -28,10 +28,10 @@ struct Version {
 }
 
 impl Retained {
-    /// A new projection of so many bytes is published, so many changes after the last one.
-    pub(super) fn add(&mut self, snapshot: &Snapshot, bytes: usize, changes: u64) {
+    /// A new projection is published, so many changes after the last one.
+    pub(super) fn add(&mut self, snapshot: &Snapshot, changes: u64) {
         let projection = Arc::downgrade(&snapshot.projection);
-        self.versions.push(Version { number: snapshot.version, projection, bytes, changes });
+        self.versions.push(Version { number: snapshot.version, projection, bytes: snapshot.bytes, changes });
     }
 
     /// Updates the charge, and returns it.

@@ -138,6 +138,9 @@ impl Reads {
 impl Transaction {
     /// Records a statement's read from the projection.
     pub(crate) fn record_projected(&mut self, read: Read) {
+        if matches!(read, Read::Hops(_) | Read::Relationships(_)) {
+            self.record_nodes(&self.awaited_targets());
+        }
         let everywhere = self.shell.partitions().map(PartitionId::group);
         match read {
             Read::Nodes(filter) => {
@@ -175,6 +178,12 @@ impl Transaction {
             let everywhere = self.shell.partitions().map(PartitionId::group);
             self.reads.keys.add(everywhere, &ReadOp::In(Ends { nodes, labels }));
         }
+    }
+
+    /// Records a search for the edges of a type that have some values.
+    pub(crate) fn record_edge_seek(&mut self, filter: &Filter) {
+        self.reads.keys.add_edge_seek(self.shell.partitions().map(PartitionId::group), filter);
+        self.reads.charge();
     }
 
     /// Records a seek that this node's value map has served for all partitions.

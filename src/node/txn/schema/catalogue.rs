@@ -14,12 +14,13 @@ use tokio::time::sleep;
 
 use crate::{
     error::{ClusterError, ErrorCode},
+    level::FeatureLevel,
     node::{
         probe::Step,
         txn::{PAUSE, Transactions, statement::graph::failure},
     },
     placement::{PartitionId, Register},
-    query::{Failure, SchemaChange},
+    query::{EntityKind, Error, Failure, SchemaChange},
     raft::GroupId,
     txn::{Outcome, Reach},
     types::catalogue::{Catalogue, Rule},
@@ -60,19 +61,33 @@ impl Transactions {
     }
 
     /// Changes the schema, and returns when the change is in force. The result tells whether anything changed.
-    pub(crate) async fn change_schema(self: &Arc<Self>, change: SchemaChange) -> Result<bool, Failure> {
+    pub(crate) async fn change_schema(
+        self: &Arc<Self>,
+        kind: EntityKind,
+        change: SchemaChange,
+    ) -> Result<bool, Failure> {
+        if kind == EntityKind::Relationship
+            && self.coordinator.handle.shared.level() < FeatureLevel::CHANGE_ROWS
+        {
+            let message =
+                "Indexes and constraints on relationships need feature level 9: upgrade all members"
+                    .to_owned();
+            return Err(Failure { code: Error::SEMANTIC, message });
+        }
         let mut is_needed = Ok(false);
         let changing = self.change_catalogue(|catalogue| {
-            is_needed = change.is_needed(&catalogue.indexes());
+            is_needed =
+                change.is_needed(&Vec::from_iter(catalogue.rules.iter().map(|rule| rule.compared_for(kind))));
             if is_needed == Ok(true) {
-                catalogue.change(&change);
+                catalogue.change(kind, &change);
             }
         });
         let catalogue = changing.await.map_err(failure)?;
         let is_changed = is_needed?;
         // Also finish a matching constraint that another client has begun: the caller relies on it afterwards.
         let is_meant = |rule: &&Rule| {
-            matches!(change, SchemaChange::Create { .. }) && change.is_needed(&[rule.index()]) != Ok(true)
+            matches!(change, SchemaChange::Create { .. })
+                && change.is_needed(&[rule.compared_for(kind)]) != Ok(true)
         };
         let done = match catalogue.rules.iter().filter(is_meant).find(|rule| !rule.is_ready) {
             Some(rule) => self.establish(rule).await,
@@ -114,7 +129,7 @@ impl Transactions {
         self.spread().await?;
         let mut snapshot = self.begin().await?;
         snapshot.only_reads();
-        let broken = snapshot.first_breach(&rule.index()).await?;
+        let broken = snapshot.first_breach(rule.kind(), &rule.index()).await?;
         let deciding = self.change_catalogue(|catalogue| match broken {
             Some(_) => catalogue.remove(|known| known == rule),
             None => catalogue

@@ -1,4 +1,4 @@
-//! Checks nodes against constraints.
+//! Checks nodes and relationships against constraints.
 //!
 //! A uniqueness check is an ordinary read: it is validated at the commit, so of two transactions that write the same value one aborts.
 
@@ -7,16 +7,17 @@ use std::{
     sync::Arc,
 };
 
+use super::violation::{Subject, lacking, shared, unique};
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::Cid,
+    graph::mvcc::Identity,
     node::txn::{
         Transaction,
         commit::write_set::hash_of,
         statement::values,
         supervision::reservation::{Cost, cluster_error},
     },
-    query::{Graph as _, Index, Key, Monitor as _, Node, NodeFilter, NodeId, Value, show},
+    query::{EntityKind, Graph as _, Index, IndexKey, Key, Monitor as _, Node, NodeFilter, Relationship},
     types::catalogue::Catalogue,
 };
 
@@ -26,7 +27,15 @@ const PASSES_MAX: u64 = 4096;
 impl Transaction {
     /// Checks the write set against the constraints.
     pub(crate) async fn check(&mut self, catalogue: &Catalogue) -> Result<(), ClusterError> {
-        for constraint in catalogue.constraints().map(|rule| rule.index()).collect::<Vec<_>>() {
+        for rule in catalogue.constraints() {
+            let constraint = rule.index();
+            if rule.is_of_relationships {
+                let has_type = |edge: &&Arc<Relationship>| edge.kind == constraint.label;
+                let edges: Vec<_> = self.write_set.living_edges().filter(has_type).cloned().collect();
+                let breaches = Box::pin(self.edge_breaches(&constraint, &edges)).await?;
+                breaches.into_iter().flatten().next().map_or(Ok(()), Err)?;
+                continue;
+            }
             let has_label = |node: &&Arc<Node>| node.labels.contains(&constraint.label);
             let mut nodes: Vec<_> = self.write_set.living_nodes().filter(has_label).cloned().collect();
             if constraint.is_unique {
@@ -56,13 +65,13 @@ impl Transaction {
         nodes: &[Arc<Node>],
     ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
         self.activity.reads_properties(&constraint.properties);
-        let mut breaches: Vec<_> = nodes.iter().map(|node| lacking(constraint, node)).collect();
+        let mut breaches: Vec<_> =
+            nodes.iter().map(|node| lacking(constraint, Subject::Node(node))).collect();
         let (mut places, mut filters) = (Vec::new(), Vec::new());
         let mut unindexed = BTreeMap::<Key, Vec<usize>>::new();
         for (place, node) in nodes.iter().enumerate() {
-            if let Some(values) = unique(constraint, node) {
-                let equal = constraint.properties.iter().cloned().zip(values.0.iter().cloned()).collect();
-                let filter = NodeFilter { equal, ..labelled(constraint) };
+            if let Some(values) = unique(constraint, Subject::Node(node)) {
+                let filter = having(constraint, &values);
                 if values::filter(&filter).equal.is_empty() {
                     unindexed.entry(values).or_default().push(place);
                 } else {
@@ -73,19 +82,20 @@ impl Transaction {
         }
         for (place, found) in places.into_iter().zip(self.nodes_like_each(&filters).await?) {
             let other = found.iter().find(|other| other.id != nodes[place].id);
-            breaches[place] = other.map(|other| shared(constraint, &nodes[place], other.id));
+            breaches[place] = other.map(|other| shared(constraint, Subject::Node(&nodes[place]), other.id.0));
         }
         // Lists have no index rows, and a seek for each would scan the label: one scan serves them all.
         let mut after = None;
         while !unindexed.is_empty() {
             let page = self.nodes_like(&labelled(constraint), after.as_deref()).await?;
             for other in &page.items {
-                let Some(places) = unique(constraint, other).and_then(|values| unindexed.get_mut(&values))
+                let Some(places) =
+                    unique(constraint, Subject::Node(other)).and_then(|values| unindexed.get_mut(&values))
                 else {
                     continue;
                 };
                 for place in places.extract_if(.., |place| nodes[*place].id != other.id) {
-                    breaches[place] = Some(shared(constraint, &nodes[place], other.id));
+                    breaches[place] = Some(shared(constraint, Subject::Node(&nodes[place]), other.id.0));
                 }
             }
             after = page.resume;
@@ -98,15 +108,71 @@ impl Transaction {
         Ok(breaches)
     }
 
-    /// Reads all nodes that a constraint covers. If their values do not fit in memory, makes several passes, each for a part of the
+    /// Likewise for relationships. The store has no index of their values, so without the projection's this scans the type.
+    pub(crate) async fn edge_breaches(
+        &mut self,
+        constraint: &Index,
+        edges: &[Arc<Relationship>],
+    ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
+        let mut breaches: Vec<_> =
+            edges.iter().map(|edge| lacking(constraint, Subject::Edge(edge))).collect();
+        let mut places = BTreeMap::<Key, Vec<usize>>::new();
+        for (place, edge) in edges.iter().enumerate() {
+            if let Some(values) = unique(constraint, Subject::Edge(edge)) {
+                places.entry(values).or_default().push(place);
+            }
+        }
+        if places.is_empty() {
+            return Ok(breaches);
+        }
+        self.activity.reads_properties(&constraint.properties);
+        let mut note = |values: &Key, other: Identity| {
+            for place in places.get(values).into_iter().flatten().filter(|place| edges[**place].id.0 != other)
+            {
+                breaches[*place]
+                    .get_or_insert_with(|| shared(constraint, Subject::Edge(&edges[*place]), other));
+            }
+        };
+        let mut note_all = |others: &mut dyn Iterator<Item = &Arc<Relationship>>| {
+            for other in others {
+                unique(constraint, Subject::Edge(other)).inspect(|values| note(values, other.id.0));
+            }
+        };
+        let (tag, properties) = (Some(Arc::clone(&constraint.label)), constraint.properties.clone());
+        let index = IndexKey { kind: EntityKind::Relationship, tag, properties };
+        let Some(projection) = self.projection_with(&index).await else {
+            let (kinds, mut after) = ([Arc::clone(&constraint.label)], None);
+            loop {
+                let page = self.scan_relationships(&kinds, after.as_deref()).await.map_err(cluster_error)?;
+                note_all(&mut page.items.iter());
+                after = page.resume;
+                if after.is_none() {
+                    return Ok(breaches);
+                }
+            }
+        };
+        // The projection may be later than the transaction. Where that matters, validation finds the write between them.
+        note_all(&mut self.write_set.living_edges());
+        for values in places.keys() {
+            self.record_edge_seek(&values::filter(&having(constraint, values)));
+            let others = projection.identities_with(&index, &values.0).into_iter();
+            others
+                .filter(|other| !self.write_set.edges.contains_key(other))
+                .for_each(|other| note(values, other));
+        }
+        Ok(breaches)
+    }
+
+    /// Reads all entities that a constraint covers. If their values do not fit in memory, makes several passes, each for a part of the
     /// hashes.
     pub(crate) async fn first_breach(
         &mut self,
+        kind: EntityKind,
         constraint: &Index,
     ) -> Result<Option<ClusterError>, ClusterError> {
         let mut passes = vec![(1, 0)];
         while let Some((modulus, remainder)) = passes.pop() {
-            match self.first_breach_among(constraint, &|hash| hash % modulus == remainder).await {
+            match self.first_breach_among(kind, constraint, &|hash| hash % modulus == remainder).await {
                 Ok(None) => {}
                 Err(error) if error.code() == ErrorCode::TooLarge && modulus < PASSES_MAX => {
                     passes.extend((0..4).map(|part| (4 * modulus, remainder + part * modulus)));
@@ -119,30 +185,41 @@ impl Transaction {
 
     async fn first_breach_among(
         &mut self,
+        kind: EntityKind,
         constraint: &Index,
         is_in_pass: &(dyn Fn(u64) -> bool + Sync),
     ) -> Result<Option<ClusterError>, ClusterError> {
         let (mut seen, mut after, mut memory) = (BTreeMap::new(), None, self.page_memory());
         loop {
-            let page = self.scan_nodes(&labelled(constraint), after.as_deref()).await;
-            let page = page.map_err(cluster_error)?;
-            for node in &page.items {
+            let (nodes, edges);
+            let subjects: Vec<_> = if kind == EntityKind::Node {
+                let page =
+                    self.scan_nodes(&labelled(constraint), after.as_deref()).await.map_err(cluster_error)?;
+                (nodes, after) = (page.items, page.resume);
+                nodes.iter().map(|node| Subject::Node(node)).collect()
+            } else {
+                let kinds = [Arc::clone(&constraint.label)];
+                let page = self.scan_relationships(&kinds, after.as_deref()).await.map_err(cluster_error)?;
+                (edges, after) = (page.items, page.resume);
+                edges.iter().map(|edge| Subject::Edge(edge)).collect()
+            };
+            for subject in subjects {
                 let hash = |values: &Key| {
                     values.0.iter().fold(0, |hash: u64, value| hash.rotate_left(7) ^ hash_of(value))
                 };
-                let values = unique(constraint, node).filter(|values| is_in_pass(hash(values)));
+                let values = unique(constraint, subject).filter(|values| is_in_pass(hash(values)));
                 if let Some(Key(values)) = &values {
                     memory
                         .add_values(&values[..], Cost { per_value: 160, per_byte: 1 })
                         .map_err(cluster_error)?;
                 }
-                let other = values.and_then(|values| seen.insert(values, node.id));
-                let breach = lacking(constraint, node).or_else(|| Some(shared(constraint, node, other?)));
+                let other = values.and_then(|values| seen.insert(values, subject.identity()));
+                let breach =
+                    lacking(constraint, subject).or_else(|| Some(shared(constraint, subject, other?)));
                 if breach.is_some() {
                     return Ok(breach);
                 }
             }
-            after = page.resume;
             if after.is_none() {
                 return Ok(None);
             }
@@ -150,28 +227,11 @@ impl Transaction {
     }
 }
 
-/// The values that must be unique to a node.
-pub(crate) fn unique(constraint: &Index, node: &Node) -> Option<Key> {
-    constraint.values_of(node).filter(|_| constraint.is_unique).map(|values| Key(values.into()))
-}
-
 fn labelled(constraint: &Index) -> NodeFilter {
     NodeFilter { labels: vec![Arc::clone(&constraint.label)], ..NodeFilter::default() }
 }
 
-fn lacking(constraint: &Index, node: &Node) -> Option<ClusterError> {
-    let (Index { name, label, .. }, cid) = (constraint, Cid::from_digest(node.id.0));
-    let what =
-        format!("constraint {name}: node {cid} has label {label} and no {}", constraint.lacking(node)?);
-    Some(ClusterError::new(ErrorCode::Constraint, what))
-}
-
-fn shared(constraint: &Index, node: &Node, other: NodeId) -> ClusterError {
-    let Index { name, label, properties, .. } = constraint;
-    let value =
-        |name: &Arc<str>| format!("{name} = {}", show(node.properties.get(name).unwrap_or(&Value::Null)));
-    let values = properties.iter().map(value).collect::<Vec<_>>().join(", ");
-    let [one, other] = [other.0, node.id.0].map(Cid::from_digest);
-    let what = format!("constraint {name}: nodes {one} and {other} both have label {label} and {values}");
-    ClusterError::new(ErrorCode::Constraint, what)
+fn having(constraint: &Index, values: &Key) -> NodeFilter {
+    let equal = constraint.properties.iter().cloned().zip(values.0.iter().cloned()).collect();
+    NodeFilter { equal, ..labelled(constraint) }
 }

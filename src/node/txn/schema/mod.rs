@@ -9,3 +9,4 @@
 pub(crate) mod catalogue;
 pub(crate) mod constraints;
 pub(crate) mod registers;
+pub(super) mod violation;

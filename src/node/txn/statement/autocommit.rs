@@ -49,7 +49,7 @@ impl Transactions {
             self.begin_on(activity, BeginOptions { only_reads: true, ..terms }, None).await?
         };
         transaction.scope = Scope::Autocommit;
-        activity.within(pin!(transaction.attach_projection(&statement))).await?;
+        transaction.attach_projection(&statement).await?;
         drop(waiting);
         transaction.trace_statement(&parameters);
         let timestamp = transaction.timestamp;
@@ -83,7 +83,7 @@ impl Transactions {
                 // Batches are transactions of their own, and this one only reads their input.
                 transaction.only_reads();
             }
-            activity.within(pin!(transaction.attach_projection(statement))).await?;
+            transaction.attach_projection(statement).await?;
             transaction.trace_statement(&parameters);
             let timestamp = transaction.timestamp;
             age = Some(transaction.age());

@@ -14,9 +14,9 @@ use crate::{
         },
     },
     query::{
-        Counted, Error, Expansion, Failure, Fragment, Graph, Hop, IndexKey, Map, Monitor, Node, NodeFilter,
-        NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
-        TemporaryFiles, Termination, TransactionInfo, Value,
+        Counted, EntityKind, Error, Expansion, Failure, Fragment, Graph, Hop, Index, IndexKey, Map, Monitor,
+        Node, NodeFilter, NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned,
+        Schema, SchemaChange, TemporaryFiles, Termination, TransactionInfo, Value,
     },
     runtime::Step,
 };
@@ -43,6 +43,15 @@ impl Transaction {
         }
         self.page_shift += 3;
         Ok(())
+    }
+
+    async fn change_catalogue(&mut self, kind: EntityKind, change: SchemaChange) -> Result<bool, Failure> {
+        self.activity.checkpoint(Step::Irreversible)?;
+        self.activity.set_changing_schema(true);
+        let changed = Box::pin(self.shell.change_schema(kind, change)).await;
+        self.activity
+            .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
+        changed
     }
 
     /// Reserves memory for converting values to their stored form.
@@ -292,11 +301,14 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.activity.checkpoint(Step::Irreversible)?;
-        self.activity.set_changing_schema(true);
-        let changed = Box::pin(self.shell.change_schema(change)).await;
-        self.activity
-            .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
-        changed
+        self.change_catalogue(EntityKind::Node, change).await
+    }
+
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        Ok(self.shell.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
+    }
+
+    async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.change_catalogue(EntityKind::Relationship, change).await
     }
 }

@@ -20,7 +20,7 @@ use crate::{
             reservation::{Purpose, Reservation},
         },
     },
-    query::{Counted, Error, Index, Monitor as _, Share, Statement},
+    query::{Counted, EntityKind, Error, Index, Monitor as _, Share, Statement},
 };
 
 /// The cached statements, and the cached estimates, at most.
@@ -75,13 +75,13 @@ impl Transactions {
         Ok((statement, None))
     }
 
-    /// The indexes and constraints of the catalogue.
+    /// The indexes and constraints on nodes.
     pub(crate) fn indexes(&self) -> Result<Vec<Index>, ClusterError> {
         let version = self.coordinator.handle.shared.registers().version();
         if let Some((_, indexes)) = self.kept().indexes.as_ref().filter(|(of, _)| *of == version) {
             return Ok(indexes.clone());
         }
-        let indexes = self.catalogue()?.indexes();
+        let indexes = self.catalogue()?.indexes(EntityKind::Node);
         self.kept().indexes = Some((version, indexes.clone()));
         Ok(indexes)
     }

@@ -119,7 +119,7 @@ impl Session {
         let may_repeat = !self.open.has_statements && !statement.is_read_only();
         self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
         self.open.has_statements = true;
-        activity.within(pin!(transaction.attach_projection(&statement))).await?;
+        transaction.attach_projection(&statement).await?;
         let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
         self.timestamp = Some(transaction.timestamp);
         if let Some(buffer) = buffer {

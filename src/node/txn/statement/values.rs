@@ -68,12 +68,22 @@ pub(crate) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, Clu
 /// Decodes a relationship of a read response.
 pub(crate) fn relationship(found: &Found) -> Result<Arc<Relationship>, ClusterError> {
     let edge = found.edge.as_ref().ok_or_else(damaged)?;
-    let (block, marks) = Block::decode_with_marks(&found.block).map_err(|_| damaged())?;
+    relationship_of(found.identity, &edge.label, [edge.source, edge.target], &found.block)
+}
+
+/// Decodes a version of a relationship.
+pub(crate) fn relationship_of(
+    identity: [u8; 32],
+    label: &str,
+    [source, target]: [[u8; 32]; 2],
+    block: &[u8],
+) -> Result<Arc<Relationship>, ClusterError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| damaged())?;
     Ok(Arc::new(Relationship {
-        id: RelationshipId(found.identity),
-        kind: shared(&edge.label),
-        start: NodeId(edge.source),
-        end: NodeId(edge.target),
+        id: RelationshipId(identity),
+        kind: shared(label),
+        start: NodeId(source),
+        end: NodeId(target),
         properties: properties_of(block.into_properties(), &marks.types),
     }))
 }
