@@ -36,6 +36,7 @@ impl FeatureLevel {
     /// Health reports, relayed links and absent members.
     pub(crate) const AVAILABILITY: Self = Self(7);
     /// Large transactions lock in chunks, renew their locks, and resolve their intents in pages.
+    #[cfg(feature = "graph")]
     pub(crate) const STAGED_COMMITS: Self = Self(8);
     /// Change rows, validation by conflict keys, and timestamps that follow the time.
     pub(crate) const CHANGE_ROWS: Self = Self(9);

@@ -124,9 +124,9 @@ fn what_does_not_fit_in_memory_goes_to_temporary_files_with_the_same_result() {
         assert_eq!((expected.code, expected.files), (None, 0), "{statement}");
         for has_projection in [false, true] {
             let source = Source { has_projection, has_files: true };
-            let outcome = run_on(source, &graph, statement, LIMIT / 2, usize::MAX);
+            let outcome = run_on(source, &graph, statement, LIMIT, usize::MAX);
             assert_eq!((outcome.code, outcome.rows), (None, expected.rows), "{statement}");
-            assert!(outcome.files > 0 && outcome.peak_bytes < LIMIT * 3 / 4, "{statement}: {outcome:?}");
+            assert!(outcome.files > 0 && outcome.peak_bytes < LIMIT * 3 / 2, "{statement}: {outcome:?}");
         }
     }
 }

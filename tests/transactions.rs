@@ -12,7 +12,7 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    ClusterConfig, ErrorCode, KotobaCluster, NodeId, Operation, Parameters, query::Value,
+    ClusterConfig, ErrorCode, KotobaCluster, NodeId, Operation, Parameters, ResourceLimits, query::Value,
 };
 use tempfile::TempDir;
 
@@ -28,6 +28,10 @@ impl Cluster {
     }
 
     async fn with_partitions(count: usize, partition_count: usize) -> Self {
+        Self::with_limits(count, partition_count, ResourceLimits::default()).await
+    }
+
+    async fn with_limits(count: usize, partition_count: usize, limits: ResourceLimits) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let listeners: Vec<TcpListener> =
             (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port")).collect();
@@ -39,7 +43,10 @@ impl Cluster {
             let others = addresses.iter().filter(|other| *other != address).map(ToString::to_string);
             let name = format!("node-{number}");
             let config = ClusterConfig { partition_count, ..ClusterConfig::default() };
-            let builder = KotobaCluster::builder(NodeId(name.clone())).config(config).peers(others);
+            let builder = KotobaCluster::builder(NodeId(name.clone()))
+                .config(config)
+                .limits(limits.clone())
+                .peers(others);
             let mut node =
                 builder.data_dir(directory.path().join(name)).build().await.expect("it can be built");
             node.start(*address).await.expect("it starts");
@@ -207,7 +214,9 @@ async fn what_a_node_remembers_is_never_stale_and_counts_as_read() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scans_are_worked_on_where_the_nodes_are() {
-    let cluster = Cluster::of(3).await;
+    let mut without_projection = ResourceLimits::default();
+    without_projection.projection_memory_bytes = Some(0);
+    let cluster = Cluster::with_limits(3, 8, without_projection).await;
     let node = cluster.node(0);
     let create = "UNWIND range(1, 200) AS i CREATE (:N {i: i, g: [1, 1.0, 'a'][i % 4], `a``b`: [i],
                   day: date('2020-01-01') + duration({days: i}), took: [duration({days: 2})][i - 1]})";

@@ -136,7 +136,7 @@ fn a_statement_that_takes_too_much_names_the_operator() {
     for (text, operator) in [
         ("UNWIND range(1, 100000) AS x RETURN x ORDER BY x DESC", "ORDER BY"),
         ("UNWIND range(1, 100000) AS x RETURN collect(x)", "Aggregation"),
-        ("UNWIND range(1, 100000) AS x WITH DISTINCT x RETURN max(x)", "DISTINCT"),
+        ("UNWIND range(1, 100000) AS x WITH DISTINCT x RETURN count(*)", "DISTINCT"),
         ("UNWIND range(1, 100000) AS x CREATE ()", "CREATE"),
     ] {
         let mut graph = MemoryGraph::new();

@@ -104,7 +104,10 @@ impl Partition {
     pub(super) fn check_read(&self, request: &ReadRequest, situations: &mut Situations) {
         let response = self.read(request);
         let bytes = postcard::to_allocvec(&(1_u64, &response)).expect("plain data always encodes");
-        assert_eq!(decode_read_response(&bytes).expect("the response decodes").bytes, bytes);
+        // A conflict names an entity, and has no block.
+        if !matches!(request.question, ReadOp::Conflicts(_)) {
+            assert_eq!(decode_read_response(&bytes).expect("the response decodes").bytes, bytes);
+        }
         if !response.met.is_empty() {
             assert_eq!(response.found, [], "a blocked read returns nothing");
             return situations.reach("a read blocked by a lock");

@@ -8,7 +8,7 @@ use std::sync::{
 use super::*;
 use crate::{
     graph::{
-        mvcc::{Filter, Quota, ReadOp, ReadRequest, Until, brief, look},
+        mvcc::{Filter, ReadOp, ReadRequest, Until, brief, look},
         transaction::{Entry, Place, Write, entry_bytes},
     },
     storage::graph_store::{Batch, KeyRange, Order, ReadView, StoreError, Visitor},
@@ -153,10 +153,20 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         lock(&mut bench, other, 0..1);
         let store = Counting(bench.store, Arc::default());
         let watched = crate::graph::watch::Watched::new(store.clone());
-        assert_eq!(watched.look(GROUP, &seek(&[]).borrowed(), Quota::UNLIMITED).unwrap().met.len(), 2);
+        assert_eq!(
+            watched
+                .look(GROUP, &seek(&[]).borrowed(), crate::graph::mvcc::Quota::UNLIMITED)
+                .unwrap()
+                .met
+                .len(),
+            2
+        );
         store.take_count();
         let validation = ReadRequest { ignored: vec![WRITER.attempt], ..seek(&[]) };
-        assert_eq!(watched.look(GROUP, &validation.borrowed(), Quota::UNLIMITED).unwrap().met, [other]);
+        assert_eq!(
+            watched.look(GROUP, &validation.borrowed(), crate::graph::mvcc::Quota::UNLIMITED).unwrap().met,
+            [other]
+        );
         store.take_count()
     });
     assert_eq!(small, large);

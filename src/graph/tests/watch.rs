@@ -134,6 +134,7 @@ proptest! {
         let (mut history, questions) = (History::at_level(level), questions());
         for (number, (what, is_edge, a, b, x)) in (1..).zip(steps) {
             let before: Vec<_> = questions.iter().map(|question| history.plain(question, number)).collect();
+            let was_locked = !left_of(&history.store, GROUP).unwrap().1.is_empty();
             history.step(number, what, history.write(is_edge, a, b, x));
             if number <= unwatched {
                 continue;
@@ -152,7 +153,7 @@ proptest! {
                     }
                     prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
                 }
-                prop_assert!(!is_unchanged || !before.met.is_empty() || history.plain(question, number + 1) == before, "{question:?} at {number}: {before:?} {:?}", history.plain(question, number + 1));
+                prop_assert!(!is_unchanged || was_locked || history.plain(question, number + 1) == before);
             }
         }
     }

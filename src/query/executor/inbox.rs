@@ -10,10 +10,9 @@ use super::{
 };
 use crate::query::{
     error::Error,
-    meter::{Holding, Meter, TIME_SLICE},
+    meter::{Holding, IN_TRANSIT, Meter, TIME_SLICE},
 };
 
-const NAME: &str = "A batch of rows";
 /// The factor by which the size of a chunk adapts.
 const GROWTH: usize = 4;
 /// Rows of the first chunk that needs entities from the graph. They may be large, and a `LIMIT` may want few.
@@ -43,7 +42,7 @@ impl Inbox {
     /// Adds rows, when the stage is done with all that it has taken.
     pub(super) fn deliver(&mut self, rows: Vec<Row>, meter: &Meter) -> Result<(), Error> {
         self.release_taken(meter);
-        self.memory.add(memory::rows_bytes(&rows, meter), NAME, meter)?;
+        self.memory.add(memory::rows_bytes(&rows, meter), IN_TRANSIT, meter)?;
         self.delivered += rows.len();
         if self.rows.is_empty() {
             self.rows = rows.into();
@@ -58,7 +57,7 @@ impl Inbox {
 
     pub(super) fn deliver_batch(&mut self, batch: Batch, meter: &Meter) -> Result<(), Error> {
         self.release_taken(meter);
-        self.batch_memory.add(batch.estimated_bytes(meter), NAME, meter)?;
+        self.batch_memory.add(batch.estimated_bytes(meter), IN_TRANSIT, meter)?;
         self.batches.push_back(batch);
         Ok(())
     }

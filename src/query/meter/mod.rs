@@ -40,6 +40,8 @@ const CHECK_INTERVAL: usize = 4096;
 pub(crate) const TIME_SLICE: usize = 1 << 16;
 /// Bytes that are copied or compared in one unit of work.
 pub(crate) const BYTES_PER_UNIT: usize = 16;
+/// The holder of the rows between two operators.
+pub(crate) const IN_TRANSIT: &str = "A batch of rows";
 /// Bytes taken from the pool at a time: its counter is shared between threads.
 const GRANULE: usize = 16 << 10;
 
@@ -62,6 +64,8 @@ pub(crate) struct Meter {
     bytes_max: usize,
     share: RefCell<Share>,
     ledger: RefCell<Ledger>,
+    /// The last holder that needed more memory, other than a batch in transit.
+    growing: RefCell<String>,
 }
 
 impl Meter {
@@ -82,6 +86,7 @@ impl Meter {
             bytes_max,
             share: RefCell::new(Share::new(pool, "a statement", bytes_max)),
             ledger: RefCell::default(),
+            growing: RefCell::default(),
         }
     }
 
@@ -165,11 +170,17 @@ impl Meter {
                 .saturating_sub(self.granted.get());
             self.share.borrow_mut().try_hold(more).map(|()| self.granted.set(self.granted.get() + more))
         };
+        if holder != IN_TRANSIT {
+            holder.clone_into(&mut self.growing.borrow_mut());
+        }
         if grant(GRANULE).is_ok() {
             return Ok(());
         }
         self.sweep();
         grant(0).map_err(|limit| {
+            // A small batch is not the cause.
+            let growing = self.growing.borrow();
+            let holder = if bytes < self.held.get() / 2 && !growing.is_empty() { &growing } else { holder };
             let message = format!("{holder} needs {limit}: read less at a time, or filter earlier");
             Error::run(Error::MEMORY, "", message)
         })

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     Expand, Expr, Operator, Plan, Projected, Properties, Scan, Slot,
-    statistics::{Statistics, Subject, float, list_items},
+    statistics::{PREFIX_SELECTIVITY, RANGE_SELECTIVITY, Statistics, Subject, float, list_items},
 };
 use crate::query::{graph::Direction, parser::ast::Length, projection::EntityKind, value::Value};
 
@@ -30,7 +30,8 @@ impl Estimator<'_> {
             let inner =
                 operator.plans().into_iter().map(|plan| self.clone().plan(plan, rows, estimates)).sum();
             rows = self.operator(operator, rows, inner, origins).min(1e18);
-            estimates[place] = rows;
+            // The filter behind a range seek repeats its bounds, and counts them for the later operators.
+            estimates[place] = rows * range_share(operator);
         }
         rows
     }
@@ -131,13 +132,12 @@ impl Estimator<'_> {
         let (statistics, types) = (self.statistics, &expand.kinds);
         let near = self.label(expand.from).or_else(|| statistics.implied_label(types, expand.direction));
         let far = if expand.into { self.label(expand.to) } else { statistics.rarest_label(&expand.labels) };
-        let degree = statistics.hops(near.as_deref(), types, expand.direction, far.as_deref())
-            / statistics.count(EntityKind::Node, near.as_deref()).max(1.0);
+        let matches = statistics.matches(near.as_deref(), (types, expand.direction), length, far.as_deref());
         let tag = far.or_else(|| statistics.implied_label(types, expand.direction.reversed()));
         self.subjects.insert(expand.to, Subject { kind: EntityKind::Node, tag });
         let subject = Subject { kind: EntityKind::Relationship, tag: types.first().cloned() };
         self.subjects.insert(expand.relationship, subject);
-        let matches = length.map_or(degree, |length| Statistics::paths(degree, length))
+        let matches = matches
             * self.equal(expand.to, &expand.equal)
             * self.equal(expand.relationship, &expand.properties);
         if expand.into { matches / self.population(expand.to).max(1.0) } else { matches }
@@ -169,4 +169,16 @@ impl Estimator<'_> {
         };
         slots.map(values).product()
     }
+}
+
+/// The share of its index that a seek with bounds reads.
+fn range_share(operator: &Operator) -> f64 {
+    let Operator::Projected(Projected::Seek(seek)) = operator else { return 1.0 };
+    let Some(index) = &seek.index else { return 1.0 };
+    let shares = [
+        (&index.lower, RANGE_SELECTIVITY),
+        (&index.upper, RANGE_SELECTIVITY),
+        (&index.prefix, PREFIX_SELECTIVITY),
+    ];
+    shares.into_iter().filter(|(bound, _)| bound.is_some()).map(|(_, share)| share).product()
 }

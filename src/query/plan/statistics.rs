@@ -17,8 +17,8 @@ use crate::query::{
 /// Values from which the selectivity of an equality is estimated.
 const SAMPLE_VALUES: usize = 64;
 /// Guesses for what is not measured.
-const RANGE_SELECTIVITY: f64 = 0.2;
-const PREFIX_SELECTIVITY: f64 = 0.02;
+pub(super) const RANGE_SELECTIVITY: f64 = 0.2;
+pub(super) const PREFIX_SELECTIVITY: f64 = 0.02;
 const EQUALITY_SELECTIVITY: f64 = 0.01;
 const OTHER_SELECTIVITY: f64 = 0.5;
 const LIST_ITEMS: f64 = 10.0;
@@ -122,11 +122,28 @@ impl Statistics<'_> {
         hops
     }
 
-    /// The paths of a variable-length pattern from one node, if each node has this degree.
-    pub(super) fn paths(degree: f64, Length { min, max }: Length) -> f64 {
+    /// The matches of a relationship pattern from one node with a label, that end at a node with another.
+    pub(super) fn matches(
+        self,
+        near: Option<&str>,
+        (types, direction): (&[Arc<str>], Direction),
+        length: Option<Length>,
+        far: Option<&str>,
+    ) -> f64 {
+        let degree =
+            |near, far| self.hops(near, types, direction, far) / self.count(EntityKind::Node, near).max(1.0);
+        let Some(Length { min, max }) = length else { return degree(near, far) };
+        // Only the first step leaves a node with the label, which may have many more relationships than others.
+        let (first, onward) =
+            (degree(near, None), degree(self.implied_label(types, direction).as_deref(), None));
+        let ending =
+            self.hops(None, types, direction, far) / self.hops(None, types, direction, None).max(1.0);
         let min = min.min(UNBOUNDED_STEPS);
         let lengths = min..=max.unwrap_or(UNBOUNDED_STEPS).clamp(min, UNBOUNDED_STEPS);
-        lengths.map(|length| degree.powf(float(length))).sum()
+        let paths = |length: u64| {
+            length.checked_sub(1).map_or(1.0, |later| first * onward.powf(float(later)) * ending)
+        };
+        lengths.map(paths).sum()
     }
 
     /// The share of rows that meet a condition.

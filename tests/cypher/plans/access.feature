@@ -14,7 +14,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      AllNodesScan (n) ⇒ n
+      AllNodesScan (n) ⇒ n ≈ 1000
       """
 
   Scenario: A label
@@ -24,7 +24,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeByLabelScan (p:Person) ⇒ p
+      NodeByLabelScan (p:Person) ⇒ p ≈ 100
       """
 
   Scenario: A value in a map
@@ -34,7 +34,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeValueSeek (p:Person {age: 7}) ⇒ p
+      NodeValueSeek (p:Person {age: 7}) ⇒ p ≈ 1
       """
 
   Scenario: A value in WHERE
@@ -44,7 +44,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeValueSeek (p:Person {age: $age}) ⇒ p
+      NodeValueSeek (p:Person {age: $age}) ⇒ p ≈ 1
       """
 
   Scenario: A list of values
@@ -54,7 +54,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeValueSeek (p:Person) WHERE p.age IN [1, 2] ⇒ p
+      NodeValueSeek (p:Person) WHERE p.age IN [1, 2] ⇒ p ≈ 2
       """
 
   Scenario: A value from each row
@@ -64,9 +64,9 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      Unwind $ages AS age ⇒ age
-      NodeValueSeek (p:Person {age: age}) ⇒ age, p
-      Projection p ⇒ p
+      Unwind $ages AS age ⇒ age ≈ 10
+      NodeValueSeek (p:Person {age: age}) ⇒ age, p ≈ 10
+      Projection p ⇒ p ≈ 10
       """
 
   Scenario: An index
@@ -76,7 +76,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeIndexSeek (t:Town {name: $name}) by names ⇒ t
+      NodeIndexSeek (t:Town {name: $name}) by names ⇒ t ≈ 1
       """
 
   Scenario: An element id
@@ -86,7 +86,7 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeByElementIdSeek elementId(n) IN [$id] ⇒ n
+      NodeByElementIdSeek elementId(n) IN [$id] ⇒ n ≈ 1
       """
 
   Scenario: A relationship type
@@ -96,8 +96,8 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      RelationshipTypeScan (anon_0)-[r:KNOWS]->(anon_2) ⇒ r
-      Projection r ⇒ r
+      RelationshipTypeScan (anon_0)-[r:KNOWS]->(anon_2) ⇒ r ≈ 50
+      Projection r ⇒ r ≈ 50
       """
 
   Scenario: The rarer label
@@ -107,9 +107,9 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeByLabelScan (t:Town) ⇒ t
-      Expand(All) (t)<-[anon_1:LIVES_IN]-(p:Person) ⇒ p, t
-      Projection p, t ⇒ p, t
+      NodeByLabelScan (t:Town) ⇒ t ≈ 2
+      Expand(All) (t)<-[anon_1:LIVES_IN]-(p:Person) ⇒ p, t ≈ 50
+      Projection p, t ⇒ p, t ≈ 50
       """
 
   Scenario: A join by value
@@ -119,6 +119,6 @@ Feature: Where a pattern begins
       """
     Then the plan should be:
       """
-      NodeByLabelScan (a:Person) ⇒ a
-      NodeValueSeek (b:Person {age: a.age + 1}) ⇒ a, b
+      NodeByLabelScan (a:Person) ⇒ a ≈ 100
+      NodeValueSeek (b:Person {age: a.age + 1}) ⇒ a, b ≈ 100
       """

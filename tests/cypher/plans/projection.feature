@@ -10,7 +10,8 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeCountFromCountStore (p:Person) in the projection ⇒ p ≈ 100
+      Aggregation count(*) AS `count(p)` ⇒ `count(p)` ≈ 1
       """
 
   Scenario: A type is counted without a scan
@@ -20,7 +21,8 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      RelationshipCountFromCountStore ()-[r:KNOWS]-() in the projection ⇒ r ≈ 50
+      Aggregation count(*) AS `count(r)` ⇒ `count(r)` ≈ 1
       """
 
   Scenario: A range
@@ -30,7 +32,8 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeIndexSeekByRange (p:Person) WHERE p.age >= 3 AND p.age <= 7 in the projection ⇒ p ≈ 5
+      Filter p.age >= 3 AND p.age < 7 ⇒ p ≈ 5
       """
 
   Scenario: A prefix
@@ -40,7 +43,8 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeIndexSeekByRange (t:Town) WHERE t.name STARTS WITH "town 1" in the projection ⇒ t ≈ 1
+      Filter t.name STARTS WITH "town 1" ⇒ t ≈ 1
       """
 
   Scenario: An index gives the order
@@ -50,7 +54,12 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeIndexSeekByRange (p:Person) WHERE p.age >= 3 ORDER BY p.age DESC in the projection ⇒ p ≈ 20
+      Filter p.age > 3 ⇒ p ≈ 20
+      Top p.age DESC ⇒ p ≈ 2
+      Limit 2 ⇒ p ≈ 2
+      Projection p.age ⇒ p, `p.age` ≈ 2
+      Projection `p.age` ⇒ `p.age` ≈ 2
       """
 
   Scenario: A range on relationships
@@ -60,7 +69,10 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      RelationshipIndexSeekByRange ()-[r:KNOWS]-() WHERE r.since >= 2024 in the projection ⇒ r ≈ 10
+      ProjectEndpoints (a)-[r]->(b) ⇒ a, r, b ≈ 50
+      Filter r.since > 2024 ⇒ a, r, b ≈ 10
+      Projection a, b ⇒ a, b ≈ 10
       """
 
   Scenario: An equality join
@@ -70,7 +82,9 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeByLabelScan (a:Person) in the projection ⇒ a ≈ 100
+      ValueHashJoin (b:Person) WHERE b.age + 1 = a.age in the projection ⇒ a, b ≈ 100
+      Aggregation count(*) ⇒ `count(*)` ≈ 1
       """
 
   Scenario: Consecutive clauses are one pattern
@@ -80,7 +94,9 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeIndexSeek (t:Town) WHERE t.name = "town 1" in the projection ⇒ t ≈ 1
+      Expand(All) (t)<-[anon_1:LIVES_IN]-(p:Person) ⇒ p, t ≈ 25
+      Projection p ⇒ p ≈ 25
       """
 
   Scenario: A cycle is closed by an intersection
@@ -90,7 +106,10 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      RelationshipTypeScan ()-[anon_1:KNOWS]-() in the projection ≈ 50
+      ProjectEndpoints (a)-[anon_1]->(b) ⇒ a, b ≈ 50
+      Expand(Intersect) (b)-[anon_3:KNOWS]->(c), (a)-[anon_5:KNOWS]->(c) ⇒ a, b, c ≈ 1
+      Aggregation count(*) ⇒ `count(*)` ≈ 1
       """
 
   Scenario: A branch that is only counted
@@ -100,7 +119,9 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeByLabelScan (t:Town) in the projection ⇒ t ≈ 2
+      Expand(Degree) (t)<-[anon_1:LIVES_IN]-(anon_2:Person) ⇒ t ≈ 50
+      Aggregation t.name, count(*) ⇒ `t.name`, `count(*)` ≈ 8
       """
 
   Scenario: Reachability is breadth-first
@@ -110,7 +131,9 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeIndexSeek (anon_0:Town) WHERE anon_0.name = "town 1" in the projection ≈ 1
+      VarLengthExpand(BFS) (anon_0)-[anon_1*1..4]-(p) ⇒ p ≈ 102
+      Aggregation count(DISTINCT p) ⇒ `count(DISTINCT p)` ≈ 1
       """
 
   Scenario: An anti join
@@ -120,7 +143,12 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeByLabelScan (p:Person) in the projection ⇒ p ≈ 100
+      Subquery EXISTS AS anon_1 ⇒ p ≈ 100
+        Expand(Degree) (p)-[anon_1:KNOWS]->(anon_2) ⇒ p ≈ 50
+        Limit 1 ⇒ p ≈ 50
+      Filter NOT anon_1 ⇒ p ≈ 50
+      Projection p ⇒ p ≈ 50
       """
 
   Scenario: An outer join
@@ -130,7 +158,11 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeByLabelScan (t:Town) in the projection ⇒ t ≈ 2
+      Optional in input order ⇒ t, p ≈ 10
+        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p ≈ 50
+        Filter p.age > 7 ⇒ t, p ≈ 10
+      Projection t, p ⇒ t, p ≈ 10
       """
 
   Scenario: A write reads the store from there on
@@ -140,5 +172,9 @@ Feature: Plans on a projection
       """
     Then the plan should be:
       """
-      x
+      NodeIndexSeekByRange (p:Person) WHERE p.age >= 50 in the projection ⇒ p ≈ 20
+      Filter p.age > 50 ⇒ p ≈ 20
+      Set p.old = true ⇒ p ≈ 20
+      Expand(All) (p)<-[anon_1]-(q) ⇒ p, q ≈ 10
+      Projection q ⇒ q ≈ 10
       """

@@ -14,11 +14,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (n:Town) at the data: WITH n WHERE (n.`name` > $p0) RETURN n AS c0; $p0 = "a" ⇒ t
-      Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
-      Expand(All) (p)-[anon_3]->(q) ⇒ t, p, q
-      Filter p.age < q.age ⇒ t, p, q
-      Projection q ⇒ q
+      NodeByLabelScan (n:Town) at the data: WITH n WHERE (n.`name` > $p0) RETURN n AS c0; $p0 = "a" ⇒ t ≈ 2
+      Expand(All) (t)<-[anon_1]-(p) ⇒ t, p ≈ 1000
+      Expand(All) (p)-[anon_3]->(q) ⇒ t, p, q ≈ 1000
+      Filter p.age < q.age ⇒ t, p, q ≈ 200
+      Projection q ⇒ q ≈ 200
       """
 
   Scenario: A random predicate runs last
@@ -28,10 +28,10 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (t:Town) ⇒ t
-      Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
-      Filter rand() < 0.5 ⇒ t, p
-      Projection p ⇒ p
+      NodeByLabelScan (t:Town) ⇒ t ≈ 2
+      Expand(All) (t)<-[anon_1]-(p) ⇒ t, p ≈ 1000
+      Filter rand() < 0.5 ⇒ t, p ≈ 500
+      Projection p ⇒ p ≈ 500
       """
 
   Scenario: A map waits for its variables
@@ -41,10 +41,10 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeValueSeek (a:Person {age: 1}) ⇒ a
-      Expand(All) (a)-[anon_1:KNOWS]->(b) ⇒ a, b
-      Filter anon_1.since = b.age ⇒ a, b
-      Projection b ⇒ b
+      NodeValueSeek (a:Person {age: 1}) ⇒ a ≈ 1
+      Expand(All) (a)-[anon_1:KNOWS]->(b) ⇒ a, b ≈ 1
+      Filter anon_1.since = b.age ⇒ a, b ≈ 1
+      Projection b ⇒ b ≈ 1
       """
 
   Scenario: An aggregation is pushed down
@@ -54,9 +54,9 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (n:Person) at the data: WITH n WHERE (n.`age` > $p0) RETURN n.`age` AS c0, count(*) AS c1; $p0 = 7
-      Aggregation anon_0, sum(anon_1) AS anon_1
-      Projection anon_0 AS `p.age`, anon_1 AS `count(*)` ⇒ `p.age`, `count(*)`
+      NodeByLabelScan (n:Person) at the data: WITH n WHERE (n.`age` > $p0) RETURN n.`age` AS c0, count(*) AS c1; $p0 = 7 ≈ 100
+      Aggregation anon_0, sum(anon_1) AS anon_1 ≈ 100
+      Projection anon_0 AS `p.age`, anon_1 AS `count(*)` ⇒ `p.age`, `count(*)` ≈ 100
       """
 
   Scenario: The top rows are pushed down
@@ -66,11 +66,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (n:Person) at the data: RETURN n.`age` AS c1, n.`age` AS c2 ORDER BY c2 DESC LIMIT $p0; $p0 = 3 ⇒ `p.age`
-      Top anon_2 DESC ⇒ `p.age`
-      Projection without the sort keys ⇒ `p.age`
-      Limit 3 ⇒ `p.age`
-      Projection `p.age` ⇒ `p.age`
+      NodeByLabelScan (n:Person) at the data: RETURN n.`age` AS c1, n.`age` AS c2 ORDER BY c2 DESC LIMIT $p0; $p0 = 3 ⇒ `p.age` ≈ 100
+      Top anon_2 DESC ⇒ `p.age` ≈ 3
+      Projection without the sort keys ⇒ `p.age` ≈ 3
+      Limit 3 ⇒ `p.age` ≈ 3
+      Projection `p.age` ⇒ `p.age` ≈ 3
       """
 
   Scenario: Distinct neighbours
@@ -80,10 +80,10 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (anon_0:Town)
-      Expand(All) (anon_0)-[anon_1]-(p) ⇒ p
-      Projection p ⇒ p
-      Distinct p ⇒ p
+      NodeByLabelScan (anon_0:Town) ≈ 2
+      Expand(All) (anon_0)-[anon_1]-(p) ⇒ p ≈ 2000
+      Projection p ⇒ p ≈ 2000
+      Distinct p ⇒ p ≈ 1000
       """
 
   Scenario: A variable length
@@ -93,9 +93,9 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeValueSeek (anon_0:Person {age: 1})
-      VarLengthExpand (anon_0)-[anon_1:KNOWS*1..3]->(b) ⇒ b
-      Projection b ⇒ b
+      NodeValueSeek (anon_0:Person {age: 1}) ≈ 1
+      VarLengthExpand (anon_0)-[anon_1:KNOWS*1..3]->(b) ⇒ b ≈ 1
+      Projection b ⇒ b ≈ 1
       """
 
   Scenario: A shortest path with a predicate
@@ -108,12 +108,12 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeValueSeek (anon_0:Person {age: 1})
-      NodeByLabelScan (anon_2:Town)
-      ShortestPath (anon_0)-[anon_1*1..5 WHERE (n.open)]-(anon_2)
-      BindPath p ⇒ p
-      Filter all(n IN nodes(p) WHERE n.open) ⇒ p
-      Projection p ⇒ p
+      NodeValueSeek (anon_0:Person {age: 1}) ≈ 1
+      NodeByLabelScan (anon_2:Town) ≈ 2
+      ShortestPath (anon_0)-[anon_1*1..5 WHERE (n.open)]-(anon_2) ≈ 2
+      BindPath p ⇒ p ≈ 2
+      Filter all(n IN nodes(p) WHERE n.open) ⇒ p ≈ 1
+      Projection p ⇒ p ≈ 1
       """
 
   Scenario: OPTIONAL MATCH
@@ -123,11 +123,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (t:Town) ⇒ t
-      Optional in input order ⇒ t, p
-        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
-        Filter p.age > 7 ⇒ t, p
-      Projection t, p ⇒ t, p
+      NodeByLabelScan (t:Town) ⇒ t ≈ 2
+      Optional in input order ⇒ t, p ≈ 200
+        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p ≈ 1000
+        Filter p.age > 7 ⇒ t, p ≈ 200
+      Projection t, p ⇒ t, p ≈ 200
       """
 
   Scenario: EXISTS
@@ -137,12 +137,12 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (p:Person) ⇒ p
-      Subquery EXISTS AS anon_1 ⇒ p
-        Expand(All) (p)-[anon_1:KNOWS]->(anon_2) ⇒ p
-        Limit 1 ⇒ p
-      Filter NOT anon_1 ⇒ p
-      Projection p ⇒ p
+      NodeByLabelScan (p:Person) ⇒ p ≈ 100
+      Subquery EXISTS AS anon_1 ⇒ p ≈ 100
+        Expand(All) (p)-[anon_1:KNOWS]->(anon_2) ⇒ p ≈ 50
+        Limit 1 ⇒ p ≈ 50
+      Filter NOT anon_1 ⇒ p ≈ 50
+      Projection p ⇒ p ≈ 50
       """
 
   Scenario: CALL
@@ -152,11 +152,11 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (t:Town) ⇒ t
-      Apply in input order ⇒ t, oldest
-        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p
-        Aggregation max(p.age) AS oldest ⇒ t, oldest
-        Projection oldest ⇒ oldest
+      NodeByLabelScan (t:Town) ⇒ t ≈ 2
+      Apply in input order ⇒ t, oldest ≈ 2
+        Expand(All) (t)<-[anon_1]-(p) ⇒ t, p ≈ 1000
+        Aggregation max(p.age) AS oldest ⇒ t, oldest ≈ 2
+        Projection oldest ⇒ oldest ≈ 2
       """
 
   Scenario: UNION
@@ -166,8 +166,8 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      Union ⇒ n
-        NodeByLabelScan (n:Town) ⇒ n
-        NodeByLabelScan (n:Person) ⇒ n
-      Distinct n ⇒ n
+      Union ⇒ n ≈ 102
+        NodeByLabelScan (n:Town) ⇒ n ≈ 2
+        NodeByLabelScan (n:Person) ⇒ n ≈ 100
+      Distinct n ⇒ n ≈ 11
       """

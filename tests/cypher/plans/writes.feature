@@ -14,8 +14,8 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      NodeIndexSeek (t:Town {name: $name}) by names ⇒ t
-      Create (anon_1:Person), (anon_1)-[anon_2:LIVES_IN]->(t) ⇒ t
+      NodeIndexSeek (t:Town {name: $name}) by names ⇒ t ≈ 1
+      Create (anon_1:Person), (anon_1)-[anon_2:LIVES_IN]->(t) ⇒ t ≈ 1
       """
 
   Scenario: MERGE
@@ -25,9 +25,9 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      Unwind $rows AS row ⇒ row
-      Merge (t:Town {name: row.name}) ON CREATE SET t.size = row.size ⇒ row, t
-        NodeIndexSeek (t:Town {name: row.name}) by names ⇒ row, t
+      Unwind $rows AS row ⇒ row ≈ 10
+      Merge (t:Town {name: row.name}) ON CREATE SET t.size = row.size ⇒ row, t ≈ 10
+        NodeIndexSeek (t:Town {name: row.name}) by names ⇒ row, t ≈ 1
       """
 
   Scenario: A read after a write
@@ -37,11 +37,11 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (p:Person) ⇒ p
-      Set p.age = p.age + 1 ⇒ p
-      Expand(All) (p)-[anon_1]->(q) ⇒ p, q
-      Projection q.age ⇒ p, q, `q.age`
-      Projection `q.age` ⇒ `q.age`
+      NodeByLabelScan (p:Person) ⇒ p ≈ 100
+      Set p.age = p.age + 1 ⇒ p ≈ 100
+      Expand(All) (p)-[anon_1]->(q) ⇒ p, q ≈ 1000
+      Projection q.age ⇒ p, q, `q.age` ≈ 1000
+      Projection `q.age` ⇒ `q.age` ≈ 1000
       """
 
   Scenario: DETACH DELETE
@@ -51,9 +51,9 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (p:Person) ⇒ p
-      Filter p.age > 50 ⇒ p
-      DetachDelete p ⇒ p
+      NodeByLabelScan (p:Person) ⇒ p ≈ 100
+      Filter p.age > 50 ⇒ p ≈ 20
+      DetachDelete p ⇒ p ≈ 20
       """
 
   Scenario: FOREACH
@@ -63,8 +63,8 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      Foreach age IN $ages
-        Create (anon_1:Person {age: age})
+      Foreach age IN $ages ≈ 1
+        Create (anon_1:Person {age: age}) ≈ 1
       """
 
   Scenario: IN TRANSACTIONS
@@ -74,8 +74,8 @@ Feature: Plans of writing statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (p:Person) ⇒ p
-      TransactionApply 10 ⇒ p
-        Apply ⇒ p
-          Set p.age = null ⇒ p
+      NodeByLabelScan (p:Person) ⇒ p ≈ 100
+      TransactionApply 10 ⇒ p ≈ 100
+        Apply ⇒ p ≈ 100
+          Set p.age = null ⇒ p ≈ 100
       """

@@ -121,9 +121,8 @@ impl<'p> CostModel<'p> {
         let relationship = |(place, edge): (usize, &PatternRelationship)| {
             let [left, right] = [edge.left, edge.right].map(|node| labels[node].as_deref());
             let hops = |near, direction, far, node: usize| {
-                let degree = statistics.hops(near, &edge.kinds, direction, far) / populations[node].0;
                 populations[node].0
-                    * edge.length.map_or(degree, |length| Statistics::paths(degree, length)).max(1e-6)
+                    * statistics.matches(near, (&edge.kinds, direction), edge.length, far).max(1e-6)
             };
             let others = pattern.relationships.iter().enumerate().filter(|(other, _)| *other != place);
             RelationshipModel {
