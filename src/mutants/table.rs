@@ -727,4 +727,6 @@ mutants! {
         "a change of a label or value between a reader's start and its seek";
     M355 Transactions Safety "a membership filter leaves out retired index rows",
         "a filter that is filled after a value is gone, and an older reader of that value";
+    M356 Transactions Safety "a membership filter misses a value that one batch writes and retires",
+        "two versions of a node in one batch, and a reader between them";
 }

@@ -146,12 +146,18 @@ impl Sieves {
         self.add(sifted.sieve, &sifted.rows);
     }
 
-    /// Notes a written row.
+    /// Notes a written row. One that a batch both adds and retires comes only as a retired row.
     pub(super) fn note(&mut self, key: &[u8]) {
-        if matches!(rows::table_of(key), Some(IN | VALUED))
-            && let Some(sieve) = self.0.iter().position(|sieve| key.starts_with(&sieve.prefix))
+        let table_at = match rows::table_of(key) {
+            Some(IN | VALUED) => KEY_PREFIX - 1,
+            Some(RETIRED) if !mutant!(M356) => KEY_PREFIX,
+            _ => return,
+        };
+        let rest = |sieve: &Sieve| key[table_at..].strip_prefix(&sieve.prefix[KEY_PREFIX - 1..]);
+        if let Some((sieve, rest)) =
+            self.0.iter().enumerate().find_map(|(place, sieve)| Some((place, rest(sieve)?)))
         {
-            self.add(sieve, &[row(key, self.0[sieve].prefix.len())]);
+            self.add(sieve, &[row(rest, 0)]);
         }
     }
 
