@@ -17,7 +17,7 @@ use crate::{
 /// Rows of a sample.
 const ROWS: usize = 512;
 
-/// How many entities of a partition have a label. Those that had it once count, too.
+/// How many entities of a partition have a label. Deleted edges count too, and nodes that lost it below feature level 9.
 pub(crate) fn estimate(
     view: &impl ReadView,
     group: GroupId,

@@ -102,10 +102,14 @@ impl<S: GraphStore> Watched<S> {
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
     }
 
-    /// Whether a read would have to scan for intents.
-    pub(crate) fn has_many_intents(&self, group: GroupId) -> bool {
-        let has_many = |watch: &Watch| watch.locked.len() > LOCKED_MAX;
-        self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(has_many))
+    /// Whether even a small read may pass very many rows or tombstones: to begin the watch, to fill a membership filter, or among the
+    /// intents of a large commit.
+    pub(crate) fn may_scan_long(&self, group: GroupId, question: Option<&ReadOp>) -> bool {
+        let is_long = |watch: &Watch| {
+            question
+                .is_some_and(|question| watch.locked.len() > LOCKED_MAX || watch.sieves.would_read(question))
+        };
+        self.posts().get(&group).is_none_or(|post| lock(post).watch.as_ref().is_none_or(is_long))
     }
 
     /// A superset of the nodes that pass a filter for an admitted reader, if that is known without the store and there are no intents.

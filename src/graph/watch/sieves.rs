@@ -131,6 +131,14 @@ impl Sieves {
         values(filter).find_map(|(subject, print)| *self.whole(subject)?.nodes.as_ref()?.get(&print)?)
     }
 
+    /// Whether an operation would add rows to a membership filter.
+    pub(super) fn would_read(&self, question: &ReadOp) -> bool {
+        let has_room = self.0.len() < bound!(SIEVES_MAX);
+        subjects(question)
+            .into_iter()
+            .any(|subject| self.place(subject).map_or(has_room, |place| self.0[place].unread.is_some()))
+    }
+
     /// The rows to read next, to help operations like this one.
     pub(super) fn unread_for(&self, question: &ReadOp) -> Option<Unsifted> {
         subjects(question).into_iter().find_map(|subject| {

@@ -78,8 +78,8 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp) -> bool {
         false
     }
-    /// Whether a large commit has locked rows, as far as that is known from memory.
-    fn has_many_intents(&self, _partition: PartitionId) -> bool {
+    /// Whether a small read, or [`Self::is_unchanged`], may still take long.
+    fn may_scan_long(&self, _partition: PartitionId, _question: Option<&ReadOp>) -> bool {
         false
     }
     /// Nodes among which a look would find all that pass a filter, where that is known from memory and it would meet nobody.

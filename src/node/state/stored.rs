@@ -176,8 +176,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.0.finds_nothing(partition.group(), question)
     }
 
-    fn has_many_intents(&self, partition: PartitionId) -> bool {
-        self.0.has_many_intents(partition.group())
+    fn may_scan_long(&self, partition: PartitionId, question: Option<&ReadOp>) -> bool {
+        self.0.may_scan_long(partition.group(), question)
     }
 
     fn candidates(

@@ -15,7 +15,10 @@ use tokio::time::timeout;
 use super::{
     Transactions,
     projection::admission::{AdmissionRequest, Position},
-    read::transport::ResponseMemory,
+    read::{
+        broadcast::{Broadcast, BroadcastAnswer},
+        transport::ResponseMemory,
+    },
     timestamp::oracle::Grant,
 };
 use crate::{
@@ -44,6 +47,7 @@ pub(super) enum Call {
         request: Vec<u8>,
     },
     Admission(AdmissionRequest),
+    Broadcast(Broadcast),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,6 +61,7 @@ pub(super) enum Reply {
     },
     TooLarge,
     Admission(Vec<Option<Position>>),
+    Broadcast(Vec<BroadcastAnswer>),
 }
 
 /// Serves other nodes' calls for as long as this node coordinates transactions.
@@ -91,6 +96,9 @@ impl Transactions {
             return Ok(None);
         }
         let request = postcard::to_allocvec(&call()).expect("plain data always encodes");
+        if request.len() > REQUEST_BYTES_MAX {
+            return Ok(None);
+        }
         let response = match timeout(within, self.coordinator.peers.call(peer, request.into())).await {
             Ok(Ok(response)) => response,
             Ok(Err(ForwardError::Unavailable | ForwardError::Busy)) => return Ok(None),
@@ -110,16 +118,16 @@ impl Transactions {
     }
 
     async fn serve_call(self: &Arc<Self>, request: &[u8]) -> Result<Reply, ClusterError> {
+        let memory = || ResponseMemory::up_to(&self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
         match postcard::from_bytes(request).map_err(|_| unreadable())? {
+            Call::Broadcast(request) => self.serve_broadcast(request, &memory()).await.map(Reply::Broadcast),
             Call::Timestamp { is_for_leader, registers_version } => {
                 self.grant(is_for_leader, registers_version).await.map(Reply::Timestamp)
             }
             Call::Admission(request) => Ok(Reply::Admission(self.serve_admission(request).await)),
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
-                let memory =
-                    ResponseMemory::up_to(&self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
-                let response = Box::pin(self.answer_within(request, window, &memory)).await?;
+                let response = Box::pin(self.answer_within(request, window, &memory())).await?;
                 let too_large = ErrorCode::TooLarge.to_string();
                 if response.answers.iter().any(|answer| answer.error_code == too_large) {
                     return Ok(Reply::TooLarge);

@@ -165,7 +165,14 @@ impl Transaction {
         let (shell, empty) =
             (Arc::clone(&self.shell), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
         let reads = Arc::new(std::mem::replace(&mut self.reads, empty));
-        let commit = TwoPhaseCommit { shell, terms, changes, reads: Arc::clone(&reads), properties };
+        let commit = TwoPhaseCommit {
+            shell,
+            activity: Arc::clone(&self.activity),
+            terms,
+            changes,
+            reads: Arc::clone(&reads),
+            properties,
+        };
         let timestamp = commit.run(plan, can_stage).await.inspect_err(|error| {
             if error.code() == ErrorCode::Conflict {
                 self.report_conflict(&reads);

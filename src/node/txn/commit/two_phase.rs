@@ -12,7 +12,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::proposal::in_session;
+use super::{cleanup_pace::Commit, proposal::in_session};
 use crate::{
     error::{ClusterError, Effect, ErrorCode},
     graph::{
@@ -25,7 +25,7 @@ use crate::{
             Transactions, conflict,
             locks::resolver::{lock_timeout, partition_of},
             read::read_set::{ReadValidation, Reads},
-            supervision::reservation::LARGE_ENCODED_BYTES,
+            supervision::{activity::Activity, reservation::LARGE_ENCODED_BYTES},
         },
         writes::Turn,
     },
@@ -38,8 +38,6 @@ use crate::{
 /// unavailable, and should then give way.
 const UNRENEWED_BYTES_MAX: usize = 128 << 10;
 const UNRENEWED_ENTITIES_MAX: usize = 4096;
-/// Nobody waits for the deletion of a transaction record, so a node proposes them together, in one frame and one flush.
-const FORGET_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The commit timestamp, or why there is none.
 type CommitResult = Result<Timestamp, ClusterError>;
@@ -47,6 +45,7 @@ type CommitResult = Result<Timestamp, ClusterError>;
 /// What a commit needs beside its plan.
 pub(crate) struct TwoPhaseCommit {
     pub(crate) shell: Arc<Transactions>,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) terms: Terms,
     pub(crate) changes: Reach,
     pub(crate) reads: Arc<Reads>,
@@ -72,6 +71,9 @@ impl TwoPhaseCommit {
             })
             .await;
             drop(work);
+            if self.reads.size() > UNRENEWED_ENTITIES_MAX {
+                self.shell.scheduler.discard(self.reads);
+            }
         });
         result
             .await
@@ -98,6 +100,7 @@ impl TwoPhaseCommit {
         let (mut renewal, mut is_answered) = (next_renewal(), false);
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
         let mut stalled_at = Some(self.shell.deadline());
+        let mut pace = self.shell.cleanup_pace.begin(is_long || self.activity.contention.has_lock());
         let error: ClusterError = loop {
             while let Some(output) = coordinator.poll_output() {
                 match output {
@@ -105,7 +108,8 @@ impl TwoPhaseCommit {
                         let turn = turns.remove(&request.number);
                         let until =
                             if is_large { self.shell.large_step_deadline() } else { self.shell.deadline() };
-                        in_flight.push(self.propose(attempt, request, turn, until).boxed());
+                        let interval = self.before_proposal(attempt, &request.entry, &mut pace);
+                        in_flight.push(self.propose(attempt, request, turn, until, interval).boxed());
                     }
                     Output::AllocateTimestamp => {
                         let allocating = Step::CommitTimestamp
@@ -132,17 +136,17 @@ impl TwoPhaseCommit {
                 return;
             }
             let completion = tokio::select! {
-                            biased;
-                            () = sleep_until(renewal) => {
-                                renewal = next_renewal();
-                                let is_progressing = stalled_at.is_none_or(|stalled_at| Instant::now() < stalled_at);
-            if is_long && is_progressing || has_validated_more.swap(false, Relaxed) {
-                                    coordinator.renew();
-                                }
-                                continue;
-                            }
-                            completion = in_flight.next() => completion,
-                        };
+                biased;
+                () = sleep_until(renewal) => {
+                    renewal = next_renewal();
+                    let is_progressing = stalled_at.is_none_or(|stalled_at| Instant::now() < stalled_at);
+                    if is_long && is_progressing || has_validated_more.swap(false, Relaxed) {
+                        coordinator.renew();
+                    }
+                    continue;
+                }
+                completion = in_flight.next() => completion,
+            };
             match completion.expect("a coordinator that has not ended waits for something") {
                 Ok(Completion::Outcome { number, outcome, turn, is_renewal }) => {
                     if !is_renewal {
@@ -171,6 +175,24 @@ impl TwoPhaseCommit {
         answer(Err(ClusterError::new(code, error.what())));
     }
 
+    /// Returns the interval whose next tick an entry waits for.
+    fn before_proposal(
+        &self,
+        attempt: Attempt,
+        entry: &Entry<Write, Seen>,
+        pace: &mut Commit<'_>,
+    ) -> Option<Duration> {
+        if matches!(entry, Entry::Commit { .. }) {
+            // The next in the queue starts above the commit timestamp, and its first read waits for this entry.
+            self.activity.contention.release();
+        }
+        if entry.ends_another(attempt) {
+            self.shell.cleanup_pace.on_intent_met();
+            return None;
+        }
+        pace.interval_for(entry)
+    }
+
     /// Proposes an entry until its outcome is known. A request that is made again keeps its `turn`.
     async fn propose<'a>(
         &'a self,
@@ -178,11 +200,12 @@ impl TwoPhaseCommit {
         Request { number, to, entry }: Request<Write, Seen>,
         turn: Option<Turn<'a>>,
         mut until: Instant,
+        interval: Option<Duration>,
     ) -> Result<Completion<'a>, ClusterError> {
         let shell = &*self.shell;
-        if matches!(entry, Entry::Forget(_)) {
-            tokio::time::sleep_until(shell.coordinator.peers.next_tick(FORGET_INTERVAL)).await;
-            until += FORGET_INTERVAL;
+        if let Some(interval) = interval {
+            tokio::time::sleep_until(shell.coordinator.peers.next_tick(interval)).await;
+            until += interval;
         }
         let turn = match turn {
             Some(turn) => turn,

@@ -1,9 +1,10 @@
 //! Admits the projection's round to all partitions, with one small message to each leader. Leaders send positions, not rows.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use crate::{
     node::txn::{
@@ -88,12 +89,13 @@ impl Transactions {
             return Vec::new();
         };
         let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
-        let position = |((partition, _), admitted): (_, Result<Index, _>)| {
-            Some(Position {
-                admitted: admitted.ok()?,
-                is_unchanged: self.coordinator.reads.is_unchanged(partition, since),
-            })
+        let reads = Arc::clone(&self.coordinator.reads);
+        let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
+        let position = move |((partition, _), admitted): (_, Result<Index, _>)| {
+            Some(Position { admitted: admitted.ok()?, is_unchanged: reads.is_unchanged(partition, since) })
         };
-        partitions.into_iter().zip(indexes).map(position).collect()
+        let positions = move || partitions.into_iter().zip(indexes).map(position).collect();
+        // A hung disk must not hold the round up.
+        timeout(ADMISSION, self.step(is_slow, positions)).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 }

@@ -7,11 +7,13 @@
 //! | `scan` | all nodes or relationships, page by page |
 //! | `requests` | retries requests, and resolves the locks that they meet |
 //! | `transport` | batches requests by leader, and serves other nodes' |
+//! | `broadcast` | the compact form of one small read of many partitions |
 //! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
 //! | `read_set` | records reads, and drives their validation |
 //! | `repeated` | validation below feature level 9 |
 
+pub(super) mod broadcast;
 mod expand;
 mod lookup;
 pub(crate) mod pushdown;

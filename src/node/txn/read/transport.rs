@@ -14,7 +14,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 
-use super::requests::PartitionRead;
+use super::{broadcast::Broadcast, requests::PartitionRead};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::mvcc::{ChangeQuery, Entities, Quota, ReadOp, ReadRequest, ReadResponse},
@@ -87,7 +87,7 @@ impl ResponseMemory {
         Self(Arc::new(Mutex::new(Share::new(activity.pool.clone(), "a statement", bytes_max))))
     }
 
-    fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
+    pub(super) fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
         let bytes = bytes + probe::memory_pressure();
         self.0.lock().expect("no holder of this lock panics").try_hold(bytes).map_err(|more| {
             ClusterError::new(
@@ -115,7 +115,7 @@ pub(crate) enum ResponseSize {
 }
 
 /// A read response, with the admission index from which on a replica returns it.
-type Answer = Result<(Index, ReadResponse), ClusterError>;
+pub(super) type Answer = Result<(Index, ReadResponse), ClusterError>;
 
 /// Encodes and decodes the [`ReadRequest`]s of a batch. Most share their predecessor's operation, which may be large.
 #[derive(Default)]
@@ -180,7 +180,7 @@ impl AdmittedRead {
     }
 
     /// Whether the response is likely to be small: it is the first page of a search by identity, value or endpoint.
-    fn is_selective(&self) -> bool {
+    pub(super) fn is_selective(&self) -> bool {
         let is_hop = matches!(&*self.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
         self.ask.after.is_none() && (is_hop || self.rows() <= ROWS_IN_PLACE)
     }
@@ -385,7 +385,7 @@ impl Transactions {
     }
 
     /// Reads this node's replicas.
-    async fn read_here(
+    pub(super) async fn read_here(
         &self,
         visits: Vec<AdmittedRead>,
         reading: ReadOptions,
@@ -408,9 +408,11 @@ impl Transactions {
         }
         let page_bytes =
             (self.budget.page_bytes() / open.len().max(1)).clamp(ResponseMemory::QUANTUM, ANSWER_BYTES_MAX);
-        // A search examines every intent, and this thread may be the driver's.
+        // This thread may be the driver's.
         let is_short = open.iter().map(|(_, visit)| visit.rows()).sum::<usize>() <= ROWS_IN_PLACE
-            && !open.iter().any(|(_, visit)| reads.has_many_intents(visit.ask.partition));
+            && !open
+                .iter()
+                .any(|(_, visit)| reads.may_scan_long(visit.ask.partition, Some(&visit.ask.question)));
         if is_short {
             // Few rows can still be large: then the rest is read on other threads.
             let bytes = Cell::new(0);
@@ -466,6 +468,15 @@ impl Transactions {
         reading: ReadOptions,
         memory: &ResponseMemory,
     ) -> Vec<Answer> {
+        let broadcast = Broadcast::of(&visits, reading);
+        let may_call = broadcast.is_none();
+        if let Some(broadcast) = broadcast {
+            match self.broadcast(peer, broadcast, memory).await {
+                Ok(Some(answers)) => return answers,
+                Ok(None) => {}
+                Err(error) => return vec![Err(error); visits.len()],
+            }
+        }
         let (mut looked, mut visits) = (Vec::with_capacity(visits.len()), visits.into_iter());
         let mut codec = Codec::default();
         while visits.len() > 0 {
@@ -476,7 +487,7 @@ impl Transactions {
                 && let Some(visit) = visits.next()
             {
                 let partition = visit.ask.partition.0;
-                if !visit.is_selective() {
+                if !may_call || !visit.is_selective() {
                     size = ResponseSize::Any;
                 }
                 let look = codec.write(visit, reading.timestamp).expect("plain data always encodes");
