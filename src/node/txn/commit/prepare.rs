@@ -167,7 +167,7 @@ impl Transaction {
         let reads = Arc::new(std::mem::replace(&mut self.reads, empty));
         let commit = TwoPhaseCommit {
             shell,
-            activity: Arc::clone(&self.activity),
+            activity: Arc::downgrade(&self.activity),
             terms,
             changes,
             reads: Arc::clone(&reads),

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -45,7 +45,8 @@ type CommitResult = Result<Timestamp, ClusterError>;
 /// What a commit needs beside its plan.
 pub(crate) struct TwoPhaseCommit {
     pub(crate) shell: Arc<Transactions>,
-    pub(crate) activity: Arc<Activity>,
+    /// Weak: the transaction and its advisory lock end with their client, not with the cleanup.
+    pub(crate) activity: Weak<Activity>,
     pub(crate) terms: Terms,
     pub(crate) changes: Reach,
     pub(crate) reads: Arc<Reads>,
@@ -100,7 +101,8 @@ impl TwoPhaseCommit {
         let (mut renewal, mut is_answered) = (next_renewal(), false);
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
         let mut stalled_at = Some(self.shell.deadline());
-        let mut pace = self.shell.cleanup_pace.begin(is_long || self.activity.contention.has_lock());
+        let is_contended = self.activity.upgrade().is_some_and(|activity| activity.contention.has_lock());
+        let mut pace = self.shell.cleanup_pace.begin(is_long || is_contended);
         let error: ClusterError = loop {
             while let Some(output) = coordinator.poll_output() {
                 match output {
@@ -182,9 +184,9 @@ impl TwoPhaseCommit {
         entry: &Entry<Write, Seen>,
         pace: &mut Commit<'_>,
     ) -> Option<Duration> {
-        if matches!(entry, Entry::Commit { .. }) {
+        if let (Entry::Commit { .. }, Some(activity)) = (entry, self.activity.upgrade()) {
             // The next in the queue starts above the commit timestamp, and its first read waits for this entry.
-            self.activity.contention.release();
+            activity.contention.release();
         }
         if entry.ends_another(attempt) {
             self.shell.cleanup_pace.on_intent_met();
