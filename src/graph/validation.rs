@@ -1,4 +1,4 @@
-//! A partition's side of read validation: it checks a transaction's predicates against the [change rows](super::changes) since
+//! A partition's side of read validation: it checks a transaction's predicates against the change rows since
 //! the start timestamp, and against the intents of other transactions.
 //!
 //! Both checks use one view of the store. Otherwise an intent could become a version between them, and escape both.
