@@ -43,16 +43,19 @@ def log_bytes(nodes):
 
 
 def create_and_delete(options, partitions, entities):
+    """The CPU seconds of both transactions with their cleanup, without the counts that check them, and the log bytes."""
     with Nodes(options) as nodes:
         processes = nodes.start(f"--partitions={partitions}")
         run(nodes, "RETURN 1")
-        began, before = time.monotonic(), cpu_seconds(processes)
-        run(nodes, CREATE, entities=entities)
-        assert run(nodes, COUNT, 1) == [entities]
-        run(nodes, "MATCH (n) DETACH DELETE n", 2)
-        assert run(nodes, COUNT) == [0]
-        cpu, logged = settled_cpu_seconds(processes) - before, log_bytes(nodes)
-        print(f"{partitions} partitions, {entities} entities: {time.monotonic() - began:.1f} s, {cpu:.1f} CPU s, {logged / 1e6:.0f} MB of log")
+        cpu = 0
+        for statement, node, expected in [(CREATE, 0, entities), ("MATCH (n) DETACH DELETE n", 2, 0)]:
+            before, began = settled_cpu_seconds(processes), time.monotonic()
+            run(nodes, statement, node, entities=entities)
+            seconds, spent = time.monotonic() - began, settled_cpu_seconds(processes) - before
+            print(f"{partitions} partitions, {entities} entities, {expected} left: {seconds:.1f} s, {spent:.1f} CPU s", flush=True)
+            cpu += spent
+            assert run(nodes, COUNT, 1) == [expected]
+        logged = log_bytes(nodes)
         return cpu, logged
 
 
