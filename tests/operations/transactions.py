@@ -1,6 +1,7 @@
 """Large and contended transactions on three nodes, through Neo4j's driver. Prints what they cost."""
 
 import re
+import statistics
 import threading
 import time
 import urllib.request
@@ -118,8 +119,10 @@ def main():
         hot_counter(options)
     for partitions in (1, 64):
         if options.only in (None, "size"):
-            small, large = (create_and_delete(options, partitions, size) for size in (options.entities // 10, options.entities))
-            cpu, logged = (more / less for more, less in zip(large, small, strict=True))
+            # A short run catches one moment of a machine whose speed drifts, so several surround the long one.
+            runs = [create_and_delete(options, partitions, options.entities // part) for part in (10, 10, 1, 10, 10)]
+            large = runs.pop(2)
+            cpu, logged = (more / statistics.mean(less) for more, *less in zip(large, *runs, strict=True))
             print(f"ten times the size costs {cpu:.1f} times the CPU and {logged:.1f} times the log bytes", flush=True)
             assert max(cpu, logged) <= 13
         if options.only in (None, "kill"):
