@@ -100,7 +100,6 @@ impl Transaction {
             }
             after = page.resume;
             if after.is_none() {
-                // Pages from the cache enter the read set.
                 self.make_deferred_reads().await?;
                 break;
             }
