@@ -83,6 +83,9 @@ impl KeyTable {
             self.encode(column, codes.iter_mut().skip(1 + place).step_by(width), operator, meter)?;
         }
         meter.tick(2 * codes.len())?;
+        if !self.is_frozen {
+            self.reserve(origins.len(), width);
+        }
         let mut last: (&[Code], u32) = (&[], ABSENT);
         let numbers = codes.chunks(width).map(|key| {
             if last.0 != key {
@@ -98,6 +101,20 @@ impl KeyTable {
             meter,
         )?;
         Ok(numbers)
+    }
+
+    /// Makes room for more keys. A large table grows in the order of its codes: by itself it would read them at random.
+    fn reserve(&mut self, more: usize, width: usize) {
+        if self.len() < more || self.numbers.capacity() - self.len() >= more {
+            return;
+        }
+        self.numbers = HashTable::with_capacity(self.numbers.capacity() + more);
+        let codes = &self.codes;
+        for (number, key) in (0..).zip(codes.chunks(width)) {
+            self.numbers.insert_unique(hash_of(key), number, |number| {
+                hash_of(&codes[*number as usize * width..][..width])
+            });
+        }
     }
 
     #[inline]

@@ -109,18 +109,22 @@ impl Sorter {
         Ok(places)
     }
 
-    fn gather(&self, places: impl Iterator<Item = Place>) -> Batch {
-        if let [only] = &self.batches[..] {
-            return only.select(&Vec::from_iter(places.map(|(_, row)| row)));
+    fn gather(&self, places: &[Place]) -> Batch {
+        if let Some(&(first, _)) = places.first()
+            && places.iter().all(|(batch, _)| *batch == first)
+        {
+            return self.batches[first as usize].select(&Vec::from_iter(places.iter().map(|(_, row)| *row)));
         }
         let mut gathered = Batch::default();
-        places.for_each(|(batch, row)| gathered.push_from(&self.batches[batch as usize], row as usize));
+        places
+            .iter()
+            .for_each(|&(batch, row)| gathered.push_from(&self.batches[batch as usize], row as usize));
         gathered
     }
 
     /// Drops the rows beyond the limit.
     fn prune(&mut self, run: &Run) -> Result<(), Error> {
-        let kept = self.gather(self.sorted(run)?.into_iter());
+        let kept = self.gather(&self.sorted(run)?);
         self.clear(run);
         let mut seen = 0_u64;
         for (row, origin) in kept.origins.iter().enumerate() {
@@ -172,7 +176,13 @@ impl Sorter {
         };
         let batch = match &mut output {
             Sorted::InMemory(places) => {
-                let batch = self.gather(places.by_ref().take(run.batch));
+                // Rows that were pushed in order leave a batch at a time.
+                let next = &places.as_slice()[..places.len().min(run.batch)];
+                let together =
+                    next.chunk_by(|a, b| a.0 == b.0).next().filter(|rows| rows.len() >= SMALL_BATCH_ROWS);
+                let count = together.unwrap_or(next).len();
+                let batch = self.gather(&next[..count]);
+                places.by_ref().take(count).for_each(drop);
                 if places.len() == 0 {
                     self.clear(run);
                 }

@@ -77,6 +77,13 @@ fn sought(seek: &Seek, print: &Printer) -> (&'static str, String) {
             format!(" ORDER BY {next}{}", if order == IndexOrder::Descending { " DESC" } else { "" })
         });
     }
+    if let Some(range) = &seek.range {
+        order = format!(
+            "{order}, or a short range of {}.{}",
+            print.slot(seek.scan.slot),
+            name(&range.key.properties[0])
+        );
+    }
     let word = if conditions.is_empty() { "" } else { " WHERE " };
     let details =
         format!("{}{word}{}{order}", scanned(&seek.scan, print), join(conditions.into_iter(), " AND "));

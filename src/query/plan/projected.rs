@@ -45,6 +45,9 @@ pub(crate) struct Seek {
     pub(crate) is_one_of: bool,
     /// Without an index this is a hash join.
     pub(crate) index: Option<IndexScan>,
+    /// A range of another index that has all wanted entities. Where `index` only gives the order and this range turns out to be
+    /// short, it is read and sorted instead.
+    pub(crate) range: Option<IndexScan>,
 }
 
 /// How a seek reads a sorted index, whose first properties are its keys.
@@ -79,6 +82,9 @@ pub(crate) struct Traversal {
 }
 
 impl IndexScan {
+    /// Rows that a `Top` is taken to want.
+    pub(crate) const TOP_ROWS: u32 = 20;
+
     pub(crate) fn bounds(&self) -> impl Iterator<Item = &Expr> {
         self.lower.iter().chain(&self.upper).chain(&self.prefix)
     }

@@ -4,7 +4,7 @@
 //! `OPTIONAL MATCH` and `CALL` returning all matches of one input row before those of the next. That costs a buffer, so it is
 //! done only where the input has an order and a later operator can observe it.
 
-use super::{super::eval::AggregateKind, Operator, Rollup};
+use super::{super::eval::AggregateKind, Expr, Operator, Rollup};
 
 /// What an operator promises about the order of its output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,8 +37,20 @@ fn mark(plan: &mut [Operator], mut wanted: RowOrder) -> Rows {
             std::mem::replace(&mut wanted, of_input)
         })
         .collect();
-    let operators = plan.iter_mut().zip(backwards.into_iter().rev());
-    operators.fold(Rows::AtMostOne, |input, (operator, wanted)| mark_operator(operator, input, wanted))
+    let mut rows = Rows::AtMostOne;
+    for (place, wanted) in backwards.into_iter().rev().enumerate() {
+        let wanted = if sorts_all_groups(&plan[place..]) { RowOrder::Any } else { wanted };
+        rows = mark_operator(&mut plan[place], rows, wanted);
+    }
+    rows
+}
+
+/// Whether a plan begins with an aggregation, and then sorts by all of its keys. No two groups tie there, so their order is lost.
+fn sorts_all_groups(plan: &[Operator]) -> bool {
+    let [Operator::Aggregate { keep, keys, .. }, Operator::Sort { keys: order, .. }, ..] = plan else {
+        return false;
+    };
+    (*keep..keep + keys.len()).all(|slot| order.iter().any(|key| key.value == Expr::Slot(slot)))
 }
 
 fn wanted_of_input(operator: &Operator, wanted: RowOrder) -> RowOrder {

@@ -1,5 +1,7 @@
 //! The relationships of one type in one direction: sorted adjacency lists in copy-on-write pages.
 
+use std::hint::black_box;
+
 use super::{
     DenseId, PageSize,
     directory::Directory,
@@ -52,6 +54,24 @@ impl Adjacency {
     pub(crate) fn of(&self, node: DenseId) -> Links<'_> {
         let page = self.0.get(node / PAGE_NODES as u32);
         page.map_or(Links::Inline(&[]), |page| page.list(node as usize % PAGE_NODES))
+    }
+
+    /// Brings the lists of many nodes into the CPU's cache: their lengths, and with `has_links` their ends too. The misses of these
+    /// short loops overlap, while those of a traversal come one after the other.
+    pub(crate) fn prefetch(&self, nodes: &[DenseId], has_links: bool) {
+        let lists = || {
+            nodes.iter().filter_map(|node| {
+                let (page, slot) = (self.0.get(node / PAGE_NODES as u32)?, *node as usize % PAGE_NODES);
+                Some((page, usize::from(page.offsets.0[slot]), usize::from(page.offsets.0[slot + 1])))
+            })
+        };
+        black_box(lists().fold(0, |bits, (page, start, _)| bits ^ start ^ page.links.len()));
+        if has_links {
+            let far = |page: &Page, rank: usize| page.links.get(rank).map_or(0, |link| link.node);
+            black_box(lists().fold(0, |bits, (page, start, end)| {
+                bits ^ far(page, start) ^ far(page, end.saturating_sub(1))
+            }));
+        }
     }
 
     /// Inserts a link at a rank of a node's list. Returns the bytes that this adds.

@@ -127,6 +127,13 @@ impl IndexKey {
         Some(Entry { values, id })
     }
 
+    /// Those of some entities that the index has, in its order.
+    pub(crate) fn sorted(&self, table: &Table, ids: impl Iterator<Item = DenseId>) -> Vec<DenseId> {
+        let mut entries: Vec<_> = ids.filter_map(|id| self.entry(table, id)).collect();
+        entries.sort_unstable_by(Entry::compare);
+        entries.into_iter().map(|entry| entry.id).collect()
+    }
+
     /// The bytes of an entry, about. Texts are shared with the columns.
     pub(super) fn entry_bytes(&self) -> usize {
         let tuple = if self.properties.len() > 1 { 16 + self.properties.len() * VALUE_BYTES } else { 8 };

@@ -62,6 +62,25 @@ Feature: Plans on a projection
       Projection `p.age` ⇒ `p.age` ≈ 2
       """
 
+  Scenario: An ordered scan may give way to a range
+    Given having executed:
+      """
+      UNWIND range(0, 1999) AS i CREATE (:Crate {i: i, weight: i * 7 % 2000})
+      """
+    When executing query:
+      """
+      EXPLAIN MATCH (c:Crate) WHERE c.weight >= toInteger('1995') RETURN c.i ORDER BY c.i LIMIT 3
+      """
+    Then the plan should be:
+      """
+      NodeIndexScan (c:Crate) ORDER BY c.i, or a short range of c.weight in the projection ⇒ c ≈ 2000
+      Filter c.weight >= toInteger("1995") ⇒ c ≈ 400
+      Top c.i ⇒ c ≈ 3
+      Limit 3 ⇒ c ≈ 3
+      Projection c.i ⇒ c, `c.i` ≈ 3
+      Projection `c.i` ⇒ `c.i` ≈ 3
+      """
+
   Scenario: A range on relationships
     When executing query:
       """

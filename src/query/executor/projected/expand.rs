@@ -95,6 +95,9 @@ impl Expanding {
                 step,
             );
             closing.iter().for_each(|closing| run.reads.hops(closing, &self.starts.second, Far::Known, step));
+            let has_links = !traversal.only_counts || second.is_some();
+            self.hops.prefetch(&self.starts.from, has_links);
+            self.closing.prefetch(&self.starts.second, has_links);
         }
         let mut sink =
             if traversal.only_counts { Sink::Counted(Vec::new()) } else { Sink::Listed(Matches::default()) };

@@ -69,6 +69,13 @@ impl Hops {
         })
     }
 
+    /// See [`Adjacency::prefetch`]. The CPU finds ascending nodes by itself, as a scan returns them.
+    pub(super) fn prefetch(&self, nodes: &[DenseId], has_links: bool) {
+        if !nodes.is_sorted() {
+            self.0.iter().for_each(|part| part.lists.prefetch(nodes, has_links));
+        }
+    }
+
     pub(super) fn degree(&self, node: DenseId) -> usize {
         self.0.iter().map(|part| part.lists.of(node).len()).sum()
     }

@@ -1,6 +1,6 @@
 //! Finds entities by values: in a sorted index, or by a hash join.
 
-use std::{ops::Range, sync::Arc};
+use std::{borrow::Cow, ops::Range, sync::Arc};
 
 use super::{
     super::{
@@ -28,13 +28,17 @@ const NAME: &str = "A look-up by values";
 /// Rows of the first output. A `LIMIT` may want no more.
 const FIRST_ROWS: usize = 32;
 
+/// Entities, each after the number of its key.
+type Entries = Arc<Vec<(u32, DenseId)>>;
+
 #[derive(Debug, Default)]
 pub(crate) struct Seeking {
     input: Batch,
     probes: Probes,
     /// The table of a hash join, while it is built.
     table: Option<JoinTable>,
-    entries: Arc<Vec<(u32, DenseId)>>,
+    /// What a hash join or a short range has found. `None`: the ranges are those of the seek's index.
+    entries: Option<Entries>,
     /// For each probe, the entries that have not been passed on yet.
     ranges: Vec<Range<usize>>,
     next: usize,
@@ -70,7 +74,10 @@ impl Seeking {
             (self.input, self.probes, self.next, self.ranges) = (input, probes, 0, Vec::new());
             run.reads.seek(seek, &self.probes.keys, self.probes.rows.len(), step);
             match &seek.index {
-                Some(index) => self.ranges = self.probes.seek(index, run)?,
+                Some(index) => {
+                    self.ranges = self.probes.seek(index, run)?;
+                    self.entries = self.read_short_range(seek, index, run)?;
+                }
                 None if self.probes.rows.is_empty() => {}
                 None => {
                     self.table =
@@ -85,10 +92,34 @@ impl Seeking {
         }
         if let Some(mut table) = self.table.take() {
             self.ranges = table.probe(&self.probes.keys, self.probes.rows.len(), step)?;
-            self.entries = Arc::clone(&table.entries);
+            self.entries = Some(Arc::clone(&table.entries));
             table.put_back(step);
         }
         Ok(Some(self.pass_on(seek, step)?))
+    }
+
+    /// Replaces a scan of the `ordered` index by the sorted entities of [`Seek::range`], if sorting them is cheaper than passing
+    /// the others.
+    fn read_short_range(
+        &mut self,
+        seek: &Seek,
+        ordered: &IndexScan,
+        run: &Run,
+    ) -> Result<Option<Entries>, Halt> {
+        let (Some(range), [scanned]) = (&seek.range, &mut self.ranges[..]) else { return Ok(None) };
+        let bounds = bound_columns(Some(range), Evaluator { run, batch: &self.input })?;
+        let ranks = Probes { rows: vec![0], bounds, ..Probes::default() }.seek(range, run)?.remove(0);
+        if ranks.len().saturating_pow(2) > scanned.len() * IndexScan::TOP_ROWS as usize {
+            return Ok(None);
+        }
+        run.meter.tick(32 * ranks.len())?;
+        let found = sorted_index(range, run).entries.iter_from(ranks.start).take(ranks.len());
+        let mut ids = ordered.key.sorted(run.projection().table(seek.scan.kind), found.map(|entry| entry.id));
+        if ordered.order == Some(IndexOrder::Descending) {
+            ids.reverse();
+        }
+        *scanned = 0..ids.len();
+        Ok(Some(Arc::new(ids.into_iter().map(|id| (0, id)).collect())))
     }
 
     fn pass_on(&mut self, seek: &Seek, step: Step<'_>) -> Result<Batch, Error> {
@@ -96,6 +127,7 @@ impl Seeking {
         let index = seek
             .index
             .as_ref()
+            .filter(|_| self.entries.is_none())
             .map(|index| (sorted_index(index, run), index.order == Some(IndexOrder::Descending)));
         self.output_rows = (4 * self.output_rows).max(FIRST_ROWS.max(self.ranges.len())).min(run.batch);
         let (mut rows, mut ids) = (Vec::new(), Vec::new());
@@ -116,7 +148,10 @@ impl Seeking {
                 Some((index, false)) => {
                     ids.extend(index.entries.iter_from(range.start).take(count).map(|entry| entry.id));
                 }
-                None => ids.extend(self.entries[range.start..][..count].iter().map(|(_, id)| *id)),
+                None => {
+                    let found = self.entries.iter().flat_map(|entries| &entries[range.start..][..count]);
+                    ids.extend(found.map(|(_, id)| *id));
+                }
             }
             range.start += if matches!(index, Some((_, true))) { 0 } else { count };
             rows.resize(ids.len(), row);
@@ -136,22 +171,28 @@ fn sorted_index<'r>(index: &IndexScan, run: &'r Run) -> &'r crate::query::projec
     run.projection().index(&index.key).expect("a plan is made anew when an index is dropped")
 }
 
+/// The lower bound, the upper bound and the prefix of an index scan.
+fn bound_columns(index: Option<&IndexScan>, evaluator: Evaluator<'_>) -> Result<[Option<Column>; 3], Halt> {
+    let bounds =
+        index.map_or([None; 3], |index| [&index.lower, &index.upper, &index.prefix].map(Option::as_ref));
+    let mut columns = [None, None, None];
+    for (column, bound) in columns.iter_mut().zip(bounds) {
+        *column = match bound.map(|bound| evaluator.detailed(bound, Detail::Identity)).transpose() {
+            // The filter behind the seek fails too, if any row reaches it.
+            Err(Halt::Error(error)) if error.code.starts_with("Neo.ClientError.Statement") => None,
+            bound => bound?.map(Cow::into_owned),
+        };
+    }
+    Ok(columns)
+}
+
 impl Probes {
     fn of(seek: &Seek, evaluator: Evaluator<'_>) -> Result<Self, Halt> {
         let value = |value| Ok(evaluator.detailed(value, Detail::Identity)?.into_owned());
         let keys = seek.values.iter().map(value).collect::<Result<Vec<_>, Halt>>()?;
-        let bounds = seek
-            .index
-            .as_ref()
-            .map_or([None; 3], |index| [&index.lower, &index.upper, &index.prefix].map(Option::as_ref));
-        let mut probes = Self { rows: (0..evaluator.batch.len() as u32).collect(), keys, ..Self::default() };
-        for (own, bound) in probes.bounds.iter_mut().zip(bounds) {
-            *own = match bound.map(value).transpose() {
-                // The filter behind the seek fails too, if any row reaches it.
-                Err(Halt::Error(error)) if error.code.starts_with("Neo.ClientError.Statement") => None,
-                bound => bound?,
-            };
-        }
+        let bounds = bound_columns(seek.index.as_ref(), evaluator)?;
+        let mut probes =
+            Self { rows: (0..evaluator.batch.len() as u32).collect(), keys, bounds, ..Self::default() };
         if seek.is_one_of {
             probes.unwind_last_key(evaluator.run)?;
         }

@@ -18,8 +18,6 @@ use crate::query::{
 const INDEXED_MIN: f64 = 64.0;
 /// Matches above which an index takes a further property.
 const MATCHES_MAX: f64 = 8.0;
-/// Rows that a `Top` is taken to want.
-const TOP_ROWS: f64 = 20.0;
 
 /// The property that a `Top` behind the scan sorts by first.
 pub(super) type WantedOrder = Option<(Arc<str>, IndexOrder)>;
@@ -43,6 +41,22 @@ struct Candidate<'e> {
     order: Option<IndexOrder>,
     /// The entries that are read.
     cost: f64,
+}
+
+impl Candidate<'_> {
+    fn index_scan(&self) -> IndexScan {
+        let bound = |test| {
+            self.bounds.iter().find(|(_, own, _)| own.test == test).map(|(_, own, _)| own.value.clone())
+        };
+        IndexScan {
+            key: self.key.clone(),
+            access: self.access.clone(),
+            lower: bound(Test::Above),
+            upper: bound(Test::Below),
+            prefix: bound(Test::StartsWith),
+            order: self.order,
+        }
+    }
 }
 
 impl AccessPaths<'_> {
@@ -87,9 +101,14 @@ impl AccessPaths<'_> {
         }
         let hashed = || candidates.iter().find(|candidate| !candidate.equalities.is_empty());
         let Some(chosen) = built.or_else(hashed) else { return hash_join(scan, conditions, &is_ready) };
-        let bound = |test| {
-            chosen.bounds.iter().find(|(_, own, _)| own.test == test).map(|(_, own, _)| own.value.clone())
+        // How much a range leaves is a guess, and an ordered scan may pass the whole label in search of its few entities.
+        let is_range = |other: &&Candidate<'_>| {
+            (chosen.order.is_some() && chosen.equalities.is_empty() && other.key.tag == chosen.key.tag)
+                && (other.order.is_none() && other.equalities.is_empty())
+                && other.bounds.iter().all(|(_, bound, _)| bound.value.slots().is_empty())
         };
+        let range = candidates.iter().find(is_range);
+        self.wanted.extend(range.filter(|range| !is_built(range)).map(|range| range.key.clone()));
         let equalities = chosen.equalities.iter().map(|(_, predicate, _)| predicate);
         let seek = Seek {
             keys: equalities
@@ -98,14 +117,8 @@ impl AccessPaths<'_> {
                 .collect(),
             values: equalities.clone().map(|predicate| predicate.value.clone()).collect(),
             is_one_of: equalities.clone().any(|predicate| predicate.test == Test::OneOf),
-            index: built.map(|built| IndexScan {
-                key: built.key.clone(),
-                access: built.access.clone(),
-                lower: bound(Test::Above),
-                upper: bound(Test::Below),
-                prefix: bound(Test::StartsWith),
-                order: built.order,
-            }),
+            index: built.map(Candidate::index_scan),
+            range: range.filter(is_built).map(Candidate::index_scan),
             scan,
         };
         let mut done: Vec<usize> =
@@ -196,7 +209,11 @@ impl AccessPaths<'_> {
             return None;
         }
         let read = Statistics::Projection(self.projection).count(key.kind, key.tag.as_deref()) * used;
-        let cost = if order.is_some() { read.min(TOP_ROWS * used / selectivity(usable)) } else { read };
+        let cost = if order.is_some() {
+            read.min(f64::from(IndexScan::TOP_ROWS) * used / selectivity(usable))
+        } else {
+            read
+        };
         Some(Candidate { key, access, equalities, bounds, order, cost: cost.max(1.0) })
     }
 }
@@ -212,7 +229,14 @@ fn hash_join(scan: Scan, conditions: &mut Vec<Expr>, is_ready: &dyn Fn(&Expr) ->
         {
             let (keys, values) = (vec![key.clone()], vec![value.clone()]);
             conditions.remove(place);
-            return Projected::Seek(Box::new(Seek { scan, keys, values, is_one_of: false, index: None }));
+            return Projected::Seek(Box::new(Seek {
+                scan,
+                keys,
+                values,
+                is_one_of: false,
+                index: None,
+                range: None,
+            }));
         }
     }
     Projected::Scan(scan)
