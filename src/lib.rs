@@ -115,10 +115,10 @@ pub use self::{
     raft::ReadMode,
     types::{
         Answer, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency, Direction,
-        DistributedQuery, Entity, EntityKind, LogEntry, LogTuning, MembershipConfig, Neighbor, NetworkTuning,
-        NodeId, NodeInfo, NodeRole, PartitionId, Query, QueryResult, RaftTuning, ReadOptions, ReadPlace,
-        Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken, Staleness, StoreTuning,
-        Table, TlsConfig, Tuning, Version,
+        DistributedQuery, Entity, EntityKind, FullCopy, LogEntry, LogTuning, MembershipConfig, Neighbor,
+        NetworkTuning, NodeId, NodeInfo, NodeRole, PartitionId, Query, QueryResult, RaftTuning, ReadOptions,
+        ReadPlace, Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken, Staleness,
+        StoreTuning, Table, TlsConfig, Tuning, Version,
     },
 };
 #[cfg(feature = "node")]

@@ -19,6 +19,7 @@ mod regions;
 mod replay;
 mod report;
 mod run;
+mod scaling;
 mod seeds;
 mod shrink;
 mod subject;
@@ -66,6 +67,8 @@ enum Command {
     Corpus(corpus::Arguments),
     /// Measure the whole program in three regions, 40 and 120 ms apart, and through the loss of each.
     Regions(regions::Arguments),
+    /// Count the messages of a statement in clusters of several sizes.
+    Scaling(scaling::Arguments),
     /// Check that clients of the whole program ride through one lasting fault of a node or link.
     Availability(availability::Arguments),
     /// Print the hash of a run.
@@ -137,6 +140,7 @@ pub fn main() -> ExitCode {
         Command::Mutants(arguments) => mutants::run(&arguments),
         Command::KillTable(arguments) => mutants::kill_table(&arguments),
         Command::Regions(arguments) => regions::run(&arguments),
+        Command::Scaling(arguments) => scaling::run(&arguments),
         Command::Availability(arguments) => availability::run(&arguments),
         Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Hash(arguments) => hash::run(&arguments),

@@ -55,7 +55,7 @@ impl Shared {
         let (meta, mut absent) = (handle.meta(), handle.shared.absent());
         absent.extend(serving.failed_members().into_iter().filter(|peer| open.contains_key(peer)));
         if !self.partitioning.has_adopted(meta.map.epoch, &absent)
-            && let Err(error) = self.partitioning.adopt_with_absent(&meta, &absent)
+            && let Err(error) = self.partitioning.adopt_with_absent(&meta, &absent, handle.shared.level())
         {
             tracing::warn!("the partition map of epoch {} cannot be shown: {error}", meta.map.epoch);
         }

@@ -9,7 +9,7 @@ use super::settings::{Span, number};
 use crate::{
     error::ClusterError,
     runtime::process,
-    types::{ResourceLimits, Tuning},
+    types::{FullCopy, ResourceLimits, Tuning},
 };
 
 /// The flags, and the table `[limits]` of the file.
@@ -31,6 +31,9 @@ pub(super) struct ResourceArgs {
     /// Memory of the copy of the graph that statements run on; 0 turns it off [default: up to a quarter of --memory].
     #[arg(long, value_name = "SIZE")]
     projection_memory: Option<Size>,
+    /// Whether a node with replicas of only some partitions keeps that copy: auto, always or never [default: auto].
+    #[arg(long, value_name = "MODE")]
+    full_copy: Option<FullCopy>,
     /// The timeout of transactions whose clients set none, such as 60s [default: none].
     #[arg(long, value_name = "TIME")]
     transaction_timeout: Option<Span>,
@@ -69,6 +72,8 @@ impl ResourceArgs {
                 "KOTOBA_PROJECTION_MEMORY",
                 file.projection_memory,
             )?,
+            full_copy: number(self.full_copy, variable, "KOTOBA_FULL_COPY", file.full_copy)?
+                .unwrap_or_default(),
             transaction_timeout: timeout.map(Into::into),
         };
         limits.check()?;

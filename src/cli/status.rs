@@ -18,8 +18,12 @@ use crate::{
     client::{Client, v1},
     error::ClusterError,
     level::FeatureLevel,
-    types::HealthProblem,
+    types::{HealthProblem, resources::NoProjection},
+    wire::projection::ProjectionReport,
 };
+
+/// In the order of the nodes.
+type Projections = [Option<ProjectionReport>];
 
 const REDRAW: Duration = Duration::from_secs(1);
 const NOT_SERVING: u8 = 3;
@@ -29,8 +33,8 @@ pub(super) async fn run(args: StatusArgs) -> Result<ExitCode, ClusterError> {
     if args.watch {
         return watch(&client, args.output.output).await;
     }
-    let status = client.status_now().await?;
-    show(&status, args.output.output)?;
+    let (status, projections) = client.status_with_projections().await?;
+    show(&status, &projections, args.output.output)?;
     Ok(if status.serving { ExitCode::SUCCESS } else { ExitCode::from(NOT_SERVING) })
 }
 
@@ -38,11 +42,13 @@ async fn watch(client: &Client, output: Output) -> Result<ExitCode, ClusterError
     let screen = if output == Output::Table { Screen::take()? } else { None };
     let redraw = async {
         loop {
-            let status = client.status_now().await;
+            let status = client.status_with_projections().await;
             match (&screen, status) {
-                (Some(screen), Ok(status)) => screen.draw(&fitting(&status, screen.size().0))?,
+                (Some(screen), Ok((status, projections))) => {
+                    screen.draw(&fitting(&status, &projections, screen.size().0))?;
+                }
                 (Some(screen), Err(error)) => screen.draw(&error.report())?,
-                (None, Ok(status)) => show(&status, output)?,
+                (None, Ok((status, projections))) => show(&status, &projections, output)?,
                 (None, Err(error)) => output::message(&error.report()),
             }
             sleep(REDRAW).await;
@@ -55,22 +61,26 @@ async fn watch(client: &Client, output: Output) -> Result<ExitCode, ClusterError
     }
 }
 
-fn show(status: &v1::StatusResponse, output: Output) -> Result<(), ClusterError> {
-    output::print(output, &status_json(status), || table(status))
+fn show(status: &v1::StatusResponse, projections: &Projections, output: Output) -> Result<(), ClusterError> {
+    output::print(output, &status_json(status, projections), || table(status, projections))
 }
 
-fn status_json(status: &v1::StatusResponse) -> Json {
+fn status_json(status: &v1::StatusResponse, projections: &Projections) -> Json {
+    let nodes = status.nodes.iter().zip(projections.iter().copied().chain(std::iter::repeat(None)));
     json!({
         "cluster_id": status.cluster_id,
         "serving": status.serving,
         "degraded": is_degraded(status),
         "leader": status.leader,
         "feature_level": level(status.feature_level),
-        "nodes": status.nodes.iter().map(node_json).collect::<Vec<_>>(),
+        "nodes": nodes.map(node_json).collect::<Vec<_>>(),
     })
 }
 
-fn node_json(node: &v1::NodeStatus) -> Json {
+fn node_json((node, projection): (&v1::NodeStatus, Option<ProjectionReport>)) -> Json {
+    let projection = projection.map(
+        |report| json!({ "full_copy": report.mode, "obstacle": report.obstacle.map(NoProjection::reason) }),
+    );
     let partition = |row: &v1::PartitionStatus| {
         let mut json = json!({
             "partition": row.partition,
@@ -99,13 +109,14 @@ fn node_json(node: &v1::NodeStatus) -> Json {
         "queued": node.queued,
         "refused": node.refused,
         "feature_level": can_do(node),
+        "projection": projection,
         "partitions": node.partitions.iter().map(partition).collect::<Vec<_>>(),
     })
 }
 
-fn table(status: &v1::StatusResponse) -> String {
+fn table(status: &v1::StatusResponse, projections: &Projections) -> String {
     let partitions = by_partition(&status.nodes);
-    let mut text = summary(status);
+    let mut text = summary(status, projections);
     text.push('\n');
     text.push_str(&columns(&partition_rows(&status.nodes, &partitions)));
     let notes: String = notes(&status.nodes).collect();
@@ -117,8 +128,8 @@ fn table(status: &v1::StatusResponse) -> String {
 }
 
 /// The same in so many lines: partitions that need attention first, then as many others as fit.
-fn fitting(status: &v1::StatusResponse, lines: usize) -> String {
-    let mut text = summary(status);
+fn fitting(status: &v1::StatusResponse, projections: &Projections, lines: usize) -> String {
+    let mut text = summary(status, projections);
     text.extend(notes(&status.nodes));
     text.push('\n');
     // Below what is there: a head, rows, and a line about the rest.
@@ -140,7 +151,7 @@ fn fitting(status: &v1::StatusResponse, lines: usize) -> String {
 }
 
 /// What there is to say of the whole cluster and of each node.
-fn summary(status: &v1::StatusResponse) -> String {
+fn summary(status: &v1::StatusResponse, projections: &Projections) -> String {
     let serving = match (status.serving, is_degraded(status)) {
         (true, false) => "serving",
         (true, true) => "serving, degraded",
@@ -176,10 +187,27 @@ fn summary(status: &v1::StatusResponse) -> String {
         rows.push(cells);
     }
     text.push_str(&columns(&rows));
+    text.extend(projection_lines(&status.nodes, projections));
     for node in &status.nodes {
         text.extend(node.warnings.iter().map(|warning| format!("warning: {}: {warning}\n", node.id)));
     }
     text
+}
+
+/// What statements run on, and why: a line for all nodes that are alike.
+fn projection_lines(nodes: &[v1::NodeStatus], projections: &Projections) -> impl Iterator<Item = String> {
+    let mut alike = BTreeMap::<_, Vec<&str>>::new();
+    for (node, report) in nodes.iter().zip(projections) {
+        let source = match *report {
+            Some(ProjectionReport { obstacle: Some(obstacle), .. }) => {
+                format!("the store ({})", obstacle.reason())
+            }
+            Some(ProjectionReport { mode, .. }) => format!("a projection (--full-copy is {mode})"),
+            None => continue,
+        };
+        alike.entry(source).or_default().push(&node.id);
+    }
+    alike.into_iter().map(|(source, nodes)| format!("statements run on {source}: {}\n", nodes.join(", ")))
 }
 
 /// Whether a node is out of order or a link is broken.
@@ -314,13 +342,13 @@ mod tests {
             ],
             ..Default::default()
         };
-        let text = fitting(&status, 24);
+        let text = fitting(&status, &[], 24);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 24, "{text}");
         let head = lines.iter().position(|line| line.starts_with("partition")).expect("a head");
         assert!(lines[head + 1].starts_with("50 "), "{text}");
         assert!(lines[head + 2].starts_with("0 "), "{text}");
         assert!(lines[23].ends_with("more partitions, all with a leader and every replica"), "{text}");
-        assert_eq!(fitting(&status, 200).lines().filter(|line| line.starts_with('…')).count(), 0);
+        assert_eq!(fitting(&status, &[], 200).lines().filter(|line| line.starts_with('…')).count(), 0);
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     placement::PartitionId,
     raft::ReadMode,
     types::SessionToken,
+    wire::projection::{self, ProjectionReports},
     wire::{self, convert},
 };
 
@@ -278,10 +279,21 @@ impl Client {
     /// # Errors
     /// Where no node answers: what the last one failed with.
     pub async fn status_now(&self) -> Result<v1::StatusResponse, ClusterError> {
-        let request = v1::StatusRequest { local: false };
+        Ok(self.status_with_projections().await?.0)
+    }
+
+    /// [`Client::status_now`], and each node's report of its projection.
+    pub(crate) async fn status_with_projections(
+        &self,
+    ) -> Result<(v1::StatusResponse, ProjectionReports), ClusterError> {
+        let call = |mut service: Service| async move {
+            let answer = service.status(v1::StatusRequest { local: false }).await?;
+            let reports = projection::reports_in(&answer);
+            Ok(answer.map(|status| (status, reports)))
+        };
         let mut last = None;
         for address in self.addresses_to_try() {
-            match self.ask_node(&address, &call!(status, request)).await {
+            match self.ask_node(&address, &call).await {
                 Ok(status) => return Ok(status),
                 Err(error) => last = Some(error),
             }

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     conflict,
-    mvcc::{Filter, Identity, ReadOp, ReadResponse},
+    mvcc::{Filter, ReadOp, ReadResponse},
     validation::ConflictQuery,
 };
 use crate::{
@@ -122,18 +122,6 @@ impl ReadSet {
         self.len == 0
     }
 
-    /// Whether a node may have been read by its identity.
-    #[must_use]
-    pub fn has_node(&self, partition: GroupId, node: &Identity) -> bool {
-        self.is_coarse || self.local.get(&partition).is_some_and(|local| local.contains(by_identity(node)))
-    }
-
-    /// Takes back the read of a node by its identity.
-    pub fn remove_node(&mut self, partition: GroupId, node: &Identity) {
-        let is_removed = self.local.get_mut(&partition).is_some_and(|local| local.remove(by_identity(node)));
-        self.len -= usize::from(is_removed);
-    }
-
     /// The partitions that were read, some of them twice.
     pub fn partitions(&self) -> impl Iterator<Item = GroupId> {
         self.searched.iter().chain(self.local.keys()).copied()
@@ -190,10 +178,6 @@ impl ReadSet {
         all.extend(properties);
         all
     }
-}
-
-fn by_identity(node: &Identity) -> Predicate {
-    vec![conflict::NODE, conflict::identity(node)]
 }
 
 /// The requests that validate a read set at a later timestamp.

@@ -729,4 +729,14 @@ mutants! {
         "a filter that is filled after a value is gone, and an older reader of that value";
     M356 Transactions Safety "a membership filter misses a value that one batch writes and retires",
         "two versions of a node in one batch, and a reader between them";
+    M357 Transactions Safety "a fenced leader accepts writes",
+        "a write to a quiet graph, and a reader that had fenced it";
+    M358 Transactions Safety "the oracle answers a new partition leader without a barrier",
+        "an election in a fenced partition, a write and a read, with no other entry in the meta group";
+    M359 Transactions Safety "a minority of the meta group upholds a fence",
+        "a voter that lacks the entry which lifted it";
+    M360 Transactions Safety "a leader keeps the first of two fences",
+        "an entry in the meta group between two fences, then a write and a read";
+    M361 Node Safety "a reader fences a snapshot although a partition has changed",
+        "a write just before the fence, at or above the snapshot's timestamp";
 }

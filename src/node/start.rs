@@ -534,6 +534,7 @@ impl<S: GraphStore> Loaded<S> {
             registers: watch::channel(Arc::new(held.registers)).0,
             known: 0.into(),
             timestamps_wanted,
+            blocking_fence: watch::Sender::default(),
             hints: RwLock::default(),
             log: wal_metrics,
             metrics: metrics.clone(),

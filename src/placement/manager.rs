@@ -12,7 +12,7 @@ use std::{
 };
 
 use super::{HashRing, MetaState, NodeId, PartitionId, Plan, RingError, partition_of};
-use crate::{limits::VIRTUAL_NODES, raft::PeerId};
+use crate::{level::FeatureLevel, limits::VIRTUAL_NODES, raft::PeerId};
 
 /// Which nodes are responsible for which keys.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ struct Decided {
     /// Those whose replicas vote: the ring proposes them.
     voting: BTreeSet<NodeId>,
     partitions: Vec<Vec<NodeId>>,
-    /// Where the cluster is moving each partition. Unlike the ring, this respects zones and absences.
+    /// Where the cluster is moving each partition. Unlike the ring, this respects zones and absences, and evens out shares.
     targets: Vec<Vec<NodeId>>,
     absent: BTreeSet<PeerId>,
 }
@@ -91,7 +91,7 @@ impl PartitionManager {
     /// # Errors
     /// Where the ring has no room for the members; then nothing changed.
     pub fn adopt(&self, state: &MetaState) -> Result<(), PlacementError> {
-        self.adopt_with_absent(state, &BTreeSet::new())
+        self.adopt_with_absent(state, &BTreeSet::new(), FeatureLevel::FIRST)
     }
 
     /// Whether a map and these absences are what was last adopted.
@@ -109,11 +109,12 @@ impl PartitionManager {
         self.read().rebalances
     }
 
-    /// [`PartitionManager::adopt`] where some members are absent.
+    /// [`PartitionManager::adopt`] in a cluster of some feature level, where some members are absent.
     pub(crate) fn adopt_with_absent(
         &self,
         state: &MetaState,
         absent: &BTreeSet<PeerId>,
+        level: FeatureLevel,
     ) -> Result<(), PlacementError> {
         let mut view = self.write();
         if view.decided.as_ref().is_some_and(|decided| decided.epoch > state.map.epoch) {
@@ -129,7 +130,7 @@ impl PartitionManager {
         for node in decided.voting.iter().filter(|node| !view.ring.contains(node)) {
             ring.add(node.clone(), VIRTUAL_NODES)?;
         }
-        decided.aim(state, absent);
+        decided.aim(state, absent, level);
         view.ring = ring;
         view.partition_count = NonZeroU32::new(state.map.partition_count).unwrap_or(view.partition_count);
         view.replication_factor = state.replication_factor as usize;
@@ -306,8 +307,8 @@ impl Decided {
     }
 
     /// Computes the targets. A ring must have accepted the members.
-    fn aim(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>) {
-        let plan = Plan::with_absent(state, absent);
+    fn aim(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) {
+        let plan = Plan::at_level(state, absent, level);
         let target = |partition| {
             let voters =
                 plan.voters_of(PartitionId(partition)).into_iter().filter(|peer| !peer.is_tie_breaker());

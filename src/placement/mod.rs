@@ -6,7 +6,7 @@
 //!    number of partitions. Every node and every client computes it alike.
 //! 2. *Where should a partition's replicas be?* [`HashRing`]: consistent hashing with virtual nodes
 //!    (Karger et al., 1997). The ring only **proposes**: genesis asks it once, a [`Plan`] asks it
-//!    whenever the members have changed.
+//!    whenever the members have changed, and then evens out the shares.
 //! 3. *Where are they?* [`PartitionMap`], kept by the meta group ([`MetaState`]) under an epoch.
 //!    The map **decides**; nobody routes by a ring computed at home.
 //!
@@ -15,6 +15,7 @@
 #[cfg(feature = "node")]
 pub(crate) mod absence;
 mod anchors;
+pub(crate) mod balance;
 mod codec;
 mod command;
 mod genesis;

@@ -5,7 +5,7 @@
 //! follow are in the plan of the state they lead to. A state without a next step is balanced.
 //!
 //! Consistent hashing keeps movement minimal: a node that comes takes its share from the others, a node
-//! that goes leaves its share to them, and nothing moves between the rest.
+//! that goes leaves its share to them, and little moves between the rest.
 //!
 //! An absent member keeps a vote only where the others cannot make up the number of copies or their spread over zones.
 
@@ -17,9 +17,12 @@ use alloc::{
 
 use super::{
     Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
-    PartitionId, ReplicaPlace, genesis::META_RING_KEY, tie_breaker::Kind,
+    PartitionId, ReplicaPlace, balance, genesis::META_RING_KEY, tie_breaker::Kind,
 };
-use crate::raft::{GroupId, PeerId};
+use crate::{
+    level::FeatureLevel,
+    raft::{GroupId, PeerId},
+};
 
 /// The ring's proposal for a state.
 #[derive(Clone, Debug)]
@@ -31,6 +34,8 @@ pub struct Plan<'a> {
     /// The members whose replicas do not vote.
     learners: Vec<PeerId>,
     absent: BTreeSet<PeerId>,
+    /// Each partition's voters with even shares, if nobody were absent. Empty where the ring alone decides.
+    balanced: Vec<Vec<PeerId>>,
 }
 
 /// Where a group's members should be in the end.
@@ -64,7 +69,24 @@ impl<'a> Plan<'a> {
         let peers = state.voting().map(|(peer, member)| (&member.node, peer)).collect();
         let learners =
             state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
-        Self { state, ring, peers, learners, absent: absent.clone() }
+        Self { state, ring, peers, learners, absent: absent.clone(), balanced: Vec::new() }
+    }
+
+    /// The plan that a cluster of this feature level follows. From level 9 it evens out the ring's shares.
+    #[must_use]
+    pub fn at_level(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
+        let plan = Self::with_absent(state, absent);
+        if !balance::is_balanced(&state.map, level) {
+            return plan;
+        }
+        let proposal = |partition: u32| {
+            let copies = state.replication_factor as usize;
+            let nodes = plan.apart(&partition.to_be_bytes(), copies, &BTreeSet::new(), &[]);
+            nodes.into_iter().map(|node| plan.peers[node]).collect()
+        };
+        let mut balanced: Vec<_> = (0..state.map.partition_count).map(proposal).collect();
+        balance::balance_replicas(state, &mut balanced);
+        Self { balanced, ..plan }
     }
 
     /// The steps that can be taken now.
@@ -131,14 +153,16 @@ impl<'a> Plan<'a> {
         };
         match PartitionId::of_group(group) {
             Some(partition) => {
-                let voters =
-                    peers(self.apart(&partition.0.to_be_bytes(), factor, &self.excluded(group, factor)));
+                let preferred = self.balanced.get(partition.0 as usize).map_or(&[][..], Vec::as_slice);
+                let excluded = self.excluded(group, factor);
+                let voters = peers(self.apart(&partition.0.to_be_bytes(), factor, &excluded, preferred));
                 Target { voters, learners: self.learners.clone() }
             }
             None => {
                 // Absence never leaves fewer than three votes: two tolerate no failure, even after the member has returned.
                 let needed = factor.clamp(3 - usize::from(tie_breaker.is_some()), META_VOTERS_MAX);
-                let voters = peers(self.apart(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed)));
+                let voters =
+                    peers(self.apart(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed), &[]));
                 // Everybody follows the meta group.
                 let others = self.state.active().map(|(peer, _)| peer).filter(|peer| !voters.contains(peer));
                 Target { learners: others.collect(), voters }
@@ -199,14 +223,25 @@ impl Plan<'_> {
         ranks
     }
 
-    /// The nodes for a key, nearest first, over as many zones as there are: one more in a zone only when every other
-    /// has as many. A node that does not say where it is stands for a zone of its own.
-    fn apart(&self, key: &[u8], count: usize, excluded: &BTreeSet<PeerId>) -> Vec<&NodeId> {
+    /// The nodes for a key, `preferred` and then nearest first, over as many zones as there are: one more in a zone only when
+    /// every other has as many. A node that does not say where it is stands for a zone of its own.
+    fn apart(
+        &self,
+        key: &[u8],
+        count: usize,
+        excluded: &BTreeSet<PeerId>,
+        preferred: &[PeerId],
+    ) -> Vec<&NodeId> {
         let zones = &self.state.zones;
+        let mut left: Vec<_> = preferred.iter().map(|peer| &self.state.members[peer].node).collect();
+        if !preferred.is_empty() && excluded.is_empty() {
+            return left;
+        }
         if zones.is_empty() && excluded.is_empty() {
             return self.ring.nodes_for_key(key, count);
         }
-        let mut left = self.ring.nodes_for_key(key, self.peers.len());
+        let nearest = self.ring.nodes_for_key(key, self.peers.len()).into_iter();
+        left.extend(nearest.filter(|node| !preferred.contains(&self.peers[node])));
         left.retain(|node| !excluded.contains(&self.peers[node]));
         let mut taken: BTreeMap<&String, usize> = BTreeMap::new();
         let mut found = Vec::with_capacity(count);

@@ -54,6 +54,11 @@ pub trait Graph: Send {
         None
     }
 
+    /// Why there is no projection, where that is not a passing state. `EXPLAIN` shows it.
+    fn why_no_projection(&self) -> Option<&'static str> {
+        None
+    }
+
     /// A plan would be faster if later projections had these indexes.
     fn want_indexes(&self, _keys: &[IndexKey]) {}
 
@@ -264,6 +269,10 @@ impl<G: Graph> Graph for &mut G {
 
     fn projection(&self) -> Option<Arc<Projection>> {
         (**self).projection()
+    }
+
+    fn why_no_projection(&self) -> Option<&'static str> {
+        (**self).why_no_projection()
     }
 
     fn want_indexes(&self, keys: &[IndexKey]) {

@@ -323,7 +323,12 @@ impl<G: Graph> Cursor<G> {
             .then(|| Vec::from_iter(self.session.run.profile.iter().map(Cell::get)));
         let described =
             || describe(&self.planned.plan, &self.bound.names, &self.estimates, profile.as_deref());
-        let plan = (self.mode != Mode::Run).then(|| stack::with_levels(self.bound.levels, described));
+        let mut plan = (self.mode != Mode::Run).then(|| stack::with_levels(self.bound.levels, described));
+        if let Some(first) = plan.iter_mut().flatten().next().filter(|_| self.bound.benefit != Benefit::None)
+            && let Some(reason) = self.session.graph.why_no_projection()
+        {
+            first.add_note(&format!("on the store: {reason}"));
+        }
         Summary { kind: self.kind, counters: self.session.run.counters, plan }
     }
 }

@@ -59,17 +59,6 @@ impl Predicates {
         self.0.insert(normalized(predicate))
     }
 
-    /// Removes a predicate. Returns whether it was there.
-    pub fn remove(&mut self, predicate: Predicate) -> bool {
-        self.0.remove(&normalized(predicate))
-    }
-
-    /// Whether exactly this predicate is in the set.
-    #[must_use]
-    pub fn contains(&self, predicate: Predicate) -> bool {
-        self.0.contains(&normalized(predicate))
-    }
-
     /// The number of predicates.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -13,6 +13,7 @@
 //! | [`SingleNodeCommit`] | one-phase commit, where one node is the only voter |
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
 //! | [`ReadTracker`] | tracks the highest read timestamp on a partition's leader |
+//! | [`Fence`] | proves that a snapshot is still the latest |
 //! | [`LockResolver`] | resolves a lock that a reader finds |
 //! | [`LockTable`] | advisory locks, on which contending transactions queue |
 //!
@@ -21,6 +22,7 @@
 
 mod conflict;
 mod coordinator;
+mod fence;
 mod footprint;
 mod lock_resolver;
 mod lock_table;
@@ -37,6 +39,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     conflict::{ConflictKey, Predicate, Predicates, PropertySet, ReadKeys, WriteKeys},
     coordinator::{Coordinator, LocalReads, Output, Plan, Request, Staging},
+    fence::{Fence, LogEnd},
     footprint::Footprint,
     lock_resolver::{LockAction, LockResolver, Reader},
     lock_table::{HotKeys, LockStatus, LockTable},

@@ -139,6 +139,13 @@ impl<T> Oracle<T> {
         self.confirmed.append(&mut self.in_round);
     }
 
+    /// Whether any entry must be appended and committed before the confirmed requesters are answered. It lifts the
+    /// [fences](super::Fence) that a new leader's predecessor may have accepted.
+    #[must_use]
+    pub fn needs_barrier(&self, may_lead: impl Fn(&T) -> bool) -> bool {
+        self.confirmed.iter().any(may_lead) && !mutant!(M358)
+    }
+
     /// Issues one timestamp to all confirmed requesters. They asked before any later leader issued timestamps.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {

@@ -22,6 +22,8 @@ pub struct ReadTracker {
     logged: Timestamp,
     /// The timestamps of all later leaders are above this one.
     confirmed: Option<Timestamp>,
+    /// Nothing is appended until the meta group has committed an entry above this one.
+    fence: Option<Index>,
 }
 
 impl ReadTracker {
@@ -39,6 +41,7 @@ impl ReadTracker {
             floor,
             logged,
             confirmed: None,
+            fence: None,
         }
     }
 
@@ -66,7 +69,24 @@ impl ReadTracker {
     /// Whether writes may be proposed. A partition that never had readers needs no timestamp for them.
     #[must_use]
     pub fn takes_writes(&self) -> bool {
-        self.has_timestamp || self.had_readers == Some(false) || mutant!(M181)
+        (self.has_timestamp || self.had_readers == Some(false) || mutant!(M181))
+            && (self.fence.is_none() || mutant!(M357))
+    }
+
+    /// Accepts a reader's [`Fence`](super::Fence), before that reader is admitted. Returns false while the leader's own timestamp
+    /// is not logged yet.
+    #[must_use]
+    pub fn fence(&mut self, index: Index) -> bool {
+        if self.first_logged.is_some() {
+            self.fence = if mutant!(M360) { self.fence.or(Some(index)) } else { self.fence.max(Some(index)) };
+        }
+        self.first_logged.is_some()
+    }
+
+    /// The meta group has committed its log up to `index`. Returns the fence that still holds writes back, if any.
+    pub fn on_meta_commit(&mut self, index: Index) -> Option<Index> {
+        self.fence.take_if(|fence| *fence < index);
+        self.fence
     }
 
     /// Whether a leader that has applied its log up to `applied` admits readers. If not, it is worth asking again soon.

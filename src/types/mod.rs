@@ -7,7 +7,7 @@ mod freshness;
 mod health;
 mod query;
 mod receipt;
-mod resources;
+pub(crate) mod resources;
 mod table;
 
 pub use self::{
@@ -23,7 +23,7 @@ pub use self::{
     health::HealthProblem,
     query::{Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult, Version},
     receipt::Receipt,
-    resources::ResourceLimits,
+    resources::{FullCopy, ResourceLimits},
     table::Table,
 };
 pub use crate::placement::health::{LinkFault, Sickness};

@@ -1,6 +1,8 @@
 //! Limits on the memory and time of statements.
 
-use std::time::Duration;
+use std::{fmt, str::FromStr, time::Duration};
+
+use serde::{Deserialize, Serialize};
 
 use super::config::{ConfigError, in_bytes};
 
@@ -25,6 +27,8 @@ pub struct ResourceLimits {
     pub transaction_memory_bytes: Option<u64>,
     /// Memory of the projection, the copy of the graph that statements run on. Zero: they always read the store.
     pub projection_memory_bytes: Option<u64>,
+    /// Whether a node that lacks replicas of some partitions keeps a projection.
+    pub full_copy: FullCopy,
     /// The timeout of transactions whose clients set none. `None` or zero: no timeout.
     pub transaction_timeout: Option<Duration>,
 }
@@ -45,5 +49,61 @@ impl ResourceLimits {
         sizes
             .into_iter()
             .try_for_each(|(name, bytes, min)| in_bytes(name, bytes.unwrap_or(min), min, 1 << 50))
+    }
+}
+
+/// Whether a node keeps the whole graph in memory although it has replicas of only some partitions. `docs/scaling.md` says how
+/// to choose.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum FullCopy {
+    /// While the graph fits, and following all writes takes little CPU time.
+    #[default]
+    Auto,
+    /// While the graph fits.
+    Always,
+    /// Never: statements read the partitions where they are.
+    Never,
+}
+
+impl fmt::Display for FullCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Auto => "auto",
+            Self::Always => "always",
+            Self::Never => "never",
+        })
+    }
+}
+
+impl FromStr for FullCopy {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let modes = [Self::Auto, Self::Always, Self::Never];
+        modes.into_iter().find(|mode| mode.to_string() == text).ok_or("expected auto, always or never")
+    }
+}
+
+/// Why a node's statements read the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum NoProjection {
+    NoMemory,
+    Never,
+    WriteRate,
+    TooLarge,
+    FeatureLevel,
+}
+
+impl NoProjection {
+    pub(crate) const fn reason(self) -> &'static str {
+        match self {
+            Self::NoMemory => "--projection-memory is 0",
+            Self::Never => "--full-copy is never, and this node lacks some partitions",
+            Self::WriteRate => "--full-copy is auto, and the cluster writes too fast",
+            Self::TooLarge => "the graph does not fit in --projection-memory",
+            Self::FeatureLevel => "the cluster is below feature level 9",
+        }
     }
 }

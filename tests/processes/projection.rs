@@ -6,7 +6,7 @@ use parquet::file::reader::{FileReader as _, SerializedFileReader};
 
 use crate::{
     bolt::{BEGIN, Driver, map},
-    harness::Cluster,
+    harness::{Cluster, PATIENCE, eventually},
     metrics::{scrape, series},
     program,
 };
@@ -101,6 +101,57 @@ async fn five_nodes_with_any_memory_give_the_answers_of_the_store() {
     let [all, some] = [1, 2].map(|node| metric(&cluster, node, "columns_bytes"));
     assert!(2.0 * some < all, "{some} and {all} bytes of columns");
     cluster.until_said(3, "--projection-memory").await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_of_a_fenced_graph_sees_the_next_write_of_any_kind() {
+    const COUNT: &str = "MATCH (n) RETURN count(n) AS x";
+    let (mut cluster, bolt) = start(&[&[][..]; 5]).await;
+    let mut reader = driver(&bolt[0]);
+    let writes = [
+        &["query", "CREATE ()"][..],
+        &["node", "create", "--key=a"],
+        &["node", "create", "--key=b"],
+        &["query", "CREATE ()"],
+    ];
+    for (before, write) in (300..).zip(writes) {
+        let fenced = metric(&cluster, 0, "fenced_reads_total");
+        eventually("fence", PATIENCE, async || {
+            assert_eq!(value(&mut reader, COUNT), Ok(before.to_string()));
+            (metric(&cluster, 0, "fenced_reads_total") > fenced).then_some(()).ok_or_else(String::new)
+        })
+        .await;
+        if before == 302 {
+            // New leaders know nothing of the fence.
+            cluster.kill(4);
+        }
+        cluster.command(write).await.success();
+        assert_eq!(value(&mut reader, COUNT), Ok((before + 1).to_string()));
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_full_copy_a_node_loses_its_projection_with_its_first_partition() {
+    const PLAN: &str = "EXPLAIN MATCH (p:P)-->() RETURN count(*)";
+    let (mut cluster, bolt) = start(&[&["--full-copy=never"][..], &["--full-copy=always"], &[]]).await;
+    let mut drivers = [0, 1].map(|node| driver(&bolt[node]));
+    assert!(drivers[0].run(PLAN, &[]).unwrap().contains("in the projection"));
+    let before = value(&mut drivers[0], READS[2]).unwrap();
+    let fourth = cluster.add_node("n4");
+    cluster.launch(fourth);
+    eventually("freed projection", PATIENCE, async || {
+        (metric(&cluster, 0, "topology_bytes") < 1.0).then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    assert!(drivers[0].run(PLAN, &[]).unwrap().contains("(on the store: --full-copy is never"));
+    assert!(drivers[1].run(PLAN, &[]).unwrap().contains("in the projection"));
+    assert_eq!(drivers.each_mut().map(|driver| value(driver, READS[2]).unwrap()), [&*before; 2]);
+    let status = cluster.command(&["status"]).await.stdout;
+    for line in ["and this node lacks some partitions): n1\n", "a projection (--full-copy is always): n2\n"] {
+        assert!(status.contains(line), "{status}");
+    }
     cluster.finish();
 }
 

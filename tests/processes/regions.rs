@@ -146,6 +146,27 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn projections_and_a_learner_do_not_keep_each_other_busy() {
+    let mut cluster = Cluster::start(8).await;
+    let learner = cluster.add_node("far");
+    let near = cluster.nodes[learner].address.clone();
+    cluster.member(&["add", "far", &near, "--learner", "--no-wait"]).await.success();
+    cluster.launch_with_settings(learner, QUICK);
+    cluster.member(&["add", "far", &near, "--learner"]).await.success();
+    // A projection that follows a write raises the clocks, which the learner levels with further entries.
+    for address in cluster.addresses() {
+        run(&["query", "MATCH (n) WITH count(n) AS i CREATE ({i: i})", "--endpoints", &address])
+            .await
+            .success();
+    }
+    for _ in 0..3 {
+        cluster.command(&["query", "CREATE ()"]).await.success();
+        until_idle(&cluster, learner).await;
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crashed_learner_keeps_what_was_committed() {
     let mut cluster = Cluster::prepare(1, 8);
     cluster.launch(0);

@@ -250,6 +250,13 @@ impl Engine {
         self
     }
 
+    /// The same on so many healthy nodes, whose messages are counted.
+    pub(crate) fn scaled_to(mut self, nodes: u8) -> Self {
+        self.cpu_seconds_max = self.cpu_seconds_max.saturating_mul(nodes.into());
+        self.options.push(format!("--scaling={nodes}"));
+        self
+    }
+
     /// The same with one lasting fault, in place of drawn faults.
     pub(crate) fn in_scenario(mut self, scenario: Scenario, fault_seconds: u64) -> Self {
         self.cpu_seconds_max = self.cpu_seconds_max.saturating_mul(1 + fault_seconds / FAULT_SECONDS);

@@ -2,6 +2,7 @@
 
 use kotoba_db_cluster::{
     graph::{feed::Feed, guard::Deferred},
+    raft::Index,
     txn::{AppendCounts, Attempt},
 };
 
@@ -111,6 +112,11 @@ impl World {
 
     /// Appends a proposal to its partition's log, if the leader accepts writes.
     pub(crate) fn append(&mut self, proposal: &Proposal) -> Option<Slot> {
+        let committed = Index(self.oracle.last_and_committed().1 as u64);
+        if let Some(fence) = self.partitions[proposal.partition].leader.read_tracker.on_meta_commit(committed)
+        {
+            self.oracle.log_barrier(fence.0 as usize);
+        }
         let slot = self.partitions[proposal.partition].propose(proposal, self.proposals)?;
         self.proposals += 1;
         if self.remote != Some(proposal.partition) {

@@ -35,6 +35,7 @@ fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
         ("violation", "replay 3 --engine madsim", "a write was lost"),
         ("violation", "corpus sim/corpus/program", "a write was lost"),
         ("violation", "regions", "a write was lost"),
+        ("violation", "scaling 5", "a write was lost"),
         ("violation", "availability disk-slow/3 --seeds 4 --fault-seconds 60", "a write was lost"),
         ("violation", "suite --engine madsim --budget 2s", "a write was lost"),
         ("nondeterminism", "suite --engine madsim --budget 5s --jobs 1", "seed 0 differs"),

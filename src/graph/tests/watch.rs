@@ -146,11 +146,6 @@ proptest! {
                 for reader in [number + 1, number / 2] {
                     let plain = history.plain(question, reader);
                     prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == ReadResponse::default());
-                    if let ReadOp::NodesLike(filters) = question
-                        && let Some(nodes) = history.store.candidates([GROUP].into_iter(), &filters[0])
-                    {
-                        prop_assert!(plain.met.is_empty() && plain.found.iter().all(|found| nodes.contains(&found.identity)));
-                    }
                     prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
                 }
                 prop_assert!(!is_unchanged || was_locked || history.plain(question, number + 1) == before);
@@ -210,23 +205,20 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
 }
 
 #[test]
-fn a_value_names_its_node_until_another_one_has_it_or_a_row_is_locked() {
+fn a_seek_finds_a_second_node_with_a_value_that_only_one_had() {
     let mut history = History::new();
-    let named = |history: &History, x| {
-        let ReadOp::NodesLike(filters) = having(x) else { unreachable!("it asks for nodes like these") };
-        history.store.candidates([GROUP].into_iter(), &filters[0])
+    let found = |history: &History, at| {
+        history
+            .store
+            .look(GROUP, &history.asking(&having(1), at).borrowed(), Quota::UNLIMITED)
+            .unwrap()
+            .found
+            .len()
     };
     (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
-    assert_eq!(named(&history, 1), None);
-    history.store.look(GROUP, &history.asking(&having(0), 3).borrowed(), Quota::UNLIMITED).unwrap();
-    assert_eq!(
-        [1, 2].map(|x| named(&history, x)),
-        [Some(vec![*Cid::of(&first(0)).digest()]), Some(Vec::new())]
-    );
+    assert_eq!([found(&history, 3), found(&history, 3)], [1, 1]);
     (3..=4).for_each(|number| history.step(number, 3, history.write(false, 1, 0, 1)));
-    assert_eq!([1, 2].map(|x| named(&history, x)), [None, Some(Vec::new())]);
-    history.step(5, 0, history.write(false, 1, 0, 2));
-    assert_eq!(named(&history, 2), None);
+    assert_eq!(found(&history, 5), 2);
 }
 
 #[test]

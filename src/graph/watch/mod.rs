@@ -6,26 +6,27 @@
 //!
 //! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
 
-mod census;
+mod membership;
+mod names;
 mod recent;
 #[cfg(feature = "node")]
 mod search;
-mod sieves;
 
 use std::{
     collections::BTreeSet,
     ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard},
+    sync::{
+        Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
 
-use self::{census::Census, recent::RecentChanges, sieves::Sieves};
+use self::{membership::MembershipFilters, names::NameCatalogue, recent::RecentChanges};
 use super::{
     Applied, applied,
-    mvcc::{
-        ChangeQuery, Filter, Hints, Identity, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with,
-    },
+    mvcc::{ChangeQuery, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
     rows::{self, APPLIED, CHANGE, CLOCK, HELD, IMPORTING, INTENT, RECORD},
     transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
     validation::ConflictQuery,
@@ -46,6 +47,7 @@ const LOCKED_MAX: usize = 256;
 pub struct Watched<S> {
     store: S,
     posts: Arc<RwLock<Posts>>,
+    versions: Arc<AtomicU64>,
 }
 
 type Posts = GroupMap<Arc<Mutex<Post>>>;
@@ -75,8 +77,8 @@ struct Watch {
     /// The last log entry that it has seen.
     applied: Index,
     recent: RecentChanges,
-    sieves: Sieves,
-    census: Option<Census>,
+    filters: MembershipFilters,
+    catalogue: Option<NameCatalogue>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -86,7 +88,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl<S: GraphStore> Watched<S> {
     /// Wraps a store.
     pub fn new(store: S) -> Self {
-        Self { store, posts: Arc::default() }
+        Self { store, posts: Arc::default(), versions: Arc::default() }
+    }
+
+    /// How many versions with change rows were written through this store.
+    pub fn versions_written(&self) -> u64 {
+        self.versions.load(Relaxed)
     }
 
     /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
@@ -96,7 +103,7 @@ impl<S: GraphStore> Watched<S> {
                 && match question {
                     ReadOp::Conflicts(query) => watch.clock < query.since,
                     ReadOp::Changes(query) => watch.clock < query.since,
-                    _ => watch.sieves.lack_all(question),
+                    _ => watch.filters.lack_all(question),
                 }
         };
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
@@ -107,26 +114,9 @@ impl<S: GraphStore> Watched<S> {
     pub(crate) fn may_scan_long(&self, group: GroupId, question: Option<&ReadOp>) -> bool {
         let is_long = |watch: &Watch| {
             question
-                .is_some_and(|question| watch.locked.len() > LOCKED_MAX || watch.sieves.would_read(question))
+                .is_some_and(|question| watch.locked.len() > LOCKED_MAX || watch.filters.would_read(question))
         };
         self.posts().get(&group).is_none_or(|post| lock(post).watch.as_ref().is_none_or(is_long))
-    }
-
-    /// A superset of the nodes that pass a filter for an admitted reader, if that is known without the store and there are no intents.
-    pub(crate) fn candidates(
-        &self,
-        groups: impl Iterator<Item = GroupId>,
-        filter: &Filter,
-    ) -> Option<Vec<Identity>> {
-        let (posts, mut nodes) = (self.posts(), Vec::new());
-        for group in groups {
-            let post = lock(posts.get(&group)?);
-            let watch = post.watch.as_ref().filter(|watch| watch.locked.is_empty())?;
-            if !watch.sieves.lack_like(filter) {
-                nodes.push(watch.sieves.only(filter)?);
-            }
-        }
-        Some(nodes)
     }
 
     /// Executes an admitted reader's request, like [`look`](super::mvcc::look).
@@ -148,9 +138,9 @@ impl<S: GraphStore> Watched<S> {
         };
         let wants_names = matches!(look.question, ReadOp::Names { .. });
         if is_still {
-            watch.sieves.begin_for(group, look.question);
+            watch.filters.begin_for(group, look.question);
             if wants_names {
-                watch.census.get_or_insert_with(|| Census::new(group));
+                watch.catalogue.get_or_insert_with(|| NameCatalogue::new(group));
             }
         }
         let mut hints = Hints {
@@ -159,10 +149,10 @@ impl<S: GraphStore> Watched<S> {
             first_locks: matches!(look.question, ReadOp::Changes(_))
                 .then(|| watch.first_locks(group))
                 .flatten(),
-            lacking: watch.sieves.lacking(look.question),
+            lacking: watch.filters.lacking(look.question),
             only: match look.question {
                 ReadOp::NodesLike(filters) => {
-                    filters.iter().map(|filter| watch.sieves.only(filter)).collect()
+                    filters.iter().map(|filter| watch.filters.only(filter)).collect()
                 }
                 _ => Vec::new(),
             },
@@ -175,8 +165,8 @@ impl<S: GraphStore> Watched<S> {
                 _ => None,
             },
         };
-        let unsifted = watch.sieves.unread_for(look.question);
-        let (census, clock) = (watch.census.as_ref().filter(|_| wants_names).cloned(), watch.clock);
+        let pending = watch.filters.unread_for(look.question);
+        let (catalogue, clock) = (watch.catalogue.as_ref().filter(|_| wants_names).cloned(), watch.clock);
         // Batches do not wait for the disk that a reader needs.
         drop(held);
         let learn = |learn: &dyn Fn(&mut Watch)| {
@@ -184,22 +174,22 @@ impl<S: GraphStore> Watched<S> {
             let is_same = post.begun == begun;
             post.watch.iter_mut().filter(|_| is_same).for_each(learn);
         };
-        if let Some(unsifted) = unsifted {
-            let sifted = unsifted.read(&view)?;
-            learn(&|watch| watch.sieves.take(&sifted));
+        if let Some(pending) = pending {
+            let scanned = pending.read(&view)?;
+            learn(&|watch| watch.filters.take(&scanned));
         }
-        if let (Some(mut census), ReadOp::Names { of_edges }) = (census, look.question) {
-            if census.read_on(&view, group, clock)? {
-                learn(&|watch| watch.census.iter_mut().for_each(|known| known.take(&census)));
+        if let (Some(mut catalogue), ReadOp::Names { of_edges }) = (catalogue, look.question) {
+            if catalogue.read_on(&view, group, clock)? {
+                learn(&|watch| watch.catalogue.iter_mut().for_each(|known| known.take(&catalogue)));
             }
             let wants_all = look.after.is_none() && !matches!(look.until, Some(Until::Place(_)));
-            if wants_all && census.covers(look.timestamp) {
-                hints.names = census.names(&view, group, look.timestamp, *of_edges)?;
+            if wants_all && catalogue.covers(look.timestamp) {
+                hints.names = catalogue.names(&view, group, look.timestamp, *of_edges)?;
                 if hints.names.is_none() && hints.sees_all {
                     // A name may be gone. Readers that are still scanning must not add to the next catalogue.
                     let mut post = lock(&post);
                     post.begun += 1;
-                    post.watch.iter_mut().for_each(|watch| watch.census = None);
+                    post.watch.iter_mut().for_each(|watch| watch.catalogue = None);
                 }
             }
         }
@@ -291,8 +281,8 @@ impl Post {
             locked,
             applied: index,
             recent: RecentChanges::new(clock),
-            sieves: Sieves::default(),
-            census: None,
+            filters: MembershipFilters::default(),
+            catalogue: None,
         });
         self.begun += 1;
         Ok(())
@@ -357,8 +347,8 @@ impl Watch {
                 }
                 (HELD, None) => drop(unlocked.insert(key.to_vec())),
                 (_, Some(row)) => {
-                    self.sieves.note(key);
-                    self.census.as_mut().map_or(Ok(()), |census| census.note(key, row)).ok()?;
+                    self.filters.note(key);
+                    self.catalogue.as_mut().map_or(Ok(()), |catalogue| catalogue.note(key, row)).ok()?;
                 }
                 (_, None) if rows::is_of_graph(key) && !rows::is_of_index(key) => return None,
                 (_, None) => {}
@@ -404,7 +394,10 @@ impl<S: GraphStore> GraphStore for Watched<S> {
             }
             start = end;
         }
+        let versions =
+            (0..batch.len()).filter(|&at| rows::table_of(batch.change(at).key) == Some(CHANGE)).count();
         let committed = self.store.commit(batch);
+        self.versions.fetch_add(versions as u64, Relaxed);
         for (post, unlocked) in earlier.into_iter().chain(last) {
             let mut post = lock(&post);
             post.under_way -= 1;

@@ -1,6 +1,6 @@
 //! Searches all entities for a value. The index has only nodes with labels: the name catalogue tells whether those are all.
 
-use super::{Census, Watched, lock, read_some};
+use super::{NameCatalogue, Watched, lock, read_some};
 use crate::{
     graph::{
         Value, index,
@@ -33,20 +33,20 @@ impl<S: GraphStore> Watched<S> {
         let view = self.store.group_view(group);
         held.begin(&view, group)?;
         let (is_still, begun) = (held.under_way == 0, held.begun);
-        let Some(watch) = held.watch.as_mut().filter(|watch| is_still || watch.census.is_some()) else {
+        let Some(watch) = held.watch.as_mut().filter(|watch| is_still || watch.catalogue.is_some()) else {
             return Ok(None);
         };
-        let (mut census, clock) =
-            (watch.census.get_or_insert_with(|| Census::new(group)).clone(), watch.clock);
+        let (mut catalogue, clock) =
+            (watch.catalogue.get_or_insert_with(|| NameCatalogue::new(group)).clone(), watch.clock);
         drop(held);
-        if census.read_on(&view, group, clock)? {
+        if catalogue.read_on(&view, group, clock)? {
             let mut post = lock(&post);
             if post.begun == begun
-                && let Some(known) = post.watch.as_mut().and_then(|watch| watch.census.as_mut())
+                && let Some(known) = post.watch.as_mut().and_then(|watch| watch.catalogue.as_mut())
             {
-                known.take(&census);
+                known.take(&catalogue);
             }
         }
-        census.is_indexed(name).then(|| by_index(&view, group, &prefix, (name, value), page)).transpose()
+        catalogue.is_indexed(name).then(|| by_index(&view, group, &prefix, (name, value), page)).transpose()
     }
 }

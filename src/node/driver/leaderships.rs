@@ -1,5 +1,4 @@
-//! Spreading leaderships. The map names the voters of each group in the ring's order, which spreads the first ones as
-//! evenly as the replicas: the first one is to lead, of those that do not
+//! Spreading leaderships. Each group has a [preferred leader](preferred_leaders) among the nodes that do not
 //! [hesitate](crate::types::RaftTuning::hesitation). Whoever leads in its place hands over, one group after the other,
 //! when the cluster has been quiet for a while. That is so after a node came, came back or recovered.
 
@@ -9,7 +8,8 @@ use tokio::time::Instant;
 
 use super::Driver;
 use crate::{
-    placement::ReplicaPlace,
+    level::FeatureLevel,
+    placement::{ReplicaPlace, balance::preferred_leaders},
     raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, TransferOutcome},
 };
 
@@ -25,6 +25,9 @@ pub(super) struct Leaderships {
     led: BTreeMap<GroupId, Instant>,
     /// Nothing is handed over before: the last attempt came to nothing.
     pause: Option<Instant>,
+    preferred: BTreeMap<GroupId, PeerId>,
+    /// The map's epoch, the feature level and the hesitant nodes from which `preferred` was computed.
+    basis: (u64, FeatureLevel, Vec<PeerId>),
 }
 
 impl Leaderships {
@@ -65,6 +68,7 @@ impl<V: Send + 'static> Driver<V> {
         if self.leaderships.pause.is_some_and(|until| now < until) {
             return;
         }
+        self.update_preferred_leaders();
         let quiet = self.quiet_time();
         let found = led.iter().find_map(|group| Some((*group, self.rightful_leader(*group, now, quiet)?)));
         if let Some((group, to)) = found {
@@ -74,6 +78,17 @@ impl<V: Send + 'static> Driver<V> {
             if !begins {
                 self.leaderships.pause = Some(now + quiet);
             }
+        }
+    }
+
+    fn update_preferred_leaders(&mut self) {
+        let hesitant =
+            self.meta.active().map(|(peer, _)| peer).filter(|peer| self.hesitates(*peer)).collect();
+        let basis: (_, _, Vec<_>) = (self.meta.map.epoch, self.shared.level(), hesitant);
+        if self.leaderships.basis != basis {
+            self.leaderships.preferred =
+                preferred_leaders(&self.meta.map, |peer| !basis.2.contains(&peer), basis.1);
+            self.leaderships.basis = basis;
         }
     }
 
@@ -88,7 +103,10 @@ impl<V: Send + 'static> Driver<V> {
         let is_skipped =
             |peer| self.settings.replica.hesitates() && !self.shared.health.borrow().is_fit(peer);
         let willing = |place: &&ReplicaPlace| !self.hesitates(place.peer) && !is_skipped(place.peer);
-        let first = descriptor.data_voters().find(willing).or_else(|| descriptor.data_voters().next())?;
+        let preferred = self.leaderships.preferred.get(&group);
+        let preferred = descriptor.data_voters().filter(|place| Some(&place.peer) == preferred);
+        let first = preferred.chain(descriptor.data_voters()).find(willing);
+        let first = first.or_else(|| descriptor.data_voters().next())?;
         if first.peer == self.shared.peer {
             return None;
         }

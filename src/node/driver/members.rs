@@ -11,7 +11,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::Driver;
 use crate::{
     node::handle::Responder,
-    placement::{MetaCommand, MetaState, Plan, next_step_by_map},
+    placement::{MetaCommand, MetaState, next_step_by_map},
     raft::{ConfigurationChange, GroupId, Input, PeerId, ReconfigurationRefusal, RoleKind},
     txn::Reach,
     wire::{GroupMembers, members_to_wire},
@@ -217,7 +217,7 @@ impl<V: Send + 'static> Driver<V> {
             return;
         }
         let meta = Arc::clone(&self.meta);
-        let commands = Plan::with_absent(&meta, &self.shared.absent()).next_commands();
+        let commands = self.shared.plan(&meta, &self.shared.absent()).next_commands();
         // What is proposed changes the state, or the next look proposes it again.
         self.moves.unplanned = !commands.is_empty();
         self.moves.removals.retain(|&peer, _| commands.contains(&MetaCommand::RemoveNode { peer }));

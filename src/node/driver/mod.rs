@@ -10,6 +10,7 @@ mod apply;
 mod clock;
 mod commits;
 mod evacuation;
+mod fences;
 mod groups;
 pub(crate) mod held;
 mod housekeeping;
@@ -63,7 +64,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
     multiraft::{Node, NodeInput},
-    placement::MetaState,
+    placement::{MetaState, balance::preferred_leaders},
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
     storage::wal::{DiskError, GroupWrite, LogIndex, WalEvent, WalHandle},
     txn::{Reach, Timestamp},
@@ -174,6 +175,8 @@ pub(crate) struct Driver<V> {
     evacuation: Option<evacuation::Evacuation>,
     reads: BTreeMap<ReadId, requests::PendingRead>,
     next_read: u64,
+    /// A committed entry of the meta group, which the replica here may not know of yet.
+    barrier: Index,
     /// Writes of this turn, submitted together at its end.
     writes: Vec<GroupWrite>,
     submitting: Vec<Submitted>,
@@ -254,6 +257,7 @@ impl<V: Send + 'static> Driver<V> {
             evacuation: None,
             reads: BTreeMap::new(),
             next_read: 0,
+            barrier: Index::ZERO,
             writes: Vec::new(),
             submitting: Vec::new(),
             submitted: BTreeMap::new(),
@@ -313,17 +317,13 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// At the first start of a cluster each group's first replica stands at once, so that leaders
+    /// At the first start of a cluster each group's preferred leader stands at once, so that leaders
     /// are spread and nobody waits for a time-out.
     fn first_campaigns(&mut self) {
-        let own = self.shared.peer;
-        let first: Vec<GroupId> = self
-            .meta
-            .map
-            .groups
-            .iter()
-            .filter(|group| group.replicas.first().is_some_and(|place| place.peer == own))
-            .map(|group| group.group)
+        let leaders = preferred_leaders(&self.meta.map, |_| true, FeatureLevel::CURRENT);
+        let first: Vec<GroupId> = leaders
+            .into_iter()
+            .filter_map(|(group, leader)| (leader == self.shared.peer).then_some(group))
             .filter(|group| {
                 let genesis = |replica: &crate::raft::Replica| replica.status().last.index <= Index(1);
                 let alone = |replica: &crate::raft::Replica| replica.configuration().voters.len() == 1;
@@ -447,6 +447,7 @@ impl<V: Send + 'static> Driver<V> {
                 drop(reply.send(self.admit_all(&groups, timestamp, window)));
             }
             Command::LeaderTimestamp { group, term, timestamp } => self.on_timestamp(group, term, timestamp),
+            Command::Fence(command) => self.on_fence_command(command),
             Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),
             Command::Frame { peer, frame } => self.on_frame(peer, frame),
             Command::Members(reports) => self.on_members(reports),

@@ -212,7 +212,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    fn led(&mut self, group: GroupId) -> Option<&mut Led> {
+    pub(super) fn led(&mut self, group: GroupId) -> Option<&mut Led> {
         self.groups.get_mut(&group)?.led.as_mut()
     }
 

@@ -128,7 +128,13 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     pub(super) fn propose_for(&mut self, group: GroupId) {
-        if self.read_tracker(group).is_some_and(|read_tracker| !read_tracker.takes_writes()) {
+        let is_blocked = |driver: &Self| {
+            driver.read_tracker(group).is_some_and(|read_tracker| !read_tracker.takes_writes())
+        };
+        if is_blocked(self) && self.proposals.gathered.contains_key(&group) {
+            self.lift_fence(group);
+        }
+        if is_blocked(self) {
             return;
         }
         let Some(mut gathered) = self.proposals.gathered.remove(&group) else { return };

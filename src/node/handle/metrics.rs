@@ -107,6 +107,8 @@ pub(crate) struct ProjectionMetrics {
     pub(crate) hits: Counter,
     /// Statements that would have, and read the store.
     pub(crate) misses: Counter,
+    /// Transactions that needed no timestamp, because a fence stood.
+    pub(crate) fenced_reads: Counter,
     /// The bytes of each of [`Self::PARTS`].
     bytes: [Gauge; 4],
 }
@@ -208,6 +210,11 @@ impl Metrics {
             "projection_misses",
             "Statements that read the store for lack of a projection",
             &projection.misses,
+        );
+        count(
+            "projection_fenced_reads",
+            "Transactions that began under a write fence",
+            &projection.fenced_reads,
         );
         for (part, bytes) in ProjectionMetrics::PARTS.iter().zip(&projection.bytes) {
             let help = format!("Memory of the projection's {}", part.replace('_', " "));

@@ -6,6 +6,7 @@
 
 pub(crate) mod calls;
 mod errors;
+pub(crate) mod fence;
 pub(crate) mod flushes;
 pub(crate) mod metrics;
 mod recency;
@@ -27,6 +28,7 @@ use tokio::{
 };
 
 use self::{
+    fence::FenceCommand,
     flushes::FlushTimer,
     metrics::Metrics,
     recency::Recency,
@@ -35,7 +37,7 @@ use self::{
 use crate::{
     graph::{Outcome, single::Report, transaction::Answer},
     level::FeatureLevel,
-    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Registers, health::HealthView},
+    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Plan, Registers, health::HealthView},
     raft::{
         Body, GroupId, GroupMap, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term,
         TransferOutcome,
@@ -83,6 +85,8 @@ pub(crate) enum Command {
     },
     /// The timestamp that a partition's leader requested in this term; `None`: the allocation failed.
     LeaderTimestamp { group: GroupId, term: Term, timestamp: Option<Timestamp> },
+    /// Create, accept, check or lift a write fence.
+    Fence(FenceCommand),
     /// Hand leadership of a group over, to this replica or to the best one; answered when that has
     /// ended, within an election time-out and a heartbeat.
     Transfer { group: GroupId, to: Option<ReplicaId>, reply: oneshot::Sender<TransferResult> },
@@ -208,6 +212,8 @@ pub(crate) struct Shared {
     pub(crate) registers: watch::Sender<Arc<Registers>>,
     /// Partitions whose leader, which is this node in that term, needs a timestamp.
     pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
+    /// The highest fence that has held back a write here.
+    pub(crate) blocking_fence: watch::Sender<Index>,
     /// Per group: who leads, as far as this node knows.
     pub(crate) hints: RwLock<GroupMap<Arc<GroupHint>>>,
     /// Figures of the log's writer.
@@ -349,6 +355,11 @@ impl Shared {
     /// The members that are marked absent.
     pub(crate) fn absent(&self) -> BTreeSet<PeerId> {
         self.absent.read().expect("no holder of this lock panics").clone()
+    }
+
+    /// What should move next, where these members are absent.
+    pub(crate) fn plan<'a>(&self, meta: &'a MetaState, absent: &BTreeSet<PeerId>) -> Plan<'a> {
+        Plan::at_level(meta, absent, self.level())
     }
 
     /// The meta group's registers.

@@ -11,7 +11,7 @@ use crate::{
     level::FeatureLevel,
     net,
     placement::{
-        LevelCommand, MetaOutcome, MetaState, NodeId, Plan,
+        LevelCommand, MetaOutcome, MetaState, NodeId,
         absence::{AbsenceDetector, Observation, Presence, Verdict},
         gossip::Health,
     },
@@ -121,7 +121,7 @@ impl Serving {
         if !self.leads_meta() || (failed.is_empty() && seen.absent.is_empty()) {
             return Vec::new();
         }
-        let outstanding = Plan::with_absent(&meta, &seen.absent).outstanding();
+        let outstanding = coordinator.handle.shared.plan(&meta, &seen.absent).outstanding();
         let (level, mut warnings) = (coordinator.routing.level(), Vec::new());
         for (peer, member) in meta.active() {
             let (node, has_failed) = (&member.node, failed.contains(&peer));

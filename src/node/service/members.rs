@@ -216,7 +216,7 @@ impl Services {
         let coordinator = &self.serving().ok()?.coordinator;
         let request = v1::StatusRequest { local: true };
         let told = if peer == coordinator.handle.shared.peer {
-            self.do_status(request).await.ok()?
+            self.do_status(request).await.ok()?.into_inner()
         } else {
             let mut client = coordinator.channels.cluster(&coordinator.routing.address(peer)?).ok()?;
             let call = |request| async move { client.status(request).await };
@@ -301,7 +301,7 @@ impl Services {
             // The meta group says why.
             return Ok(());
         }
-        let plan = Plan::with_absent(&after, &absent);
+        let plan = self.serving()?.coordinator.handle.shared.plan(&after, &absent);
         let concerned =
             meta.map.partitions().filter(|group| group.replicas.iter().any(|place| place.peer == peer));
         for group in concerned {
@@ -344,7 +344,7 @@ impl Services {
             Err(_) => return Err(unavailable("this node is behind the meta group")),
         };
         let (meta, absent) = (coordinator.handle.meta(), coordinator.handle.shared.absent());
-        let plan = Plan::with_absent(&meta, &absent);
+        let plan = coordinator.handle.shared.plan(&meta, &absent);
         let mut answer =
             Response::new(list_of(&meta, &plan, &self.answering()?, &coordinator.peers.sightings()));
         for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {

@@ -318,7 +318,7 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        answer(self.do_status(request.into_inner()).await)
+        self.do_status(request.into_inner()).await.map_err(|error| refused(&error))
     }
 
     async fn get_cluster_config(

@@ -4,6 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use kotoba_db_cluster_proto::v1;
 use tokio::time::{Instant, sleep};
+use tonic::Response;
 
 use super::{Services, Serving};
 use crate::{
@@ -13,6 +14,7 @@ use crate::{
     placement::{MetaState, PartitionId},
     raft::{GroupId, PeerId, RoleKind},
     runtime::tasks::JoinSet,
+    wire::projection::{self, ProjectionReport},
 };
 
 /// How long another node may take to say what it is doing before it is shown as unreachable.
@@ -26,15 +28,22 @@ impl Services {
     pub(super) async fn do_status(
         &self,
         request: v1::StatusRequest,
-    ) -> Result<v1::StatusResponse, ClusterError> {
-        let Ok(serving) = self.serving() else { return Ok(self.starting()) };
+    ) -> Result<Response<v1::StatusResponse>, ClusterError> {
+        let Ok(serving) = self.serving() else { return Ok(Response::new(self.starting())) };
         let mut response = self.local_status(serving).await?;
+        let transactions = &serving.transactions;
+        let own = Some(ProjectionReport {
+            mode: transactions.full_copy(),
+            obstacle: transactions.why_no_projection(),
+        });
         if request.local {
-            return Ok(response);
+            return Ok(projection::attach(response, &vec![own]));
         }
-        let (others, waiting_for) = tokio::join!(other_nodes(serving), groups_without_leader(serving));
-        response.nodes.extend(others);
-        response.nodes.sort_by(|a, b| a.id.cmp(&b.id));
+        let (mut nodes, waiting_for) = tokio::join!(other_nodes(serving), groups_without_leader(serving));
+        nodes.extend(response.nodes.drain(..).map(|node| (node, own)));
+        nodes.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
+        let reports;
+        (response.nodes, reports) = nodes.into_iter().unzip();
         fill_lags(&mut response.nodes);
         for problem in serving.coordinator.handle.health_problems() {
             if let Some(node) = response.nodes.iter_mut().find(|node| node.id == problem.nodes()[0].0) {
@@ -43,7 +52,7 @@ impl Services {
         }
         response.serving = waiting_for.is_empty();
         response.waiting_for = waiting_for;
-        Ok(response)
+        Ok(projection::attach(response, &reports))
     }
 
     /// The status of a node that has no cluster yet.
@@ -138,7 +147,7 @@ impl Services {
 }
 
 /// Every other member, asked at once.
-async fn other_nodes(serving: &Serving) -> Vec<v1::NodeStatus> {
+async fn other_nodes(serving: &Serving) -> Vec<(v1::NodeStatus, Option<ProjectionReport>)> {
     let coordinator = &serving.coordinator;
     let own = coordinator.handle.shared.peer;
     let meta = coordinator.routing.meta();
@@ -159,14 +168,17 @@ async fn other_nodes(serving: &Serving) -> Vec<v1::NodeStatus> {
                 }
                 Err(_) => None,
             };
-            let told = answer.and_then(|answer| told_of(answer.into_inner(), &id, &cluster_id));
+            let told = answer.and_then(|answer| {
+                let report = projection::reports_in(&answer).pop().flatten();
+                Some((told_of(answer.into_inner(), &id, &cluster_id)?, report))
+            });
             let unreachable = || v1::NodeStatus {
                 id: id.clone(),
                 address: address.clone(),
                 state: "unreachable".into(),
                 ..v1::NodeStatus::default()
             };
-            told.unwrap_or_else(unreachable)
+            told.unwrap_or_else(|| (unreachable(), None))
         });
     }
     asked.join_all().await

@@ -11,7 +11,7 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid, Kind, Marks, Properties, Value,
-        mvcc::{Filter, Identity, Quota, ReadOp, ReadRequest, ReadResponse},
+        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
         read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
     },
@@ -82,17 +82,13 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn may_scan_long(&self, _partition: PartitionId, _question: Option<&ReadOp>) -> bool {
         false
     }
-    /// Nodes among which a look would find all that pass a filter, where that is known from memory and it would meet nobody.
-    fn candidates(
-        &self,
-        _partitions: &mut dyn Iterator<Item = PartitionId>,
-        _filter: &Filter,
-    ) -> Option<Vec<Identity>> {
-        None
-    }
     /// Whether it is known from memory that an admitted reader meets no intent, and finds no version from a timestamp on.
     fn is_unchanged(&self, _partition: PartitionId, _since: Timestamp) -> bool {
         false
+    }
+    /// A count of the versions that all replicas here have stored, from feature level 9.
+    fn versions_written(&self) -> u64 {
+        0
     }
     /// About how many nodes or edges have a label, where that can be told.
     fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {

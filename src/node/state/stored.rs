@@ -11,7 +11,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         self, Cid, Downgrade, DowngradeError, Kind,
-        mvcc::{Filter, Identity, Quota, ReadOp, ReadRequest, ReadResponse},
+        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
         read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left},
@@ -180,17 +180,13 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.0.may_scan_long(partition.group(), question)
     }
 
-    fn candidates(
-        &self,
-        partitions: &mut dyn Iterator<Item = PartitionId>,
-        filter: &Filter,
-    ) -> Option<Vec<Identity>> {
-        self.0.candidates(partitions.map(PartitionId::group), filter)
-    }
-
     fn is_unchanged(&self, partition: PartitionId, since: Timestamp) -> bool {
         // After an error the caller reads the store, which reports it.
         self.0.is_unchanged(partition.group(), since).unwrap_or(false)
+    }
+
+    fn versions_written(&self) -> u64 {
+        self.0.versions_written()
     }
 
     fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {

@@ -1,4 +1,4 @@
-//! Timestamp requests, admissions and small reads as [calls on the peer stream](crate::node::peers::Peers::call). Whatever cannot go that
+//! Timestamp requests, admissions, fences and small reads as [calls on the peer stream](crate::node::peers::Peers::call). Whatever cannot go that
 //! way uses gRPC.
 
 use std::{
@@ -16,7 +16,7 @@ use super::{
     Transactions,
     projection::admission::{AdmissionRequest, Position},
     read::{
-        broadcast::{Broadcast, BroadcastAnswer},
+        fan_out::{FanOut, FanOutAnswer},
         transport::ResponseMemory,
     },
     timestamp::oracle::Grant,
@@ -24,9 +24,12 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    node::peers::{CallHandler, CallReplier, ForwardError},
-    raft::PeerId,
-    txn::LeaderWindow,
+    node::{
+        handle::fence::FenceCommand,
+        peers::{CallHandler, CallReplier, ForwardError},
+    },
+    raft::{Index, PeerId},
+    txn::{LeaderWindow, LogEnd},
     wire::errors,
 };
 
@@ -47,7 +50,11 @@ pub(super) enum Call {
         request: Vec<u8>,
     },
     Admission(AdmissionRequest),
-    Broadcast(Broadcast),
+    FanOut(FanOut),
+    /// Asks where the log of the meta group ends.
+    LogEnd,
+    /// Asks the meta group's leader for a committed entry above a fence.
+    Barrier(Index),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,7 +68,9 @@ pub(super) enum Reply {
     },
     TooLarge,
     Admission(Vec<Option<Position>>),
-    Broadcast(Vec<BroadcastAnswer>),
+    FanOut(Vec<FanOutAnswer>),
+    LogEnd(Option<LogEnd>),
+    Barrier(Option<Index>),
 }
 
 /// Serves other nodes' calls for as long as this node coordinates transactions.
@@ -120,11 +129,13 @@ impl Transactions {
     async fn serve_call(self: &Arc<Self>, request: &[u8]) -> Result<Reply, ClusterError> {
         let memory = || ResponseMemory::up_to(&self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
         match postcard::from_bytes(request).map_err(|_| unreadable())? {
-            Call::Broadcast(request) => self.serve_broadcast(request, &memory()).await.map(Reply::Broadcast),
+            Call::FanOut(request) => self.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
             Call::Timestamp { is_for_leader, registers_version } => {
                 self.grant(is_for_leader, registers_version).await.map(Reply::Timestamp)
             }
             Call::Admission(request) => Ok(Reply::Admission(self.serve_admission(request).await)),
+            Call::LogEnd => Ok(Reply::LogEnd(self.coordinator.handle.ask_fence(FenceCommand::LogEnd).await)),
+            Call::Barrier(fence) => Ok(Reply::Barrier(self.serve_barrier(fence).await)),
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let response = Box::pin(self.answer_within(request, window, &memory())).await?;

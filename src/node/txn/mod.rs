@@ -14,7 +14,6 @@ mod locks;
 mod projection;
 mod read;
 mod schema;
-mod single_node;
 pub(crate) mod statement;
 pub(crate) mod supervision;
 mod timestamp;
@@ -36,8 +35,7 @@ use self::{
     commit::write_set::WriteSet,
     contention::LockService,
     projection::{ProjectionService, Slot},
-    read::read_set::Reads,
-    single_node::shared_snapshot::SharedSnapshot,
+    read::{read_set::Reads, shared_snapshot::SharedSnapshot},
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
         activity::{Activity, Client},
@@ -80,7 +78,7 @@ pub(crate) struct Transactions {
     own: u64,
     next: AtomicU64,
     page_permits: Semaphore,
-    cleanup_pace: commit::cleanup_pace::CleanupPace,
+    cleanup_schedule: commit::cleanup_schedule::CleanupSchedule,
     window: timestamp::leader_window::Latest,
     locks: LockService,
     planning: Planning,
@@ -123,7 +121,7 @@ impl Transactions {
             oracle,
             own,
             next: AtomicU64::new(0),
-            cleanup_pace: commit::cleanup_pace::CleanupPace::default(),
+            cleanup_schedule: commit::cleanup_schedule::CleanupSchedule::default(),
             page_permits: Semaphore::new(PAGES_IN_FLIGHT),
             window: timestamp::leader_window::Latest::default(),
             locks: LockService::default(),
@@ -317,9 +315,7 @@ enum Scope {
 enum Locality {
     /// Nothing is known to be local: the transaction reads from the partitions' leaders.
     Distributed,
-    /// This node has admitted the transaction to all partitions.
-    Admitted,
-    /// Like `Admitted`, as the only voter, for a snapshot that read-only transactions share.
+    /// This node is the only voter, and has admitted a snapshot that read-only transactions share to all partitions.
     SharedSnapshot,
 }
 

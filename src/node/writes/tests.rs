@@ -163,6 +163,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         known: 0.into(),
         registers: tokio::sync::watch::channel(Arc::default()).0,
         timestamps_wanted: mpsc::unbounded_channel().0,
+        blocking_fence: Default::default(),
         hints: RwLock::new(hints),
         metrics: Metrics::default(),
         log: Arc::default(),

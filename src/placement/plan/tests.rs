@@ -21,6 +21,7 @@ struct Cluster {
     /// Nodes that receive nothing.
     dead: BTreeSet<PeerId>,
     absent: BTreeSet<PeerId>,
+    level: FeatureLevel,
 }
 
 impl Cluster {
@@ -28,7 +29,18 @@ impl Cluster {
         let state = MetaState::genesis(&members(nodes), partitions, factor).expect("a plain cluster");
         let groups: Vec<_> = state.map.groups.iter().map(GroupDescriptor::desired).collect();
         let copies = groups.iter().flat_map(Configuration::members).collect();
-        Self { state, groups, copies, dead: BTreeSet::new(), absent: BTreeSet::new() }
+        Self {
+            state,
+            groups,
+            copies,
+            dead: BTreeSet::new(),
+            absent: BTreeSet::new(),
+            level: FeatureLevel::FIRST,
+        }
+    }
+
+    fn balanced(nodes: u8) -> Self {
+        Self { level: FeatureLevel::CURRENT, ..Self::new(nodes, 64, 3) }
     }
 
     fn apply(&mut self, command: MetaCommand) -> MetaOutcome {
@@ -54,7 +66,7 @@ impl Cluster {
 
     /// The leader of the meta group proposes what the plan says.
     fn propose(&mut self) -> usize {
-        let commands = Plan::with_absent(&self.state, &self.absent).next_commands();
+        let commands = Plan::at_level(&self.state, &self.absent, self.level).next_commands();
         for command in &commands {
             let outcome = self.apply(command.clone());
             assert_eq!(outcome, MetaOutcome::Done, "{command:?} was proposed for {:?}", self.state);
@@ -131,7 +143,7 @@ impl Cluster {
             assert!(group.is_made_of(configuration), "{group:?}");
             assert!(group.data_voters().all(|place| voting.contains(&place.peer)), "{group:?}");
         }
-        let outstanding = Plan::of(&self.state).outstanding();
+        let outstanding = Plan::at_level(&self.state, &BTreeSet::new(), self.level).outstanding();
         assert!(outstanding.values().all(|rest| *rest == Outstanding::default()), "{outstanding:?}");
         assert!(self.state.active().all(|(_, member)| member.duty != Duty::Leave), "who leaves is gone");
     }
@@ -193,6 +205,74 @@ fn a_newcomer_takes_its_share_and_nothing_else_moves() {
         cluster.state.map.groups[0].replicas.iter().any(|place| place.peer == PeerId(4)),
         "it votes there, too"
     );
+}
+
+/// No share is above 1.15 times the mean, unless whole numbers force that.
+#[track_caller]
+fn assert_even(shares: &[usize]) {
+    let (sum, most) = (shares.iter().sum::<usize>(), *shares.iter().max().unwrap());
+    assert!(100 * most * shares.len() <= 115 * sum || most == sum.div_ceil(shares.len()), "{shares:?}");
+}
+
+fn leaderships(cluster: &Cluster, is_willing: impl Fn(PeerId) -> bool) -> Vec<usize> {
+    let mut leaders = balance::preferred_leaders(&cluster.state.map, is_willing, cluster.level);
+    leaders.remove(&GroupId::META);
+    assert!(
+        leaders
+            .iter()
+            .all(|(group, peer)| cluster.state.map.groups[group.0 as usize].replica_at(*peer).is_some())
+    );
+    cluster
+        .state
+        .active()
+        .map(|(peer, _)| leaders.values().filter(|leader| **leader == peer).count())
+        .collect()
+}
+
+#[test]
+fn a_growing_cluster_keeps_even_shares_and_moves_little_else() {
+    let (mut cluster, mut needed, mut moved) = (Cluster::balanced(3), 0, 0);
+    for node in 4..=25 {
+        let before = cluster.state.clone();
+        cluster.apply(add(node));
+        cluster.run_to_rest();
+        cluster.check_rest();
+        assert_even(&cluster.loads());
+        assert_even(&leaderships(&cluster, |_| true));
+        needed += cluster.loads()[usize::from(node) - 1];
+        for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
+            moved += is.replicas.iter().filter(|place| was.replica_at(place.peer).is_none()).count();
+        }
+    }
+    assert!(moved <= 2 * needed, "{moved} replicas moved, {needed} of them to newcomers");
+}
+
+#[test]
+fn shares_are_even_within_zones_and_among_the_nodes_that_want_to_lead() {
+    let mut cluster = Cluster::balanced(7);
+    cluster.assign_zones("aaaabbc");
+    let loads = cluster.loads();
+    assert_eq!([loads[..4].iter().sum(), loads[4] + loads[5], loads[6]], [64; 3]);
+    assert_even(&loads[..4]);
+    assert_even(&loads[4..6]);
+    let led = leaderships(&cluster, |peer| peer <= PeerId(6));
+    assert_eq!(led[6], 0);
+    assert_even(&led[..6]);
+}
+
+#[test]
+fn an_absence_from_a_balanced_cluster_moves_no_other_replica() {
+    let mut cluster = Cluster::balanced(9);
+    cluster.run_to_rest();
+    let (before, loads) = (cluster.state.clone(), cluster.loads());
+    assert_ne!(loads, Cluster::new(9, 64, 3).loads());
+    cluster.lose(PeerId(1));
+    cluster.run_to_rest();
+    for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
+        assert!(was.replicas.iter().all(|place| is.replicas.contains(place) != (place.peer == PeerId(1))));
+    }
+    cluster.bring_all_back();
+    assert_eq!(cluster.loads(), loads);
 }
 
 #[test]

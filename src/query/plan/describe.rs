@@ -49,6 +49,12 @@ impl Description {
         self.split_estimate().1
     }
 
+    /// Appends a remark to the arguments.
+    pub(crate) fn add_note(&mut self, note: &str) {
+        let (arguments, rest) = self.details.split_at(self.arguments().len());
+        self.details = format!("{arguments} ({note}) {}", rest.trim_start()).trim().to_owned();
+    }
+
     fn split_estimate(&self) -> (&str, Option<u64>) {
         let split = self
             .details

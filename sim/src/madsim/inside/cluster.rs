@@ -9,8 +9,8 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    ClusterConfig, FeatureLevel, KotobaCluster, NodeId, RaftTuning, ReplicationConfig, Tuning,
-    error::ClusterError, storage::graph_store::RedbStore,
+    ClusterConfig, FeatureLevel, FullCopy, KotobaCluster, NodeId, RaftTuning, ReplicationConfig,
+    ResourceLimits, Tuning, error::ClusterError, storage::graph_store::RedbStore,
 };
 use madsim::{
     plugin::simulator,
@@ -473,6 +473,13 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     if let Some(delay) = plan.profile.trial.and_then(|trial| trial.rebuild_delay()) {
         builder = builder.rebuild_after(Some(delay));
     }
+    if plan.profile.transactions && kotoba_db_cluster::bounds::are_shrunk() {
+        // Every restart may switch the mode.
+        let mut limits = ResourceLimits::default();
+        limits.full_copy = [FullCopy::Auto, FullCopy::Always, FullCopy::Always, FullCopy::Never]
+            [thread_rng().gen_range(0..4)];
+        builder = builder.limits(limits);
+    }
     if plan.profile.tls {
         builder = builder.tls(tls_files());
     }
@@ -498,7 +505,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
 }
 
 fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
-    if profile.trial.is_some() {
+    if profile.trial.is_some() || profile.scaling {
         let mut defaults = Tuning::default();
         defaults.log.segment_bytes = SEGMENT_BYTES;
         return defaults;

@@ -45,6 +45,9 @@ struct Arguments {
     /// An availability scenario, in place of drawn faults.
     #[arg(long, conflicts_with_all = ["transactions", "benchmark", "regions", "one_node", "upgrade"])]
     availability: Option<Scenario>,
+    /// Count the messages of statements on so many nodes, in place of drawn faults.
+    #[arg(long, conflicts_with_all = ["transactions", "benchmark", "regions", "one_node", "upgrade", "availability"])]
+    scaling: Option<u8>,
     /// How long the scenario's fault lasts.
     #[arg(long, default_value_t = FAULT_SECONDS)]
     fault_seconds: u64,
@@ -74,6 +77,7 @@ pub fn main() -> ExitCode {
         one_node,
         upgrade,
         availability,
+        scaling,
         fault_seconds,
         failure_rate,
         history,
@@ -102,7 +106,8 @@ pub fn main() -> ExitCode {
     let settings = Settings { seed, setup, transactions, regions, schedule, history };
     let trial =
         availability.map(|scenario| Trial { scenario, seed, duration: Duration::from_secs(fault_seconds) });
-    let mut outcome = run_on(Nodes { only_one: one_node, to_be_upgraded: upgrade, trial }, &settings);
+    let mut outcome =
+        run_on(Nodes { only_one: one_node, to_be_upgraded: upgrade, trial, scaling }, &settings);
     if !tell_choices {
         outcome.choices = Schedule::default();
     }

@@ -20,6 +20,7 @@ mod profile;
 mod regions;
 mod registers;
 mod run;
+mod scaling;
 mod scenario;
 mod store;
 mod transactions;

@@ -39,6 +39,7 @@ const THINK_MIN: Duration = Duration::from_millis(100);
 const TRANSACTIONS_LEVEL: u32 = 3;
 const CATALOGUE_LEVEL: u32 = 4;
 const TRIAL_PARTITIONS: u32 = 8;
+const DEFAULT_PARTITIONS: u32 = 64;
 
 /// What a run is like.
 #[derive(Clone, Debug)]
@@ -59,6 +60,8 @@ pub(super) struct Profile {
     pub(super) transactions: bool,
     /// Whether the nodes stand in three regions.
     pub(super) regions: bool,
+    /// Whether the run counts the messages of statements.
+    pub(super) scaling: bool,
     /// The availability trial that takes the place of drawn faults.
     pub(super) trial: Option<Trial>,
     /// The feature level that nodes can do until they are upgraded.
@@ -87,6 +90,7 @@ impl Profile {
             snapshot_bytes_per_second,
             transactions: false,
             regions: false,
+            scaling: false,
             trial: None,
             first_level: FeatureLevel::CURRENT,
         }
@@ -97,6 +101,13 @@ impl Profile {
         let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (5, 4);
         Self { regions: true, ..calm }
+    }
+
+    /// So many nodes with default settings, where nothing breaks by chance.
+    pub(super) fn of_scaling(nodes: u8) -> Self {
+        let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
+        (calm.shared.hosts, calm.shared.groups) = (nodes.into(), DEFAULT_PARTITIONS);
+        Self { scaling: true, ..calm }
     }
 
     /// The cluster of an availability trial, where nothing breaks by chance.

@@ -69,6 +69,8 @@ pub(super) struct Nodes {
     pub(super) only_one: bool,
     pub(super) to_be_upgraded: bool,
     pub(super) trial: Option<Trial>,
+    /// So many, whose messages are counted.
+    pub(super) scaling: Option<u8>,
 }
 
 /// The same on other nodes.
@@ -123,6 +125,8 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
     let profile = if transactions { profile.with_transactions(&mut choices) } else { profile };
     let profile = if regions { Profile::of_regions() } else { profile };
     let profile = nodes.trial.map_or(profile, Profile::of_trial);
+    let profile = nodes.scaling.map_or(profile, Profile::of_scaling);
+    work_limit::multiply(nodes.scaling.map_or(1, u64::from));
     let _bounds = kotoba_db_cluster::bounds::shrink(profile.bounds);
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();

@@ -29,6 +29,7 @@ use super::{
     profile::{Conditions, Profile},
     regions,
     registers::Ask,
+    scaling,
     transactions::Workload,
     upgrade,
     verdict::{self, Judged},
@@ -76,6 +77,10 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
     madsim::task::spawn(Arc::clone(&cluster).look_after());
     if run.profile.regions {
         let failure = regions::play(&cluster, &run.certificates).await.err();
+        return Report { faults: cluster.faults(), situations: met(&cluster), failure };
+    }
+    if run.profile.scaling {
+        let failure = scaling::play(&cluster, &run.certificates).await.err();
         return Report { faults: cluster.faults(), situations: met(&cluster), failure };
     }
     if let Some(trial) = run.profile.trial {

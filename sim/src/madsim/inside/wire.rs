@@ -91,7 +91,7 @@ struct State {
     pipes: Vec<Weak<Pipe>>,
     /// Who wants to connect where it cannot be done now.
     hanging: Vec<Waker>,
-    segments: u64,
+    segments: BTreeMap<Path, u64>,
     is_halted: Option<IsHalted>,
     conditions: Option<Conditions>,
 }
@@ -253,7 +253,18 @@ impl Wires {
 
     /// Segments that were sent.
     pub(super) fn segments(&self) -> u64 {
-        self.state().segments
+        self.state().segments.values().sum()
+    }
+
+    /// Segments between one node and some others, in both directions.
+    pub(super) fn segments_between(&self, node: NodeId, others: &[NodeId]) -> u64 {
+        let is_between = |one, other| one == node && others.contains(&other);
+        let state = self.state();
+        let paths = state
+            .segments
+            .iter()
+            .filter(|(path, _)| is_between(path.from, path.to) || is_between(path.to, path.from));
+        paths.map(|(_, count)| count).sum()
     }
 
     fn pipes(&self, wanted: impl Fn(&Pipe) -> bool) -> Vec<Arc<Pipe>> {
@@ -538,7 +549,7 @@ impl AsyncWrite for Endpoint {
             waker.wake();
         }
         drop(flow);
-        self.wires.state().segments += 1;
+        *self.wires.state().segments.entry(self.write.path).or_default() += 1;
         Poll::Ready(Ok(bytes.len()))
     }
 

@@ -18,10 +18,17 @@ struct Work {
     second: u64,
     in_second: u64,
     peak: u64,
+    /// What the limits are multiplied by.
+    factor: u64,
 }
 
 /// One process runs one seed.
-static WORK: Mutex<Work> = Mutex::new(Work { total: 0, second: 0, in_second: 0, peak: 0 });
+static WORK: Mutex<Work> = Mutex::new(Work { total: 0, second: 0, in_second: 0, peak: 0, factor: 1 });
+
+/// Raises the limits, for a large cluster.
+pub(super) fn multiply(factor: u64) {
+    WORK.lock().unwrap_or_else(PoisonError::into_inner).factor = factor;
+}
 
 /// Counts a unit of work.
 ///
@@ -31,9 +38,10 @@ pub(super) fn charge() {
     let second = TimeHandle::current().elapsed().as_secs();
     let mut work = WORK.lock().unwrap_or_else(PoisonError::into_inner);
     let (total, in_second) = (work.total + 1, if work.second == second { work.in_second + 1 } else { 1 });
-    *work = Work { total, second, in_second, peak: work.peak.max(in_second) };
+    *work = Work { total, second, in_second, peak: work.peak.max(in_second), ..*work };
     assert!(
-        (in_second <= PER_SECOND_MAX && total <= PER_RUN_MAX) || std::thread::panicking(),
+        (in_second <= PER_SECOND_MAX * work.factor && total <= PER_RUN_MAX * work.factor)
+            || std::thread::panicking(),
         "{LIVELOCK}: {total} units of work, {in_second} of them in simulated second {second}"
     );
 }

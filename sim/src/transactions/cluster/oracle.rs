@@ -32,6 +32,10 @@ pub(crate) struct OracleGroup {
     /// The highest timestamp issued.
     pub(crate) highest: Timestamp,
     pub(crate) unavailable_until: u64,
+    /// Whether readers may fence partitions, so that a new partition leader needs a barrier.
+    pub(crate) has_fences: bool,
+    /// The barrier that the confirmed requesters wait for.
+    barrier: Option<usize>,
 }
 
 impl OracleGroup {
@@ -46,6 +50,8 @@ impl OracleGroup {
             deposed: Vec::new(),
             highest: Timestamp::ZERO,
             unavailable_until: 0,
+            has_fences: false,
+            barrier: None,
         }
     }
 
@@ -64,23 +70,47 @@ impl OracleGroup {
         let reserved = self.log[..self.applied].last().copied().unwrap_or_default();
         self.leader.on_applied(Index(self.applied as u64), reserved);
         self.log.extend(self.leader.reservation());
-        if std::mem::take(&mut self.is_in_round) {
-            self.leader.on_confirmed();
-        } else {
-            self.is_in_round = self.leader.begin_round();
+        if self.barrier.is_none() {
+            if std::mem::take(&mut self.is_in_round) {
+                self.leader.on_confirmed();
+            } else {
+                self.is_in_round = self.leader.begin_round();
+            }
+            if self.has_fences && self.leader.needs_barrier(|waiter| waiter.is_leader) {
+                self.log_barrier(self.log.len());
+                self.barrier = Some(self.log.len());
+            }
         }
-        issue(&mut self.leader, &mut self.highest);
+        self.barrier.take_if(|barrier| *barrier <= self.applied);
+        if self.barrier.is_none() {
+            issue(&mut self.leader, &mut self.highest);
+        }
         for deposed in &mut self.deposed {
             if deposed.is_confirmed_late && now >= deposed.steps_down_at {
                 deposed.oracle.on_confirmed();
             }
-            issue(&mut deposed.oracle, &mut self.highest);
+            // It can commit no barrier.
+            if !(self.has_fences && deposed.oracle.needs_barrier(|waiter| waiter.is_leader)) {
+                issue(&mut deposed.oracle, &mut self.highest);
+            }
             // No quorum answers a new round.
             _ = deposed.oracle.begin_round();
         }
         for deposed in self.deposed.extract_if(.., |deposed| now >= deposed.steps_down_at) {
             deposed.oracle.into_waiting().for_each(|waiter| self.leader.ask(waiter));
         }
+    }
+
+    /// Appends an entry that changes nothing, unless the log is longer than a fence already.
+    pub(crate) fn log_barrier(&mut self, fence: usize) {
+        if self.log.len() <= fence {
+            self.log.push(self.log.last().copied().unwrap_or_default());
+        }
+    }
+
+    /// Where the leader's log ends, and up to where a majority has it.
+    pub(crate) fn last_and_committed(&self) -> (usize, usize) {
+        (self.log.len(), self.committed.max(self.applied))
     }
 
     pub(crate) fn has_unapplied(&self) -> bool {
@@ -93,6 +123,7 @@ impl OracleGroup {
         self.log.truncate(self.log.len().saturating_sub(lost).max(self.committed));
         // The successor may have applied less than its predecessor.
         self.applied = self.applied.saturating_sub(lost);
+        self.barrier = None;
         let successor = Oracle::new(Index(self.log.len() as u64), self.reservation);
         let oracle = std::mem::replace(&mut self.leader, successor);
         let is_confirmed_late = std::mem::take(&mut self.is_in_round) && is_confirmed_late;

@@ -130,6 +130,12 @@ impl Partition {
         self.baseline.machine.clock()
     }
 
+    /// The index of the last committed entry that locks or commits writes.
+    pub(crate) fn last_write(&self) -> usize {
+        let is_write = |entry: &Entry| matches!(entry.purpose, Purpose::Write(_));
+        self.log[..self.committed()].iter().rposition(is_write).map_or(0, |at| at + 1)
+    }
+
     /// The transaction records and lock holders in the committed state.
     pub(crate) fn leftovers(&self) -> Left {
         intact(left_of(&self.baseline.store, self.baseline.group))

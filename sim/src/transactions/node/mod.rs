@@ -3,6 +3,7 @@
 
 mod admission;
 pub(super) mod commit;
+pub(super) mod fence;
 pub(super) mod locks;
 pub(super) mod projection;
 pub(super) mod propose;

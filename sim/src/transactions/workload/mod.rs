@@ -1,4 +1,4 @@
-//! The phases of a run: load a graph, run clients under faults, heal, and audit.
+//! The phases of a run: load a graph, run clients under faults, heal, and audit. Some runs end with a nearly quiet graph.
 
 mod audit;
 mod client;
@@ -8,15 +8,15 @@ mod single;
 mod statements;
 mod transaction;
 
-use kotoba_db_cluster::FeatureLevel;
+use kotoba_db_cluster::{FeatureLevel, graph::mvcc::ReadOp};
 
 use self::client::Client;
 use super::{
     data::Origin,
     executor::Sim,
     faults,
-    history::Action,
-    node::{single_read, upgrade},
+    history::{self, Action},
+    node::{fence, single_read, upgrade},
     profile::Mix,
     world::World,
 };
@@ -52,6 +52,39 @@ pub(super) async fn run(sim: Sim) {
     probe(&operator).await;
     settle(&sim).await;
     audit::run(&operator).await;
+    if operator.chance(300) {
+        write_rarely(&operator).await;
+    }
+}
+
+/// Two readers fence the graph between rare writes, under faults again.
+async fn write_rarely(client: &Client) {
+    let sim = &client.sim;
+    // The audit has read above all clocks without an admission, and later writes must land above it.
+    let mut reader = transaction::Transaction::begin(client, history::Kind::Query).await;
+    reader.read_all(&ReadOp::Nodes(Vec::new())).await;
+    reader.close();
+    let singles = sim.with(|world| {
+        world.enable_faults();
+        world.oracle.has_fences = true;
+        world.log(Kind::Phase, None, |_| "readers fence the graph".to_owned());
+        world.profile.singles
+    });
+    sim.spawn(faults::run);
+    let readers = [(); 2].map(|()| sim.spawn(fence::read_repeatedly));
+    for _ in 0..4 {
+        client.next_turn();
+        sim.sleep(client.one_of(&[300, 1_000, 2_000])).await;
+        if sim.timeout(operate(client, singles.max(600))).await.is_none() {
+            sim.with(|world| world.situations.count(Situation::GivenUp));
+        }
+    }
+    sim.sleep(200).await;
+    sim.with(|world| world.faults_until = world.faults_until.min(world.time));
+    while readers.iter().any(|reader| reader.get().is_none()) {
+        sim.sleep(100).await;
+    }
+    settle(sim).await;
 }
 
 /// Creates a part of the nodes, and edges between them, by single writes: the partitions' clocks stay at zero.

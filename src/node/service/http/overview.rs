@@ -16,7 +16,7 @@ use crate::{
 impl Http {
     pub(super) async fn overview(&self, request: &Parts) -> Result<Json, Refusal> {
         let Viewer { serving, closed, .. } = self.admit(request).await?;
-        let status = self.services.do_status(v1::StatusRequest::default()).await?;
+        let status = self.services.do_status(v1::StatusRequest::default()).await?.into_inner();
         let slow = if closed.is_none() { serving.slow.latest() } else { Vec::new() };
         let problems = serving.coordinator.handle.health_problems();
         Ok(json!({

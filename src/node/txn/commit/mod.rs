@@ -6,13 +6,13 @@
 //! | `blocks` | encodes them as versions |
 //! | `prepare` | checks them, and chooses the kind of commit |
 //! | `two_phase` | drives the coordinator |
-//! | `cleanup_pace` | lets commits share the flushes of their cleanup |
+//! | `cleanup_schedule` | lets commits share the flushes of their cleanup |
 //! | `single_node` | the commit of a one-node cluster |
 //! | `proposal` | proposes an entry until its outcome is known |
 //! | `single_writes` | commits constrained single writes |
 
 pub(crate) mod blocks;
-pub(super) mod cleanup_pace;
+pub(super) mod cleanup_schedule;
 pub(crate) mod prepare;
 pub(crate) mod proposal;
 mod single_node;

@@ -161,7 +161,7 @@ impl Transaction {
             self.on_committed(timestamp);
             return Ok(());
         }
-        self.make_deferred_seeks().await?;
+        self.make_deferred_reads().await?;
         let (shell, empty) =
             (Arc::clone(&self.shell), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
         let reads = Arc::new(std::mem::replace(&mut self.reads, empty));

@@ -12,7 +12,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{cleanup_pace::Commit, proposal::in_session};
+use super::{cleanup_schedule::Commit, proposal::in_session};
 use crate::{
     error::{ClusterError, Effect, ErrorCode},
     graph::{
@@ -102,7 +102,7 @@ impl TwoPhaseCommit {
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
         let mut stalled_at = Some(self.shell.deadline());
         let is_contended = self.activity.upgrade().is_some_and(|activity| activity.contention.has_lock());
-        let mut pace = self.shell.cleanup_pace.begin(is_long || is_contended);
+        let mut schedule = self.shell.cleanup_schedule.begin(is_long || is_contended);
         let error: ClusterError = loop {
             while let Some(output) = coordinator.poll_output() {
                 match output {
@@ -110,7 +110,7 @@ impl TwoPhaseCommit {
                         let turn = turns.remove(&request.number);
                         let until =
                             if is_large { self.shell.large_step_deadline() } else { self.shell.deadline() };
-                        let interval = self.before_proposal(attempt, &request.entry, &mut pace);
+                        let interval = self.before_proposal(attempt, &request.entry, &mut schedule);
                         in_flight.push(self.propose(attempt, request, turn, until, interval).boxed());
                     }
                     Output::AllocateTimestamp => {
@@ -182,17 +182,17 @@ impl TwoPhaseCommit {
         &self,
         attempt: Attempt,
         entry: &Entry<Write, Seen>,
-        pace: &mut Commit<'_>,
+        schedule: &mut Commit<'_>,
     ) -> Option<Duration> {
         if let (Entry::Commit { .. }, Some(activity)) = (entry, self.activity.upgrade()) {
             // The next in the queue starts above the commit timestamp, and its first read waits for this entry.
             activity.contention.release();
         }
         if entry.ends_another(attempt) {
-            self.shell.cleanup_pace.on_intent_met();
+            self.shell.cleanup_schedule.on_intent_met();
             return None;
         }
-        pace.interval_for(entry)
+        schedule.interval_for(entry)
     }
 
     /// Proposes an entry until its outcome is known. A request that is made again keeps its `turn`.

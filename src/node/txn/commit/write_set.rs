@@ -169,11 +169,6 @@ impl WriteSet {
         }
     }
 
-    /// Drops the base of a node that has left the read set.
-    pub(crate) fn forget_base(&mut self, node: &Identity) {
-        self.bases.remove(node);
-    }
-
     /// Drops all bases, because the transaction has moved to another snapshot.
     pub(crate) fn forget_bases(&mut self) {
         self.bases.clear();

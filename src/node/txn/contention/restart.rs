@@ -79,7 +79,7 @@ impl Transaction {
     /// # Errors
     /// A conflict, if the read set has changed since the old start timestamp.
     async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
-        self.make_deferred_seeks().await?;
+        self.make_deferred_reads().await?;
         let shell = Arc::clone(&self.shell);
         let since = Some(*shell.coordinator.handle.shared.append_counts());
         let timestamp = shell.allocate_timestamp(shell.deadline()).await?;

@@ -152,7 +152,7 @@ impl Transactions {
         decision: Option<Timestamp>,
         until: Instant,
     ) -> Result<(), ClusterError> {
-        self.cleanup_pace.on_intent_met();
+        self.cleanup_schedule.on_intent_met();
         self.resolve(partition, &Entry::Finish { attempt, decision }, until).await.map_err(of_another)
     }
 

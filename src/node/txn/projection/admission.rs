@@ -7,10 +7,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::{
-    node::txn::{
-        Transactions,
-        calls::{Call, Reply},
-        read::transport::{ADMISSION, Replicas},
+    level::FeatureLevel,
+    node::{
+        handle::fence::FenceCommand,
+        txn::{
+            Transactions,
+            calls::{Call, Reply},
+            read::transport::{ADMISSION, Replicas},
+        },
     },
     placement::PartitionId,
     raft::{GroupId, GroupMap, Index},
@@ -24,6 +28,8 @@ pub(crate) struct AdmissionRequest {
     /// The timestamp of the snapshot that the reader has.
     since: Timestamp,
     window: Option<LeaderWindow>,
+    /// The index of a fence to accept first.
+    fence: Option<Index>,
     partitions: Vec<u32>,
 }
 
@@ -33,15 +39,25 @@ pub(crate) struct Position {
     admitted: Index,
     /// The partition has neither an intent nor a version from `since` on.
     is_unchanged: bool,
+    is_fenced: bool,
+}
+
+/// The answers of all leaders.
+pub(super) struct RoundAdmission {
+    pub(super) admitted: GroupMap<Index>,
+    /// The partitions that have to be read, including those without an answer.
+    pub(super) changed: Vec<GroupId>,
+    /// Every leader has accepted the fence.
+    pub(super) is_fenced: bool,
 }
 
 impl Transactions {
-    /// Returns the admission indexes, and the partitions that have to be read. Those include the ones without an answer.
     pub(super) async fn admit_round(
         &self,
         timestamp: Timestamp,
         since: Timestamp,
-    ) -> (GroupMap<Index>, Vec<GroupId>) {
+        fence: Option<Index>,
+    ) -> RoundAdmission {
         let mut routes = BTreeMap::<_, Vec<u32>>::new();
         for partition in self.partitions() {
             routes.entry(self.leader_of(partition, 0)).or_default().push(partition.0);
@@ -51,6 +67,7 @@ impl Transactions {
                 timestamp,
                 since,
                 window: self.window.get(),
+                fence,
                 partitions: partitions.clone(),
             };
             let Some(peer) = *leader else { return Vec::new() };
@@ -60,10 +77,13 @@ impl Transactions {
             let calling = self.call(peer, || Call::Admission(request), 2 * ADMISSION);
             match self.coordinator.unless_silent(peer, calling).await {
                 Ok(Some(Reply::Admission(positions))) => positions,
-                _ => Vec::new(),
+                failed => {
+                    tracing::debug!(%peer, ?failed, "a round was not admitted, so it reads these partitions");
+                    Vec::new()
+                }
             }
         });
-        let (mut admitted, mut changed) = (GroupMap::default(), Vec::new());
+        let (mut admitted, mut changed, mut is_fenced) = (GroupMap::default(), Vec::new(), true);
         for ((leader, partitions), positions) in routes.iter().zip(join_all(asking).await) {
             for (place, partition) in partitions.iter().enumerate() {
                 let (group, position) =
@@ -76,23 +96,37 @@ impl Transactions {
                 if !position.is_some_and(|position| position.is_unchanged) {
                     changed.push(group);
                 }
+                is_fenced &= position.is_some_and(|position| position.is_fenced);
             }
         }
-        (admitted, changed)
+        RoundAdmission { admitted, changed, is_fenced }
     }
 
     pub(crate) async fn serve_admission(&self, request: AdmissionRequest) -> Vec<Option<Position>> {
-        let AdmissionRequest { timestamp, since, window, partitions } = request;
+        let AdmissionRequest { timestamp, since, window, fence, partitions } = request;
         self.window.hear(window);
         let new = |partition| Some((self.coordinator.checked_partition(partition).ok()?, Index::ZERO));
         let Some(partitions) = partitions.into_iter().map(new).collect::<Option<Vec<_>>>() else {
             return Vec::new();
         };
+        let handle = &self.coordinator.handle;
+        // Below that level this node could not ask for a barrier.
+        let is_fenced = match fence.filter(|_| handle.shared.level() >= FeatureLevel::CHANGE_ROWS) {
+            Some(index) => {
+                let groups = partitions.iter().map(|(partition, _)| partition.group()).collect();
+                handle.ask_fence(|reply| FenceCommand::Accept { groups, index, reply }).await
+            }
+            None => false,
+        };
         let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
         let reads = Arc::clone(&self.coordinator.reads);
         let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
         let position = move |((partition, _), admitted): (_, Result<Index, _>)| {
-            Some(Position { admitted: admitted.ok()?, is_unchanged: reads.is_unchanged(partition, since) })
+            Some(Position {
+                admitted: admitted.ok()?,
+                is_unchanged: reads.is_unchanged(partition, since),
+                is_fenced,
+            })
         };
         let positions = move || partitions.into_iter().zip(indexes).map(position).collect();
         // A hung disk must not hold the round up.

@@ -2,7 +2,7 @@
 
 use std::{
     mem::take,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -12,7 +12,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Demand, Snapshot, retained::Retained, sink::ProjectionSink};
+use super::{
+    Demand, Snapshot, admission::RoundAdmission, fence::StandingFence, retained::Retained,
+    sink::ProjectionSink,
+};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
@@ -20,10 +23,16 @@ use crate::{
         feed::{Expired, Feed, Request},
         mvcc::ReadResponse,
     },
-    node::txn::{
-        Transactions,
-        locks::resolver::partition_of,
-        read::requests::{PartitionRead, View},
+    node::{
+        handle::fence::FenceCommand,
+        txn::{
+            Transactions,
+            locks::resolver::partition_of,
+            read::{
+                requests::{PartitionRead, View},
+                transport::ADMISSION,
+            },
+        },
     },
     placement::PartitionId,
     query::{IndexKey, ProjectionBytes},
@@ -44,6 +53,8 @@ const REBUILD: Duration = Duration::from_secs(60);
 const ENTITIES_IN_PLACE: usize = 128;
 /// Timestamps of open transactions that one round stops at.
 const STOPS_MAX: usize = 4;
+/// How long the graph must not have changed before it is fenced, in timestamps: a second. The next write waits for a barrier.
+const QUIET_MICROS: u64 = 1_000_000;
 /// How often a long build reports its progress.
 const REPORT: Duration = Duration::from_secs(10);
 
@@ -55,6 +66,7 @@ enum Interruption {
     Failed(ClusterError),
     Expired,
     TooLarge,
+    Vetoed,
 }
 
 impl From<ClusterError> for Interruption {
@@ -76,10 +88,12 @@ struct Builder {
     retained: Retained,
     /// Builds in a row that did not fit.
     overflows: u32,
+    /// When it last tried to fence the graph.
+    fenced_at: Option<Instant>,
 }
 
 pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<Demand>) {
-    let (mut builder, mut applied) = (Builder::default(), 0);
+    let (mut builder, mut written) = (Builder::default(), 0);
     loop {
         let is_watching = builder.latest.is_some() && demand.borrow().is_recent();
         let asked = match is_watching || builder.retained.has_old_versions() {
@@ -88,9 +102,10 @@ pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<D
         };
         let Some(shell) = shell.upgrade() else { return };
         let mut timestamp = demand.borrow_and_update().timestamp;
+        // Not every entry counts: a round raises the clocks, and a learner logs that.
         if asked.is_none()
             && is_watching
-            && std::mem::replace(&mut applied, shell.applied_entries()) != applied
+            && std::mem::replace(&mut written, shell.coordinator.reads.versions_written()) != written
         {
             timestamp = shell.allocate_timestamp(shell.deadline()).await.unwrap_or(timestamp);
         }
@@ -105,7 +120,7 @@ pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<D
             drop(shell);
             sleep(pause).await;
             let Some(shell) = weak.upgrade() else { return };
-            shell.projection.status.send_if_modified(|status| take(&mut status.is_off));
+            shell.projection.status.send_if_modified(|status| take(&mut status.is_too_large));
         }
     }
 }
@@ -142,6 +157,10 @@ impl Builder {
                 let pause = if errors::is_passing(&error) { RETRY } else { 10 * RETRY + began.elapsed() };
                 Some(pause.min(REBUILD / 2))
             }
+            Some(Interruption::Vetoed) => {
+                self.discard(shell);
+                None
+            }
             Some(Interruption::Expired) => {
                 self.discard(shell);
                 Some(RETRY)
@@ -157,9 +176,9 @@ impl Builder {
                 Some(REBUILD * (1 << self.overflows.min(10)) / 2)
             }
         };
-        let is_off = pause.is_some_and(|pause| pause >= REBUILD);
+        let is_too_large = pause.is_some_and(|pause| pause >= REBUILD);
         status.send_if_modified(|status| {
-            (status.busy_since, status.has_failed, status.is_off) = (None, has_failed, is_off);
+            (status.busy_since, status.has_failed, status.is_too_large) = (None, has_failed, is_too_large);
             pause.is_some()
         });
         let metrics = &shell.coordinator.handle.shared.metrics.projection;
@@ -169,13 +188,20 @@ impl Builder {
     }
 
     fn discard(&mut self, shell: &Transactions) {
-        shell.projection.status.send_modify(|status| status.snapshot = None);
+        shell.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
         shell.scheduler.discard((self.feed.take(), self.latest.take()));
         (self.published_changes, self.catalogue) = (0, None);
     }
 
     /// Brings the projection to a timestamp, and gives open transactions their snapshots on the way.
     async fn advance(&mut self, shell: &Arc<Transactions>, timestamp: Timestamp) -> Result<(), Interruption> {
+        if shell.projection.status.borrow().veto.is_some() {
+            return Err(Interruption::Vetoed);
+        }
+        let (fence, timestamp) = match self.prepare_fence(shell).await {
+            Some((fence, fresh)) => (Some(fence), fresh.max(timestamp)),
+            None => (None, timestamp),
+        };
         let feed = self.feed.get_or_insert_with(|| Box::new(Feed::new(ProjectionSink::default())));
         let (since, lowest) = (feed.through(), feed.target());
         let timestamp = timestamp.max(lowest);
@@ -183,7 +209,9 @@ impl Builder {
             return Ok(());
         }
         let began = Instant::now();
-        let (admitted, changed) = shell.admit_round(timestamp, since.unwrap_or_default()).await;
+        let fence_index = fence.as_ref().map(|standing| standing.fence.index());
+        let RoundAdmission { admitted, changed, is_fenced } =
+            shell.admit_round(timestamp, since.unwrap_or_default(), fence_index).await;
         if admitted.len() == shell.partitions().count() {
             shell.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
@@ -210,8 +238,28 @@ impl Builder {
             }
             self.publish(shell, admitted, false);
         }
+        if let Some(fence) = fence.filter(|_| is_fenced && (changed.is_empty() || mutant!(M361))) {
+            shell.projection.status.send_modify(|status| status.fence = Some(Arc::new(fence)));
+        }
         self.overflows = 0;
         Ok(())
+    }
+
+    /// A fence for the next round, if readers want one and the graph is quiet, and a timestamp that was requested after it.
+    async fn prepare_fence(&mut self, shell: &Transactions) -> Option<(StandingFence, Timestamp)> {
+        let (latest, service) = (self.latest.as_ref()?, &shell.projection);
+        let is_due = latest.through.0 - latest.from.0 >= bound!(QUIET_MICROS, 10_000)
+            && self.fenced_at.is_none_or(|at| at.elapsed() >= RETRY)
+            && service.wants_fence.swap(false, Relaxed)
+            && service.status.borrow().fence.is_none()
+            && !shell.is_alone();
+        if !is_due {
+            return None;
+        }
+        self.fenced_at = Some(Instant::now());
+        let (fence, voters) = shell.coordinator.handle.ask_fence(FenceCommand::Create).await?;
+        let timestamp = shell.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
+        Some((StandingFence { fence, voters }, timestamp))
     }
 
     async fn round(
@@ -366,13 +414,4 @@ async fn read(
     let reads: Vec<_> = requests.iter().map(read).collect::<Result<_, ClusterError>>()?;
     let view = View { activity: &shell.internal_activity(), timestamp, committing: None, admitted };
     Ok(requests.into_iter().zip(shell.ask(&reads, view).await?).collect())
-}
-
-impl Transactions {
-    /// A sum that changes whenever a replica here applies an entry.
-    fn applied_entries(&self) -> u64 {
-        let applied =
-            self.partitions().filter_map(|partition| self.coordinator.routing.applied(partition.group()));
-        applied.fold(0, |sum, index| sum.wrapping_add(index.0))
-    }
 }

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `builder` | the task that builds and advances it |
 //! | `admission` | asks all leaders whether anything has changed |
+//! | `fence` | spares that while nothing is written |
+//! | `policy` | decides whether the node keeps one |
 //! | `sink` | decodes entities into it |
 //! | `retained` | bounds the memory that old snapshots keep alive |
 //!
@@ -11,13 +13,19 @@
 
 pub(super) mod admission;
 mod builder;
+mod fence;
+mod policy;
 mod retained;
+mod single_flight;
 mod sink;
 
 use std::{
     collections::BTreeSet,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, Weak, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -27,6 +35,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+use self::{fence::StandingFence, single_flight::SingleFlight};
 use super::{Locality, Transaction, Transactions, supervision::activity::Activity};
 use crate::{
     graph::mvcc::Identity,
@@ -35,6 +44,7 @@ use crate::{
     raft::{GroupMap, Index},
     runtime::left,
     txn::Timestamp,
+    types::resources::NoProjection,
 };
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
@@ -56,6 +66,9 @@ pub(crate) struct ProjectionService {
     demand: watch::Sender<Demand>,
     /// Explicit transactions that may want a snapshot later. The builder stops at their timestamps.
     open: Mutex<Vec<Weak<Slot>>>,
+    /// A read-only transaction has begun without a fence.
+    wants_fence: AtomicBool,
+    quorum_reads: SingleFlight<bool>,
 }
 
 /// What the builder publishes.
@@ -68,8 +81,12 @@ struct Status {
     round_trip: Duration,
     /// The last round failed. Statements read the store, which may need fewer partitions.
     has_failed: bool,
-    /// The graph does not fit.
-    is_off: bool,
+    /// The last build did not fit, and the next is not due yet.
+    is_too_large: bool,
+    /// Why the policy allows no projection.
+    veto: Option<NoProjection>,
+    /// While it stands, `snapshot` is the latest state.
+    fence: Option<Arc<StandingFence>>,
 }
 
 /// What statements ask of the builder.
@@ -138,6 +155,21 @@ impl ProjectionService {
     pub(super) fn start(transactions: &Arc<Transactions>) {
         let demand = transactions.projection.demand.subscribe();
         tokio::spawn(builder::run(Arc::downgrade(transactions), demand));
+        tokio::spawn(policy::run(Arc::downgrade(transactions)));
+        let blocking = transactions.coordinator.handle.shared.blocking_fence.subscribe();
+        tokio::spawn(fence::lift_fences(Arc::downgrade(transactions), blocking));
+    }
+
+    fn set_veto(&self, veto: Option<NoProjection>) {
+        if !self.status.send_if_modified(|status| std::mem::replace(&mut status.veto, veto) != veto) {
+            return;
+        }
+        match veto {
+            Some(veto) => tracing::info!("statements read the store: {}", veto.reason()),
+            None => tracing::info!("statements may use the projection again"),
+        }
+        // The builder frees the projection, and builds the next one only for a statement.
+        self.demand.send_modify(|demand| demand.timestamp = Timestamp::ZERO);
     }
 
     /// Asks for indexes in later snapshots.
@@ -160,7 +192,7 @@ impl ProjectionService {
                 }
                 let since = status.busy_since.unwrap_or(began);
                 match benefit {
-                    _ if status.is_off || status.has_failed => began,
+                    _ if status.is_too_large || status.has_failed || status.veto.is_some() => began,
                     Benefit::Large => since + LONG_WAIT,
                     _ => since.min(began) + SHORT_WAIT + 3 * status.round_trip,
                 }
@@ -218,7 +250,7 @@ impl Transactions {
 impl Transaction {
     /// Has the builder keep the snapshot of an explicit transaction, should it pass that timestamp before a statement asks.
     pub(crate) fn expect_statements(&mut self) {
-        if !self.can_use_projection() {
+        if !self.can_use_projection() || self.snapshot().is_some() {
             return;
         }
         let slot = Arc::downgrade(self.projection.insert(self.empty_slot()));
@@ -281,7 +313,9 @@ impl Transaction {
 
     /// Below feature level 9 there are no change rows.
     fn can_use_projection(&self) -> bool {
-        self.reads.repeated.is_none() && self.shell.budget.projection_bytes > 0
+        self.reads.repeated.is_none()
+            && self.shell.budget.projection_bytes > 0
+            && (self.snapshot().is_some() || self.shell.projection.status.borrow().veto.is_none())
     }
 
     /// A projection at the start timestamp or a later one, without the transaction's writes, if it has an index.

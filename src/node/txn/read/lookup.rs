@@ -120,11 +120,6 @@ impl Transaction {
         &mut self,
         filters: &[NodeFilter],
     ) -> Result<Vec<Vec<Arc<Node>>>, ClusterError> {
-        if let [filter] = filters
-            && let Some(found) = self.seek(filter).await?
-        {
-            return Ok(vec![found]);
-        }
         let (mut found, mut memory) = (vec![Vec::new(); filters.len()], self.page_memory());
         for (filters, found) in
             filters.chunks(2 * bound!(NAMED_MAX)).zip(found.chunks_mut(2 * bound!(NAMED_MAX)))

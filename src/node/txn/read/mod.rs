@@ -7,19 +7,21 @@
 //! | `scan` | all nodes or relationships, page by page |
 //! | `requests` | retries requests, and resolves the locks that they meet |
 //! | `transport` | batches requests by leader, and serves other nodes' |
-//! | `broadcast` | the compact form of one small read of many partitions |
+//! | `fan_out` | the compact form of one small read of many partitions |
 //! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
+//! | `shared_snapshot` | one start timestamp for the readers of a one-node cluster |
 //! | `read_set` | records reads, and drives their validation |
 //! | `repeated` | validation below feature level 9 |
 
-pub(super) mod broadcast;
 mod expand;
+pub(super) mod fan_out;
 mod lookup;
 pub(crate) mod pushdown;
 pub(crate) mod read_set;
 pub(crate) mod repeated;
 pub(crate) mod requests;
 pub(crate) mod scan;
+pub(crate) mod shared_snapshot;
 pub(crate) mod transport;
 pub(crate) mod value_codec;

@@ -94,13 +94,6 @@ impl Reads {
         }
     }
 
-    pub(crate) fn remove_node(&mut self, partition: PartitionId, node: &Identity) {
-        self.keys.remove_node(partition.group(), node);
-        if let Some(repeated) = &mut self.repeated {
-            repeated.remove_node(partition, node);
-        }
-    }
-
     /// What a one-phase commit carries, if no other partition was read.
     pub(crate) fn within(
         &self,
@@ -183,17 +176,6 @@ impl Transaction {
     /// Records a search for the edges of a type that have some values.
     pub(crate) fn record_edge_seek(&mut self, filter: &Filter) {
         self.reads.keys.add_edge_seek(self.shell.partitions().map(PartitionId::group), filter);
-        self.reads.charge();
-    }
-
-    /// Records a seek that this node's value map has served for all partitions.
-    pub(crate) fn record_seek(&mut self, filter: Filter) {
-        if let Some(repeated) = &mut self.reads.repeated {
-            repeated.defer_seek(filter.clone());
-        }
-        self.reads
-            .keys
-            .add(self.shell.partitions().map(PartitionId::group), &ReadOp::NodesLike(vec![filter]));
         self.reads.charge();
     }
 }

@@ -46,8 +46,6 @@ pub(crate) struct RepeatedReads {
     others: Vec<Repeat>,
     /// The pages that fragments have read.
     deferred: Vec<Vec<PartitionRead>>,
-    /// Deferred seeks, which a single-node commit never has to make.
-    seeks: Vec<Filter>,
     memory: Share,
     /// Why the read set was dropped. The transaction can go on reading, but cannot write.
     lost: Option<String>,
@@ -57,20 +55,13 @@ pub(crate) struct RepeatedReads {
 #[derive(Debug)]
 pub(crate) struct Savepoint {
     nodes: BTreeMap<PartitionId, BTreeMap<Identity, Option<Identity>>>,
-    lengths: [usize; 3],
+    lengths: [usize; 2],
 }
 
 impl RepeatedReads {
     pub(crate) fn new(pool: Pool, bytes_max: usize) -> Self {
         let memory = Share::new(pool, "a transaction", bytes_max);
-        Self {
-            nodes: BTreeMap::new(),
-            others: Vec::new(),
-            deferred: Vec::new(),
-            seeks: Vec::new(),
-            memory,
-            lost: None,
-        }
+        Self { nodes: BTreeMap::new(), others: Vec::new(), deferred: Vec::new(), memory, lost: None }
     }
 
     pub(crate) fn add(&mut self, mut ask: PartitionRead, answer: &ReadResponse) {
@@ -101,28 +92,9 @@ impl RepeatedReads {
         self.hold(NOTE_BYTES + question_bytes);
     }
 
-    pub(crate) fn remove_node(&mut self, partition: PartitionId, node: &Identity) {
-        self.nodes.get_mut(&partition).and_then(|nodes| nodes.remove(node));
-    }
-
-    pub(crate) fn defer_seek(&mut self, filter: Filter) {
-        if self.lost.is_none() {
-            let names = filter.labels.iter().chain(filter.equal.iter().map(|(name, _)| name));
-            let bytes = size_of::<Filter>() + names.map(|name| NOTE_BYTES + name.len()).sum::<usize>();
-            self.seeks.push(filter);
-            self.hold(bytes);
-        }
-    }
-
-    /// As many deferred seeks as make one request.
-    fn next_seeks(&self) -> Option<Vec<Filter>> {
-        let rest = self.seeks.len().saturating_sub(bound!(NAMED_MAX));
-        (!self.seeks.is_empty()).then(|| self.seeks[rest..].to_vec())
-    }
-
     fn hold(&mut self, bytes: usize) {
         if let Err(more) = self.memory.hold(bytes) {
-            (self.nodes, self.others, self.deferred, self.seeks) = Default::default();
+            (self.nodes, self.others, self.deferred) = Default::default();
             self.memory.release(usize::MAX);
             self.lost = Some(more);
         }
@@ -139,7 +111,6 @@ impl RepeatedReads {
     pub(crate) fn versions_within(&self, primary: PartitionId) -> Option<Vec<Seen>> {
         if self.lost.is_some()
             || !self.others.is_empty()
-            || !self.seeks.is_empty()
             || self.nodes.keys().any(|partition| *partition != primary)
         {
             return None;
@@ -155,19 +126,15 @@ impl RepeatedReads {
 
     /// `None` if the read set is too large to copy.
     pub(crate) fn savepoint(&self) -> Option<Savepoint> {
-        let lengths = [self.others.len(), self.deferred.len(), self.seeks.len()];
+        let lengths = [self.others.len(), self.deferred.len()];
         let is_small = self.nodes.values().map(BTreeMap::len).sum::<usize>() <= SAVED_NODES_MAX;
         (is_small && self.lost.is_none()).then(|| Savepoint { nodes: self.nodes.clone(), lengths })
     }
 
-    pub(crate) fn roll_back_to(
-        &mut self,
-        Savepoint { nodes, lengths: [others, deferred, seeks] }: Savepoint,
-    ) {
+    pub(crate) fn roll_back_to(&mut self, Savepoint { nodes, lengths: [others, deferred] }: Savepoint) {
         self.nodes = nodes;
         self.others.truncate(others);
         self.deferred.truncate(deferred);
-        self.seeks.truncate(seeks);
     }
 
     /// How many entities were read.
@@ -216,10 +183,7 @@ impl RepeatedReads {
         timestamp: Timestamp,
     ) -> Result<bool, ClusterError> {
         self.check()?;
-        assert!(
-            self.deferred.is_empty() && self.seeks.is_empty(),
-            "a transaction that writes has asked for all that it has read"
-        );
+        assert!(self.deferred.is_empty(), "a transaction that writes has asked for all that it has read");
         let (reads, mut admitted) = (self.again(), GroupMap::default());
         let activity = shell.internal_activity();
         let (mut rest, mut count) = (&reads[..], bound!(REPEATED_MAX));
@@ -261,21 +225,5 @@ impl Transaction {
             self.reads.repeated.as_mut().and_then(|repeated| repeated.deferred.pop());
         }
         self.reads.repeated.as_ref().map_or(Ok(()), RepeatedReads::check)
-    }
-
-    /// Like [`Self::make_deferred_reads`], including the seeks that only a two-phase commit needs.
-    pub(crate) async fn make_deferred_seeks(&mut self) -> Result<(), ClusterError> {
-        while let Some(filters) = self.reads.repeated.as_ref().and_then(RepeatedReads::next_seeks) {
-            let (count, question) = (filters.len(), Arc::new(ReadOp::NodesLike(filters)));
-            let ask = |partition| PartitionRead {
-                until: Some(Until::End),
-                ..PartitionRead::new(partition, Arc::clone(&question))
-            };
-            self.ask(self.shell.partitions().map(ask).collect()).await?;
-            if let Some(repeated) = &mut self.reads.repeated {
-                repeated.seeks.truncate(repeated.seeks.len().saturating_sub(count));
-            }
-        }
-        self.make_deferred_reads().await
     }
 }

@@ -149,11 +149,6 @@ impl Transaction {
         filter: &NodeFilter,
         after: Option<&[u8]>,
     ) -> Result<NodePage, ClusterError> {
-        if after.is_none()
-            && let Some(items) = self.seek(filter).await?
-        {
-            return Ok(Page { items, resume: None });
-        }
         let (mut rest, asked) = (self.rest(after)?, values::filter(filter));
         // An index seek is quick, so all partitions are read in one round.
         let is_indexed = !asked.labels.is_empty() && !asked.equal.is_empty();

@@ -14,7 +14,7 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 
-use super::{broadcast::Broadcast, requests::PartitionRead};
+use super::{fan_out::FanOut, requests::PartitionRead};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::mvcc::{ChangeQuery, Entities, Quota, ReadOp, ReadRequest, ReadResponse},
@@ -468,10 +468,10 @@ impl Transactions {
         reading: ReadOptions,
         memory: &ResponseMemory,
     ) -> Vec<Answer> {
-        let broadcast = Broadcast::of(&visits, reading);
-        let may_call = broadcast.is_none();
-        if let Some(broadcast) = broadcast {
-            match self.broadcast(peer, broadcast, memory).await {
+        let fan_out = FanOut::of(&visits, reading);
+        let may_call = fan_out.is_none();
+        if let Some(fan_out) = fan_out {
+            match self.fan_out(peer, fan_out, memory).await {
                 Ok(Some(answers)) => return answers,
                 Ok(None) => {}
                 Err(error) => return vec![Err(error); visits.len()],

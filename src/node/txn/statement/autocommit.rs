@@ -123,15 +123,19 @@ impl Transactions {
         age: Option<Timestamp>,
     ) -> Result<Transaction, Error> {
         let beginning = async {
+            if terms.only_reads
+                && let Some(reader) = self.begin_fenced(activity, terms.after).await
+            {
+                return Ok(reader);
+            }
             let begun = match terms.only_reads {
                 true => self.begin_reading(activity, terms.after).await,
                 false => Box::pin(self.begin_again(activity, age)).await,
             };
-            begun.map_err(failure)
+            let transaction = begun.map_err(failure)?;
+            terms.check_order(&transaction).map(|()| transaction)
         };
-        let transaction = activity.within(pin!(beginning)).await?;
-        terms.check_order(&transaction)?;
-        Ok(transaction)
+        Ok(activity.within(pin!(beginning)).await?)
     }
 
     /// The deadline for retrying an operation that begins now.

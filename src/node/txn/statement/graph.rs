@@ -19,6 +19,7 @@ use crate::{
         Schema, SchemaChange, TemporaryFiles, Termination, TransactionInfo, Value,
     },
     runtime::Step,
+    types::resources::NoProjection,
 };
 
 /// Converts an error to the failure that a driver gets.
@@ -109,6 +110,13 @@ impl Graph for Transaction {
 
     fn projection(&self) -> Option<Arc<Projection>> {
         self.current_projection()
+    }
+
+    fn why_no_projection(&self) -> Option<&'static str> {
+        self.shell
+            .why_no_projection()
+            .filter(|_| self.current_projection().is_none())
+            .map(NoProjection::reason)
     }
 
     fn want_indexes(&self, keys: &[IndexKey]) {

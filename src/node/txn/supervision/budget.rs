@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{runtime::process, types::ResourceLimits};
+use crate::{
+    runtime::process,
+    types::{FullCopy, ResourceLimits},
+};
 
 /// The memory assumed where the system does not tell.
 const MEMORY_ASSUMED: u64 = 4 << 30;
@@ -16,6 +19,7 @@ pub(crate) struct Budget {
     pub(crate) statement_bytes: usize,
     pub(crate) transaction_bytes: usize,
     pub(crate) projection_bytes: usize,
+    pub(crate) full_copy: FullCopy,
     /// Threads for long statements. Each has a stack and a heap segment.
     pub(crate) threads: usize,
     pub(crate) timeout: Option<Duration>,
@@ -52,6 +56,7 @@ impl Budget {
             statement_bytes: limits.statement_memory_bytes.map_or(query_bytes / 2, size),
             transaction_bytes: limits.transaction_memory_bytes.map_or(query_bytes / 2, size),
             projection_bytes: limits.projection_memory_bytes.map_or(spare / 2, size),
+            full_copy: limits.full_copy,
             threads: (memory / (16 << 20)).clamp(8, 256),
             timeout: limits.transaction_timeout.filter(|timeout| !timeout.is_zero()),
         }

@@ -112,9 +112,18 @@ async fn answer(
     {
         oracle.on_applied(log(handle, &command).await?, reserved());
     }
-    let (window, waiters) = oracle.answer_telling(|waiter| waiter.requester == Requester::Leader)?;
+    let may_lead = |waiter: &Waiter| waiter.requester == Requester::Leader;
+    if handle.shared.level() >= FeatureLevel::CHANGE_ROWS && oracle.needs_barrier(may_lead) {
+        log_barrier(handle).await?;
+    }
+    let (window, waiters) = oracle.answer_telling(may_lead)?;
     waiters.into_iter().for_each(|waiter| _ = waiter.answer.send(Some(window)));
     Some(())
+}
+
+/// Commits an entry that changes nothing, and so lifts all [fences](crate::txn::Fence). Returns its log index.
+pub(crate) async fn log_barrier(handle: &NodeHandle) -> Option<Index> {
+    log(handle, &LevelCommand::Reserve { up_to: 0 }).await
 }
 
 /// Commits a command of the oracle. Returns its log index.

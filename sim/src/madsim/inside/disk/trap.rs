@@ -107,7 +107,7 @@ impl Machine {
         self.sprung = Some((site, effect));
         match effect {
             Effect::PowerLoss | Effect::Kill => {
-                (self.crash_in, self.keeps_power) = (Some(0), effect == Effect::Kill)
+                (self.crash_in, self.keeps_power) = (Some(0), effect == Effect::Kill);
             }
             Effect::IoError if operation == Operation::Flush => self.failing_syncs = 1,
             Effect::IoError => return Err(io::Error::from_raw_os_error(EIO)),

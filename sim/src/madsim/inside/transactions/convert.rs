@@ -71,7 +71,7 @@ pub(super) fn request(write: &SingleWrite, operation: Id) -> (v1::Operation, Mar
     let (mut content, mut unset) = (Entity::default(), Vec::new());
     match write {
         SingleWrite::CreateNode(entity) | SingleWrite::CreateRelationship(entity, _) => {
-            content = entity.clone()
+            content = entity.clone();
         }
         SingleWrite::UpdateNode(_, change) | SingleWrite::UpdateRelationship(_, change) => {
             change.apply(&mut content, operation);

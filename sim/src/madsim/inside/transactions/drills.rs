@@ -58,12 +58,13 @@ impl Workload {
             self.race_with_constraint().await;
         }
         self.read_before_apply(cluster).await;
+        self.write_behind_fence(cluster).await;
         self.enter(Phase::Faults, Injection::Nothing);
         if self.below(3) > 0 {
             cluster.note("decisions-lost", "");
             self.failpoints.inject(Injection::LoseDecisions);
             self.spawn(WORKERS.len(), |worker| async move {
-                _ = worker.write_blindly(1 + usize::from(worker.number % 2), PATIENCE).await
+                _ = worker.write_blindly(1 + usize::from(worker.number % 2), PATIENCE).await;
             });
             self.join().await;
         }
@@ -91,13 +92,13 @@ impl Workload {
             }
             self.failpoints.inject(Injection::Nothing);
             self.spawn(1, |worker| async move {
-                _ = worker.run(PATIENCE, |generator| create(generator, 1)).await
+                _ = worker.run(PATIENCE, |generator| create(generator, 1)).await;
             });
             self.join().await;
             self.failpoints.inject(Injection::Hold(step, now() + nanos(IMPATIENCE * 2 / 3)));
             let nodes = if step == Before(Step::OnePhaseCommit) { 1 } else { 3 };
             self.spawn(1, |worker| async move {
-                _ = worker.run(PATIENCE, |generator| create(generator, nodes)).await
+                _ = worker.run(PATIENCE, |generator| create(generator, nodes)).await;
             });
             sleep(IMPATIENCE / 8).await;
             self.spawn(1, |worker| async move { schema::change(&worker, RACE_CONSTRAINT).await });
@@ -161,6 +162,34 @@ impl Workload {
             self.spawn(1, |worker| async move { _ = worker.write_blindly(nodes, PATIENCE).await });
             sleep(IMPATIENCE / 8).await;
             self.spawn(1, |worker| async move { _ = worker.run(PATIENCE, scan).await });
+            self.join().await;
+        }
+    }
+
+    /// One node reads a quiet graph until it has fenced it. Then others write, also just before the fence and after an election.
+    async fn write_behind_fence(&mut self, cluster: &Cluster) {
+        let read = |worker: Worker| async move { _ = worker.run(PATIENCE, scan).await };
+        for _ in 0..self.below(4) {
+            cluster.note("quiet-graphs-read", "");
+            self.enter(Phase::Faults, Injection::Nothing);
+            let pauses = [0, 1_100, 0, 120, 20];
+            for pause in &pauses[..3 + self.below(3) as usize] {
+                sleep(Duration::from_millis(*pause)).await;
+                self.spawn(1, read);
+                self.join().await;
+            }
+            if self.below(3) == 0 {
+                outage(cluster, self.first().profile.shared.election * 3).await;
+            }
+            sleep(Duration::from_millis(110)).await;
+            self.spawn(2, |worker| async move {
+                match worker.number == WORKERS[0] {
+                    true => read(worker).await,
+                    false => _ = worker.write_blindly(1, PATIENCE).await,
+                }
+            });
+            self.join().await;
+            self.spawn(1, read);
             self.join().await;
         }
     }

@@ -98,7 +98,7 @@ impl Workload {
         if run.profile.begins_with_catalogue() {
             // On the empty graph, creation succeeds.
             workload.spawn(1, |worker| async move {
-                schema::change(&worker, worker.begin_turn().generator.constraint()).await
+                schema::change(&worker, worker.begin_turn().generator.constraint()).await;
             });
             workload.join().await;
         }

@@ -52,7 +52,7 @@ impl Timestamps {
                 }
             }
             Event::NextBatch { previous, attempt, start_ts } => {
-                self.begin(self.attempts[&previous].0, attempt, start_ts.0)
+                self.begin(self.attempts[&previous].0, attempt, start_ts.0);
             }
             // The results of its earlier statements must hold at the new snapshot too.
             Event::Refreshed { attempt, start_ts } => {

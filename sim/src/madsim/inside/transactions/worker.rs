@@ -115,7 +115,7 @@ impl Worker {
                 // The previous commit's intents must be gone.
                 Phase::Solo => sleep(Duration::from_millis(100)).await,
                 Phase::Recovery => {
-                    sleep(Duration::from_secs(2) - Duration::from_nanos(now() % 2_000_000_000)).await
+                    sleep(Duration::from_secs(2) - Duration::from_nanos(now() % 2_000_000_000)).await;
                 }
                 Phase::Stopped => return,
             }

@@ -18,15 +18,15 @@ use crate::{
 };
 
 /// Membership filters of one partition.
-const SIEVES_MAX: usize = 64;
+const MEMBERSHIP_FILTERS_MAX: usize = 64;
 /// Rows that one reader adds to a membership filter.
 const ROWS_AT_ONCE: usize = 2048;
 
 #[derive(Debug, Default)]
-pub(super) struct Sieves(Vec<Sieve>);
+pub(super) struct MembershipFilters(Vec<MembershipFilter>);
 
 #[derive(Debug)]
-struct Sieve {
+struct MembershipFilter {
     /// The key prefix of the covered rows. A hash follows it.
     prefix: Vec<u8>,
     /// The fingerprints. `None`: there were too many.
@@ -38,16 +38,16 @@ struct Sieve {
 
 /// Rows that a membership filter has not read yet.
 #[derive(Debug)]
-pub(super) struct Unsifted {
-    sieve: usize,
+pub(super) struct PendingScan {
+    place: usize,
     prefix: Vec<u8>,
     range: KeyRange,
 }
 
-/// The first rows of an [`Unsifted`] range, once read.
+/// The first rows of an [`PendingScan`] range, once read.
 #[derive(Debug)]
-pub(super) struct Sifted {
-    sieve: usize,
+pub(super) struct ScannedRows {
+    place: usize,
     rows: Vec<(u32, Identity)>,
     unread: Option<KeyRange>,
 }
@@ -90,18 +90,18 @@ fn subjects(question: &ReadOp) -> Vec<Subject<'_>> {
     }
 }
 
-impl Sieves {
+impl MembershipFilters {
     /// Starts the membership filters that would help. No batch may be in progress.
     pub(super) fn begin_for(&mut self, group: GroupId, question: &ReadOp) {
         for subject in subjects(question) {
-            if self.place(subject).is_none() && self.0.len() < bound!(SIEVES_MAX) {
+            if self.place(subject).is_none() && self.0.len() < bound!(MEMBERSHIP_FILTERS_MAX) {
                 let prefix = match subject {
                     Subject::Targets => rows::key(group, IN, &[]),
                     Subject::Property(name) => rows::key(group, VALUED, &[&label_part(name)]),
                 };
                 let unread = Some(KeyRange::prefix(&prefix));
                 let nodes = matches!(subject, Subject::Property(_)).then(HashMap::default);
-                self.0.push(Sieve { prefix, prints: Some(HashSet::default()), nodes, unread });
+                self.0.push(MembershipFilter { prefix, prints: Some(HashSet::default()), nodes, unread });
             }
         }
     }
@@ -133,25 +133,25 @@ impl Sieves {
 
     /// Whether an operation would add rows to a membership filter.
     pub(super) fn would_read(&self, question: &ReadOp) -> bool {
-        let has_room = self.0.len() < bound!(SIEVES_MAX);
+        let has_room = self.0.len() < bound!(MEMBERSHIP_FILTERS_MAX);
         subjects(question)
             .into_iter()
             .any(|subject| self.place(subject).map_or(has_room, |place| self.0[place].unread.is_some()))
     }
 
     /// The rows to read next, to help operations like this one.
-    pub(super) fn unread_for(&self, question: &ReadOp) -> Option<Unsifted> {
+    pub(super) fn unread_for(&self, question: &ReadOp) -> Option<PendingScan> {
         subjects(question).into_iter().find_map(|subject| {
-            let sieve = self.place(subject)?;
-            let Sieve { prefix, unread, .. } = &self.0[sieve];
-            Some(Unsifted { sieve, prefix: prefix.clone(), range: unread.clone()? })
+            let place = self.place(subject)?;
+            let MembershipFilter { prefix, unread, .. } = &self.0[place];
+            Some(PendingScan { place, prefix: prefix.clone(), range: unread.clone()? })
         })
     }
 
-    pub(super) fn take(&mut self, sifted: &Sifted) {
-        let sieve = &mut self.0[sifted.sieve];
-        sieve.unread = shorter(sieve.unread.as_ref(), sifted.unread.as_ref());
-        self.add(sifted.sieve, &sifted.rows);
+    pub(super) fn take(&mut self, scanned: &ScannedRows) {
+        let own = &mut self.0[scanned.place];
+        own.unread = shorter(own.unread.as_ref(), scanned.unread.as_ref());
+        self.add(scanned.place, &scanned.rows);
     }
 
     /// Notes a written row. One that a batch both adds and retires comes only as a retired row.
@@ -161,19 +161,19 @@ impl Sieves {
             Some(RETIRED) if !mutant!(M356) => KEY_PREFIX,
             _ => return,
         };
-        let rest = |sieve: &Sieve| key[table_at..].strip_prefix(&sieve.prefix[KEY_PREFIX - 1..]);
-        if let Some((sieve, rest)) =
-            self.0.iter().enumerate().find_map(|(place, sieve)| Some((place, rest(sieve)?)))
+        let rest = |own: &MembershipFilter| key[table_at..].strip_prefix(&own.prefix[KEY_PREFIX - 1..]);
+        if let Some((place, rest)) =
+            self.0.iter().enumerate().find_map(|(place, own)| Some((place, rest(own)?)))
         {
-            self.add(sieve, &[row(rest, 0)]);
+            self.add(place, &[row(rest, 0)]);
         }
     }
 
-    fn add(&mut self, sieve: usize, new: &[(u32, Identity)]) {
-        let named: usize = self.0.iter().filter_map(|sieve| sieve.nodes.as_ref()).map(HashMap::len).sum();
-        let held: usize = self.0.iter().filter_map(|sieve| sieve.prints.as_ref()).map(HashSet::len).sum();
-        let sieve = &mut self.0[sieve];
-        match &mut sieve.nodes {
+    fn add(&mut self, place: usize, new: &[(u32, Identity)]) {
+        let named: usize = self.0.iter().filter_map(|own| own.nodes.as_ref()).map(HashMap::len).sum();
+        let held: usize = self.0.iter().filter_map(|own| own.prints.as_ref()).map(HashSet::len).sum();
+        let own = &mut self.0[place];
+        match &mut own.nodes {
             Some(nodes) if named + new.len() <= bound!(NAMED_VALUES_MAX, 2) => {
                 for &(print, node) in new {
                     nodes
@@ -184,11 +184,11 @@ impl Sieves {
             }
             nodes => *nodes = None,
         }
-        match &mut sieve.prints {
+        match &mut own.prints {
             Some(prints) if held + new.len() <= bound!(SIFTED_VALUES_MAX, 4) => {
                 new.iter().for_each(|(print, _)| _ = prints.insert(*print));
             }
-            _ => (sieve.prints, sieve.nodes, sieve.unread) = (None, None, None),
+            _ => (own.prints, own.nodes, own.unread) = (None, None, None),
         }
     }
 
@@ -197,17 +197,15 @@ impl Sieves {
     }
 
     fn lack(&self, subject: Subject<'_>, print: u32) -> bool {
-        self.whole(subject)
-            .and_then(|sieve| sieve.prints.as_ref())
-            .is_some_and(|prints| !prints.contains(&print))
+        self.whole(subject).and_then(|own| own.prints.as_ref()).is_some_and(|prints| !prints.contains(&print))
     }
 
-    fn whole(&self, subject: Subject<'_>) -> Option<&Sieve> {
-        self.place(subject).map(|place| &self.0[place]).filter(|sieve| sieve.unread.is_none())
+    fn whole(&self, subject: Subject<'_>) -> Option<&MembershipFilter> {
+        self.place(subject).map(|place| &self.0[place]).filter(|own| own.unread.is_none())
     }
 
     fn place(&self, subject: Subject<'_>) -> Option<usize> {
-        self.0.iter().position(|sieve| match (subject, &sieve.prefix[KEY_PREFIX - 1..]) {
+        self.0.iter().position(|own| match (subject, &own.prefix[KEY_PREFIX - 1..]) {
             (Subject::Targets, [IN]) => true,
             (Subject::Property(name), [VALUED, _, _, own @ ..]) => own == name.as_bytes(),
             _ => false,
@@ -215,9 +213,9 @@ impl Sieves {
     }
 }
 
-impl Unsifted {
+impl PendingScan {
     /// Continues the scan, in a view that is no older than the membership filter.
-    pub(super) fn read(&self, view: &impl ReadView) -> Result<Sifted, StoreError> {
+    pub(super) fn read(&self, view: &impl ReadView) -> Result<ScannedRows, StoreError> {
         let (mut rows, mut range) = (Vec::new(), self.range.clone());
         // Retired rows come last, so a row that moves meanwhile is met there.
         let unread = loop {
@@ -230,6 +228,6 @@ impl Unsifted {
             }
             range = KeyRange::prefix(&index::retired(&self.prefix));
         };
-        Ok(Sifted { sieve: self.sieve, rows, unread })
+        Ok(ScannedRows { place: self.place, rows, unread })
     }
 }

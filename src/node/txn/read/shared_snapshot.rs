@@ -37,11 +37,11 @@ impl Transactions {
     ) -> Result<Transaction, ClusterError> {
         let handle = &self.coordinator.handle;
         let (since, is_second) = {
-            let mut still = self.still();
+            let mut state = self.shared_state();
             let since = handle.shared.stirred.load(Acquire);
-            let is_second = std::mem::replace(&mut still.since, since) == since;
-            still.snapshot.take_if(|(timestamp, _)| !is_second || after > Some(*timestamp));
-            if let Some((timestamp, admitted)) = still.snapshot.clone() {
+            let is_second = std::mem::replace(&mut state.since, since) == since;
+            state.snapshot.take_if(|(timestamp, _)| !is_second || after > Some(*timestamp));
+            if let Some((timestamp, admitted)) = state.snapshot.clone() {
                 let reader = self.at(activity, timestamp, None);
                 return Ok(Transaction {
                     admitted,
@@ -56,15 +56,15 @@ impl Transactions {
         reader.only_reads();
         // Sharing begins with the second reader since a write: a lone one would be admitted to all partitions in vain.
         if is_second && self.is_alone() && Box::pin(reader.admit_alone()).await {
-            let mut still = self.still();
-            if still.since == since {
-                still.snapshot = Some((reader.timestamp, reader.admitted.clone()));
+            let mut state = self.shared_state();
+            if state.since == since {
+                state.snapshot = Some((reader.timestamp, reader.admitted.clone()));
             }
         }
         Ok(reader)
     }
 
-    fn still(&self) -> MutexGuard<'_, SnapshotState> {
+    fn shared_state(&self) -> MutexGuard<'_, SnapshotState> {
         self.shared_snapshot.0.lock().expect("no holder of this lock panics")
     }
 }

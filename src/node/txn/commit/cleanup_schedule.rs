@@ -18,7 +18,7 @@ const EAGER_PERIOD: Duration = Duration::from_secs(2);
 
 /// What a node knows of its commits and their readers.
 #[derive(Debug, Default)]
-pub(crate) struct CleanupPace(Mutex<State>);
+pub(crate) struct CleanupSchedule(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -30,20 +30,20 @@ struct State {
 /// One commit. It counts as undecided until it proposes its cleanup, or is dropped.
 #[derive(Debug)]
 pub(super) struct Commit<'a> {
-    pace: &'a CleanupPace,
+    schedule: &'a CleanupSchedule,
     /// The count of commits at its start. `None`: another one was undecided then.
     alone_since: Option<u64>,
     is_urgent: bool,
     is_undecided: bool,
 }
 
-impl CleanupPace {
+impl CleanupSchedule {
     /// The intents of an urgent commit are always resolved at once.
     pub(super) fn begin(&self, is_urgent: bool) -> Commit<'_> {
         let mut state = self.state();
         (state.begun, state.undecided) = (state.begun + 1, state.undecided + 1);
         let alone_since = (state.undecided == 1).then_some(state.begun);
-        Commit { pace: self, alone_since, is_urgent, is_undecided: true }
+        Commit { schedule: self, alone_since, is_urgent, is_undecided: true }
     }
 
     /// A reader or writer on this node has had to resolve another transaction's intents.
@@ -66,7 +66,7 @@ impl Commit<'_> {
             }
             Entry::Finish { decision, .. } => {
                 self.decide();
-                let state = self.pace.state();
+                let state = self.schedule.state();
                 let is_awaited = state.intent_met_at.is_some_and(|at| at.elapsed() < EAGER_PERIOD);
                 let is_alone = self.alone_since == Some(state.begun);
                 (decision.is_some() && !self.is_urgent && !is_awaited && !is_alone).then_some(FINISH_INTERVAL)
@@ -77,7 +77,7 @@ impl Commit<'_> {
 
     fn decide(&mut self) {
         if std::mem::take(&mut self.is_undecided) {
-            self.pace.state().undecided -= 1;
+            self.schedule.state().undecided -= 1;
         }
     }
 }
@@ -97,14 +97,14 @@ mod tests {
     fn intents_wait_only_beside_other_commits_and_while_nobody_meets_them() {
         let attempt = Attempt { age: Timestamp(1), coordinator: 1, number: 1 };
         let finish = Entry::<(), ()>::Finish { attempt, decision: Some(Timestamp(2)) };
-        let pace = CleanupPace::default();
-        let mut first = pace.begin(false);
+        let schedule = CleanupSchedule::default();
+        let mut first = schedule.begin(false);
         assert_eq!(first.interval_for(&finish), None);
-        assert_eq!(pace.begin(false).interval_for(&finish), None, "the first one is decided");
-        let mut commits = [false, false, true].map(|is_urgent| pace.begin(is_urgent));
+        assert_eq!(schedule.begin(false).interval_for(&finish), None, "the first one is decided");
+        let mut commits = [false, false, true].map(|is_urgent| schedule.begin(is_urgent));
         let intervals = commits.each_mut().map(|commit| commit.interval_for(&finish));
         assert_eq!(intervals, [Some(FINISH_INTERVAL), Some(FINISH_INTERVAL), None]);
-        pace.on_intent_met();
+        schedule.on_intent_met();
         assert_eq!(commits[0].interval_for(&finish), None);
     }
 }

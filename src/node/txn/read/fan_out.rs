@@ -21,7 +21,7 @@ use crate::{
 
 /// The first page of one question.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Broadcast {
+pub(crate) struct FanOut {
     timestamp: Timestamp,
     wants_blocks: bool,
     window: Option<LeaderWindow>,
@@ -34,13 +34,13 @@ pub(crate) struct Broadcast {
 
 /// One partition's answer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum BroadcastAnswer {
+pub(crate) enum FanOutAnswer {
     Empty(Index),
     Found(Index, Box<ReadResponse>),
     Failed { code: String, message: String },
 }
 
-impl Broadcast {
+impl FanOut {
     /// `None` unless the reads differ only in their partitions, and are small.
     pub(super) fn of(reads: &[AdmittedRead], options: ReadOptions) -> Option<Self> {
         let first = reads.first().filter(|first| first.is_selective())?;
@@ -63,39 +63,39 @@ impl Broadcast {
 
 impl Transactions {
     /// `None`: the reads have to be made through gRPC.
-    pub(super) async fn broadcast(
+    pub(super) async fn fan_out(
         &self,
         peer: PeerId,
-        request: Broadcast,
+        request: FanOut,
         memory: &ResponseMemory,
     ) -> Result<Option<Vec<Answer>>, ClusterError> {
         let count = request.partitions.len();
-        let calling = self.call(peer, || Call::Broadcast(request), self.coordinator.deadline);
+        let calling = self.call(peer, || Call::FanOut(request), self.coordinator.deadline);
         let answers = match self.coordinator.unless_silent(peer, calling).await? {
-            Some(Reply::Broadcast(answers)) if answers.len() == count => answers,
+            Some(Reply::FanOut(answers)) if answers.len() == count => answers,
             Some(_) => return Err(calls::unreadable()),
             None => return Ok(None),
         };
         let answer = |answer| match answer {
-            BroadcastAnswer::Empty(admitted) => Ok((admitted, ReadResponse::default())),
-            BroadcastAnswer::Found(admitted, response) => {
+            FanOutAnswer::Empty(admitted) => Ok((admitted, ReadResponse::default())),
+            FanOutAnswer::Found(admitted, response) => {
                 memory
                     .hold(response.found.iter().map(|found| size_of_val(found) + found.block.len()).sum())?;
                 Ok((admitted, *response))
             }
-            BroadcastAnswer::Failed { code, message } => Err(ClusterError::from_wire(&code, &message)),
+            FanOutAnswer::Failed { code, message } => Err(ClusterError::from_wire(&code, &message)),
         };
         Ok(Some(answers.into_iter().map(answer).collect()))
     }
 
     /// # Errors
     /// [`ErrorCode::TooLarge`] if the answers do not fit in `memory`.
-    pub(crate) async fn serve_broadcast(
+    pub(crate) async fn serve_fan_out(
         &self,
-        request: Broadcast,
+        request: FanOut,
         memory: &ResponseMemory,
-    ) -> Result<Vec<BroadcastAnswer>, ClusterError> {
-        let Broadcast { timestamp, wants_blocks, window, question, limit, ignored, partitions } = request;
+    ) -> Result<Vec<FanOutAnswer>, ClusterError> {
+        let FanOut { timestamp, wants_blocks, window, question, limit, ignored, partitions } = request;
         self.window.hear(window);
         let read = |(partition, admitted)| {
             let ask =
@@ -106,7 +106,7 @@ impl Transactions {
         let options = ReadOptions { timestamp, wants_blocks, window, replicas: Replicas::Leader };
         let answer = |answer: Answer| match answer {
             Ok((admitted, response)) if response == ReadResponse::default() => {
-                Ok(BroadcastAnswer::Empty(admitted))
+                Ok(FanOutAnswer::Empty(admitted))
             }
             Ok((admitted, response)) => {
                 // The encoded response, and the frame that it is copied into.
@@ -117,11 +117,11 @@ impl Transactions {
                         .map(|found| size_of_val(found) + found.block.len())
                         .sum::<usize>(),
                 )?;
-                Ok(BroadcastAnswer::Found(admitted, Box::new(response)))
+                Ok(FanOutAnswer::Found(admitted, Box::new(response)))
             }
             Err(error) if error.code() == ErrorCode::TooLarge => Err(error),
             Err(error) => {
-                Ok(BroadcastAnswer::Failed { code: error.code().to_string(), message: error.to_string() })
+                Ok(FanOutAnswer::Failed { code: error.code().to_string(), message: error.to_string() })
             }
         };
         self.read_here(reads, options, memory).await.into_iter().map(answer).collect()

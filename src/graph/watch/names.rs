@@ -24,7 +24,7 @@ const ROWS_AT_ONCE: usize = 65_536;
 const NAMES_MAX: usize = 2048;
 
 #[derive(Clone, Debug)]
-pub(super) struct Census {
+pub(super) struct NameCatalogue {
     /// The keys of the first and the last entity that was seen with a name: one outlives the other in most graphs.
     bearers: BTreeMap<Name, [Vec<u8>; 2]>,
     /// Properties that a search by plain values would miss in the index.
@@ -42,7 +42,7 @@ struct Name {
     text: String,
 }
 
-impl Census {
+impl NameCatalogue {
     /// Starts a catalogue. No batch may be in progress.
     pub(super) fn new(group: GroupId) -> Self {
         let unread = [NODE, OUT].map(|table| Some(KeyRange::prefix(&rows::key(group, table, &[]))));

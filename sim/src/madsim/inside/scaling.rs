@@ -1,0 +1,138 @@
+//! The messages that a statement takes in a healthy cluster of some size, for `docs/scaling.md`.
+//!
+//! A message is one write to a connection between two nodes. Those of an idle cluster are subtracted.
+
+use std::time::Duration;
+
+use kotoba_db_cluster::{
+    client::{Client, ClientOptions},
+    error::ClusterError,
+    query::{Map, Value},
+};
+use madsim::{
+    plugin::simulator,
+    runtime::NodeHandle,
+    time::{TimeHandle, sleep},
+};
+
+use super::{certificates::Certificates, cluster::Cluster, verdict, wire::Wires};
+use crate::{
+    check::{Check, Violation},
+    madsim::outcome::Failure,
+};
+
+const CREATE: &str = "UNWIND range(0, 999) AS i CREATE (:Item {i: i})";
+const READ: &str = "MATCH (n:Item {i: $i}) RETURN n.seen";
+const UPDATE: &str = "MATCH (n:Item {i: $i}) SET n.seen = coalesce(n.seen, 0) + 1";
+/// Until replicas and leaders are balanced, and groups hibernate.
+const SETTLE: Duration = Duration::from_secs(45);
+/// Over how long the messages of an idle cluster are counted.
+const IDLE: Duration = Duration::from_secs(5);
+/// Statements of one measurement, about.
+const STATEMENTS: usize = 400;
+/// A read under a fence calls at most four of the meta group's seven voters, however many nodes there are.
+const FENCED_MESSAGES_MAX: f64 = 10.0;
+
+/// A client of each node, on a machine of its own.
+struct Stage<'a> {
+    cluster: &'a Cluster,
+    clients: Vec<(NodeHandle, Client)>,
+    /// The messages a second that each node sends or receives while idle.
+    idle_rates: Vec<f64>,
+}
+
+/// Plays the run.
+pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Result<(), Failure> {
+    let mut stage = Stage { cluster, clients: Vec::new(), idle_rates: Vec::new() };
+    for node in cluster.nodes() {
+        let (machine, endpoints) =
+            (cluster.client_machine(node.number, certificates), vec![node.address.to_string()]);
+        let is_first = stage.clients.is_empty();
+        let connecting = machine.spawn(async move {
+            let client = Client::connect(endpoints, ClientOptions::default()).await.map_err(broken)?;
+            if is_first {
+                verdict::serves(&client).await?;
+                sleep(SETTLE).await;
+                run(&client, CREATE, 0..1).await.map_err(broken)?;
+            }
+            run(&client, READ, 0..1).await.map_err(broken)?;
+            Ok::<_, Failure>(client)
+        });
+        let client = connecting.await.expect("nobody kills clients")?;
+        stage.clients.push((machine, client));
+    }
+    sleep(2 * IDLE).await;
+    let before = stage.messages();
+    sleep(IDLE).await;
+    stage.idle_rates =
+        stage.messages().iter().zip(before).map(|(now, then)| (now - then) / IDLE.as_secs_f64()).collect();
+    let idle = stage.idle_rates.iter().sum::<f64>() / stage.idle_rates.len() as f64;
+    cluster.tell(
+        "figure",
+        &format!("{:>2} nodes  idle: {idle:.0} messages a second at each node", stage.clients.len()),
+    );
+
+    // The first passes fence the graph.
+    for _ in 0..3 {
+        stage.run_all(READ, 1).await?;
+        sleep(Duration::from_millis(200)).await;
+    }
+    let fenced = stage.measure("read of a quiet graph", READ, 1).await?;
+    if fenced > FENCED_MESSAGES_MAX {
+        return Err(broken(format!("a read of a quiet graph takes {fenced:.1} messages")));
+    }
+    stage.measure("update, one client a node", UPDATE, 1).await?;
+    stage.measure("update, 16 clients a node", UPDATE, 16).await.map(drop)
+}
+
+impl Stage<'_> {
+    /// How many each node has sent to other nodes, or received from them.
+    fn messages(&self) -> Vec<f64> {
+        let nodes: Vec<_> = self.cluster.nodes().iter().map(|node| node.id).collect();
+        nodes.iter().map(|node| simulator::<Wires>().segments_between(*node, &nodes) as f64).collect()
+    }
+
+    /// Returns how many statements were run. No two clients have the same item.
+    async fn run_all(&self, text: &'static str, clients_a_node: usize) -> Result<usize, Failure> {
+        let clients = self.clients.len() * clients_a_node;
+        let each = STATEMENTS.div_ceil(clients);
+        let start = |(place, (machine, client)): (usize, &(NodeHandle, Client))| {
+            let (client, first) = (client.clone(), (place * each) as i64);
+            machine.spawn(async move { run(&client, text, first..first + each as i64).await })
+        };
+        let running: Vec<_> = self.clients.iter().cycle().take(clients).enumerate().map(start).collect();
+        for task in running {
+            task.await.expect("nobody kills clients").map_err(broken)?;
+        }
+        Ok(clients * each)
+    }
+
+    /// Tells the messages of a statement in all and at the busiest node. Returns the former.
+    async fn measure(&self, name: &str, text: &'static str, clients_a_node: usize) -> Result<f64, Failure> {
+        let (before, began) = (self.messages(), TimeHandle::current().elapsed());
+        let statements = self.run_all(text, clients_a_node).await? as f64;
+        let seconds = (TimeHandle::current().elapsed() - began).as_secs_f64();
+        let counts = self.messages().into_iter().zip(before).zip(&self.idle_rates);
+        let each: Vec<_> =
+            counts.map(|((now, then), idle)| (now - then - idle * seconds) / statements).collect();
+        let (all, busiest) = (each.iter().sum::<f64>() / 2.0, each.iter().copied().fold(0.0, f64::max));
+        let nodes = self.clients.len();
+        self.cluster.tell(
+            "figure",
+            &format!("{nodes:>2} nodes  {name}: {all:.1} messages, {busiest:.1} at the busiest node"),
+        );
+        Ok(all)
+    }
+}
+
+async fn run(client: &Client, text: &str, items: std::ops::Range<i64>) -> Result<(), ClusterError> {
+    let mut session = client.statements().await?;
+    for item in items {
+        session.query(text, &Map::from([("i".into(), Value::Integer(item))])).await?;
+    }
+    Ok(())
+}
+
+fn broken(what: impl std::fmt::Display) -> Failure {
+    Violation::new(Check::Liveness, what.to_string()).into()
+}
