@@ -9,7 +9,7 @@ for one statement, in milliseconds, so a busy machine changes them little.
 
   first  a statement with parameters: the mean over up to 20 that were never asked, after one to plan it. Others: the first run.
          Statements run in the order below, so what earlier ones have read may be in memory. Ours is restarted after
-         loading, so the first statements include filling its caches.
+         loading, and measured once it is idle: it has then built its projection.
   warm   the same again: the least of up to five rounds. A statement that was over the cap or refused is not repeated.
 
 --write-rate adds a pass after those, and `beside_writer` to each statement's JSON. Idle CPU time is subtracted in this pass.
@@ -48,8 +48,8 @@ def arguments() -> argparse.Namespace:
     add("--queries", nargs="*", choices=QUERIES, default=list(QUERIES), metavar="NAME", help=" ".join(QUERIES))
     add("--nodes", type=int, default=1, help="nodes of ours; 0: peers only")
     add("--partitions", type=int)
-    add("--projection-memory", metavar="SIZE", help="passed to our nodes; 0 turns the projection off")
-    add("--load", choices=["import", "create", "merge"], default="import", help="the last two are batches with UNWIND")
+    add("--flags", default="", help="passed to our nodes, like --flags=--projection-memory=12MiB")
+    add("--load", choices=["import", "offline", "create", "merge"], default="import", help="the last two are batches with UNWIND")
     add("--writes", type=int, default=0, help="a third figure: each statement after so many single writes, which are not counted")
     add("--write-rate", type=float, default=0, metavar="N", help="also measure each statement beside N single writes a second")
     add("--cap", type=float, default=15, help="CPU seconds for one round of a statement")
@@ -69,7 +69,7 @@ def create_engine(name: str, root: Path, options: argparse.Namespace) -> Engine:
     if name in PEERS:
         return PEERS[name](root / directory, options.port)
     directory += f"-{options.nodes}-{options.partitions}"
-    return Ours(root / directory, options.port, options.nodes, options.partitions, options.projection_memory)
+    return Ours(root / directory, options.port, options.nodes, options.partitions, options.flags.split())
 
 
 def run(name: str, engine: Engine, options: argparse.Namespace) -> Figures:

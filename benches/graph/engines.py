@@ -9,6 +9,7 @@ import json
 import logging
 import os
 import shlex
+import shutil
 import socket
 import subprocess
 import sys
@@ -36,6 +37,18 @@ def write_csv(path: Path, rows: Iterable[Iterable[object]]) -> str:
     with open(path, "w", newline="") as file:
         csv.writer(file, lineterminator="\n").writerows(rows)
     return str(path)
+
+
+def write_import_files(nodes: Nodes, edges: Edges, files: Path) -> list[str]:
+    """CSV files with the headers of Neo4j's import."""
+    paths = []
+    for label, rows in nodes.items():
+        header = [f":ID({label})", ":LABEL"] + [k + ":long" * (t is int) for k, t in NODES[label].items()]
+        paths.append(write_csv(files / f"{label}.csv", [header, *((row[0], label, *row) for row in rows)]))
+    for (kind, start, end), rows in edges.items():
+        header = [":TYPE", f":START_ID({start})", f":END_ID({end})"] + ["since:long"] * (kind in DATED)
+        paths.append(write_csv(files / f"{kind}.csv", [header, *((kind, *row) for row in rows)]))
+    return paths
 
 
 def bytes_below(path: Path) -> int:
@@ -116,9 +129,12 @@ class Engine(abc.ABC):
     def run(self, text: str, values: Parameters | None = None) -> Answer:
         return self.connection(text, values)
 
+    def cpu_by_process(self) -> list[float]:
+        """CPU seconds. For the ID of a process's clock, see clock_getcpuclockid(3)."""
+        return [time.clock_gettime((~p.pid << 3) | 2) for p in self.processes]
+
     def cpu(self) -> float:
-        """CPU seconds of all processes. For the ID of a process's clock, see clock_getcpuclockid(3)."""
-        return sum(time.clock_gettime((~p.pid << 3) | 2) for p in self.processes)
+        return sum(self.cpu_by_process())
 
     def peak_mib(self) -> int:
         """The peak resident memory of the largest process, across restarts."""
@@ -164,6 +180,10 @@ class Engine(abc.ABC):
         """Loads with the engine's importer, if it has one. `files` is a scratch directory."""
         self.unwind(nodes, edges)
 
+    def offline(self, nodes: Nodes, edges: Edges, files: Path) -> None:
+        """Loads without a running server, if the engine can."""
+        self.bulk(nodes, edges, files)
+
     def disk(self) -> dict[str, int]:
         return {"all": bytes_below(self.directory)}
 
@@ -193,19 +213,14 @@ class BoltConnection:
 class Ours(Engine):
     connection: BoltConnection
 
-    def __init__(
-        self, directory: Path, port: int, nodes: int = 1, partitions: int | None = None, projection_memory: str | None = None
-    ) -> None:
+    def __init__(self, directory: Path, port: int, nodes: int = 1, partitions: int | None = None, flags: Sequence[str] = ()) -> None:
         super().__init__(directory, port)
         self.program = os.path.abspath(os.environ["KOTOBA_CLUSTER"])
         self.addresses = [f"127.0.0.1:{port + 2 * n + 1}" for n in range(nodes)]
-        self.flags = []
-        if partitions:
-            self.flags.append(f"--partitions={partitions}")
+        self.partitions = [f"--partitions={partitions}"] if partitions else []
+        self.flags = [*self.partitions, *flags]
         if nodes > 1:
             self.flags.append(f"--peers={','.join(self.addresses)}")
-        if projection_memory is not None:
-            self.flags.append(f"--projection-memory={projection_memory}")
 
     def commands(self) -> Iterator[list[str]]:
         for n, address in enumerate(self.addresses):
@@ -214,6 +229,15 @@ class Ours(Engine):
 
     def spawn(self, log: IO[str]) -> list[subprocess.Popen[str]]:
         return [self.popen(command, log) for command in self.commands()]
+
+    def crash(self, node: int) -> None:
+        """Kills a node, and starts it again once others lead in its place."""
+        self.processes[node].kill()
+        self.processes[node].wait()
+        time.sleep(2)
+        with open(self.directory / "output", "a") as log:
+            self.processes[node] = self.popen(list(self.commands())[node], log)
+        time.sleep(3)
 
     def connect(self) -> BoltConnection:
         return BoltConnection(self.port)
@@ -233,31 +257,39 @@ class Ours(Engine):
         print("  still busy after the disconnect: restarting", file=sys.stderr)
         super().cancel()
 
-    def bulk(self, nodes: Nodes, edges: Edges, files: Path) -> None:
-        paths = []
-        for label, rows in nodes.items():
-            header = [f":ID({label})", ":LABEL"] + [k + ":long" * (t is int) for k, t in NODES[label].items()]
-            paths.append(write_csv(files / f"{label}.csv", [header, *((row[0], label, *row) for row in rows)]))
-        for (kind, start, end), rows in edges.items():
-            header = [":TYPE", f":START_ID({start})", f":END_ID({end})"] + ["since:long"] * (kind in DATED)
-            paths.append(write_csv(files / f"{kind}.csv", [header, *((kind, *row) for row in rows)]))
-        subprocess.run([self.program, "import", *paths, "--endpoints", self.addresses[0]], check=True, stdout=sys.stderr)
+    def command(self, *arguments: str) -> dict[str, Any]:
+        """Runs a client command, and returns its JSON."""
+        line = [self.program, *arguments, "--output=json", "--endpoints", self.addresses[0]]
+        answer: dict[str, Any] = json.loads(subprocess.run(line, stdout=subprocess.PIPE, text=True, check=True).stdout.splitlines()[-1])
+        return answer
 
-    def store_ticks(self) -> int:
-        """Clock ticks of the storage threads, which flush and compact."""
-        ticks = 0
-        for stat in (s for p in self.processes for s in Path(f"/proc/{p.pid}/task").glob("*/stat")):
-            with contextlib.suppress(OSError):
-                name, rest = stat.read_text().rsplit(")", 1)
-                if "(store" in name:
-                    ticks += sum(map(int, rest.split()[11:13]))
-        return ticks
+    def bulk(self, nodes: Nodes, edges: Edges, files: Path) -> None:
+        self.command("import", *write_import_files(nodes, edges, files))
+
+    def offline(self, nodes: Nodes, edges: Edges, files: Path) -> None:
+        """Begins anew with one node that is restored from an offline import. The others join it."""
+        self.stop(kill=True)
+        for n in range(len(self.addresses)):
+            shutil.rmtree(self.directory / f"n{n}")
+        backup = str(files / "backup")
+        importing = ["import", *write_import_files(nodes, edges, files), "--to-backup", backup, *self.partitions]
+        restoring = ["restore", backup, "--node-id=n0", f"--address={self.addresses[0]}", "--data-dir=n0"]
+        for arguments in (importing, restoring):
+            subprocess.run([self.program, *arguments], cwd=self.directory, check=True, stdout=sys.stderr)
+        self.start()
+        while len(members := self.command("member", "list")["members"]) < len(self.addresses) or any(
+            member["to_receive"] or member["to_give"] for member in members
+        ):
+            time.sleep(1)
+        self.schema(edges)
 
     def settle(self) -> None:
-        before = -2
-        while (now := self.store_ticks()) > before + 1:
-            before = now
+        """Also waits for the projection, which the first statement after a start asks for."""
+        while True:
+            before = self.cpu()
             time.sleep(7)
+            if self.cpu() - before < 0.15 * len(self.processes):
+                return
 
     def disk(self) -> dict[str, int]:
         """The size of one node, after a restart that flushes the rows in memory."""

@@ -43,6 +43,8 @@ def load(engine: Engine, size: int, seed: int, how: str) -> Figures:
         with tempfile.TemporaryDirectory() as files:
             if how == "import":
                 engine.bulk(nodes, edges, Path(files))
+            elif how == "offline":
+                engine.offline(nodes, edges, Path(files))
             else:
                 engine.unwind(nodes, edges, how.upper())
         figures: Figures = {"wall_s": time.monotonic() - began, "importer_cpu_s": sum(os.times()[2:4]) - children}

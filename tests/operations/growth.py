@@ -1,0 +1,115 @@
+"""Under transfers through a routing driver, a cluster grows from three nodes to six and loses its founders. With --released, a
+cluster of five nodes of that program is upgraded node by node instead. Uses twelve ports."""
+
+import collections
+import json
+import random
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from neo4j import GraphDatabase, RoutingControl
+from nodes import Nodes, arguments, until
+
+ACCOUNTS = 200
+TRANSFER = """MATCH (a:Account {i: $a}), (b:Account {i: $b}) MERGE (t:Transfer {id: $id})
+    ON CREATE SET a.balance = a.balance - 1, b.balance = b.balance + 1"""
+TOTAL = "MATCH (a:Account) RETURN count(a), sum(a.balance)"
+
+
+class Cluster(Nodes):
+    def __init__(self, options, founders):
+        super().__init__(options)
+        self.addresses = [f"127.0.0.1:{self.port + node}" for node in range(6)]
+        self.founders, self.processes = self.addresses[:founders], {}
+
+    def launch(self, node, program):
+        line = [program, f"--node-id=n{node}", f"--address={self.addresses[node]}", f"--bolt-address=127.0.0.1:{self.port + 6 + node}"]
+        line += [f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.founders)]
+        self.processes[node] = self.spawn(line, f"n{node}", stdout=subprocess.DEVNULL)
+
+    def ask(self, *words):
+        return json.loads(subprocess.run(self.command(*words), capture_output=True, check=True).stdout.splitlines()[-1])
+
+    def until_up(self):
+        def is_up():
+            status = self.status()
+            return status.get("serving") and [node["state"] for node in status["nodes"]] == ["up"] * len(self.processes)
+
+        until("all nodes serve", is_up)
+
+    def until_even(self):
+        def even_shares():
+            nodes = self.status().get("nodes", [])
+            leaders = [sum(replica["role"] == "leader" for replica in node["partitions"]) for node in nodes]
+            replicas = [len(node["partitions"]) for node in nodes]
+            is_even = all(max(shares, default=1) * len(nodes) <= 1.15 * sum(shares) for shares in (leaders, replicas))
+            return is_even and (sum(leaders), sum(replicas)) == (64, 3 * 64) and f"leaders {leaders}, replicas {replicas}"
+
+        print(until("the shares are even", even_shares), flush=True)
+
+
+def grow(cluster, options):
+    for node in range(3, 6):
+        cluster.launch(node, options.program)
+    cluster.until_up()
+    cluster.until_even()
+    for node in range(3):
+        cluster.ask("member", "remove", f"n{node}")
+        assert cluster.processes.pop(node).wait(60) == 0
+    cluster.until_even()
+
+
+def upgrade(cluster, options):
+    for node in range(5):
+        cluster.processes[node].terminate()
+        assert cluster.processes[node].wait(60) == 0
+        cluster.launch(node, options.program)
+        cluster.until_up()
+    until("the feature level rises", lambda: cluster.status().get("feature_level", 0) >= 9)
+    cluster.until_even()
+
+
+def work(driver, client, stop):
+    """Client 0 audits, and the others transfer. Returns the calls made, and the time of each answer."""
+    answers = [time.monotonic()]
+    while not stop.wait(0.02):
+        if client == 0:
+            assert driver.execute_query(TOTAL, routing_=RoutingControl.READ).records[0].values() == [ACCOUNTS, 0]
+        else:
+            a, b = random.sample(range(client, ACCOUNTS, 4), 2)
+            driver.execute_query(TRANSFER, a=a, b=b, id=f"{client}-{len(answers)}")
+        answers.append(time.monotonic())
+    return answers
+
+
+def main():
+    parser = arguments(__doc__)
+    parser.add_argument("--released", metavar="PROGRAM")
+    options = parser.parse_args()
+    founders, change = (5, upgrade) if options.released else (3, grow)
+    with Cluster(options, founders) as cluster, ThreadPoolExecutor(4) as pool:
+        for node in range(founders):
+            cluster.launch(node, options.released or options.program)
+        cluster.until_up()
+        driver = cluster.enter_context(GraphDatabase.driver(f"neo4j://127.0.0.1:{cluster.port + 6}", telemetry_disabled=True))
+        driver.execute_query("UNWIND range(0, $count - 1) AS i CREATE (:Account {i: i, balance: 0})", count=ACCOUNTS)
+        stop = threading.Event()
+        clients = [pool.submit(work, driver, client, stop) for client in range(4)]
+        try:
+            change(cluster, options)
+        finally:
+            stop.set()
+        answers = [client.result() for client in clients]
+        ids = driver.execute_query("MATCH (t:Transfer) RETURN t.id").records
+        stored = collections.Counter(record[0].split("-")[0] for record in ids)
+        assert stored == {str(client): len(answers[client]) - 1 for client in range(1, 4)}, stored
+        pause = max(later - earlier for times in answers for earlier, later in zip(times, times[1:], strict=False))
+        print(f"{stored.total()} transfers, none lost; the longest pause of a client was {pause:.2f} s")
+        # A released node that stops costs its clients a retry, which drivers delay by a second or more.
+        assert options.released or pause < 2
+
+
+if __name__ == "__main__":
+    main()
