@@ -172,6 +172,17 @@ impl SortedIndex {
         }
     }
 
+    /// For each of many values, the ranks of the entries that begin with it.
+    pub(crate) fn seek_each(&self, keys: &[Value]) -> Vec<Range<usize>> {
+        let compare = |entry: &Entry, key: &Value| match (&entry.values, key) {
+            (Values::Integer(own), Value::Integer(key)) => own.cmp(key),
+            (values, key) => values.compare_part(0, key),
+        };
+        let starts = self.entries.partition_points(keys, |entry, key| compare(entry, key).is_lt());
+        let ends = self.entries.partition_points(keys, |entry, key| compare(entry, key).is_le());
+        starts.into_iter().zip(ends).map(|(start, end)| start..end).collect()
+    }
+
     /// The ranks of the entries that begin with some values, and whose next value may be within the bounds.
     pub(crate) fn seek(&self, known: &[Value], bounds: &Bounds) -> Range<usize> {
         let first_not = |is_before: &dyn Fn(&Values) -> bool| {

@@ -2,7 +2,7 @@
 //!
 //! The caller keeps the items sorted, by whatever order it searches with. A rank is a cursor that borrows nothing.
 
-use std::sync::Arc;
+use std::{hint::select_unpredictable, sync::Arc};
 
 use super::PageSize;
 
@@ -10,6 +10,8 @@ use super::PageSize;
 const LEAF_BYTES: usize = 4096;
 /// Children of a full branch.
 const BRANCH_CHILDREN: usize = 64;
+/// Binary searches that advance together.
+const LOCKSTEP_KEYS: usize = 32;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Sequence<T> {
@@ -53,14 +55,38 @@ impl<T: Clone> Sequence<T> {
 
     /// The rank of the first item for which `is_before` is false.
     pub(crate) fn partition_point(&self, mut is_before: impl FnMut(&T) -> bool) -> usize {
+        let (offset, items) = self.leaf_with_partition_point(&mut is_before);
+        offset + items.partition_point(is_before)
+    }
+
+    /// The same for each of many keys. The searches of a group advance in lockstep, so that their cache misses overlap.
+    pub(crate) fn partition_points<K>(&self, keys: &[K], is_before: impl Fn(&T, &K) -> bool) -> Vec<usize> {
+        let leaf = |key| self.leaf_with_partition_point(|item| is_before(item, key));
+        let mut windows: Vec<_> = keys.iter().map(leaf).collect();
+        for (windows, keys) in windows.chunks_mut(LOCKSTEP_KEYS).zip(keys.chunks(LOCKSTEP_KEYS)) {
+            while windows.iter().any(|(_, items)| !items.is_empty()) {
+                for (window, key) in windows.iter_mut().zip(keys).filter(|((_, items), _)| !items.is_empty())
+                {
+                    let ((rank, items), half) = (*window, window.1.len() / 2);
+                    let (after, before) = ((rank + half + 1, &items[half + 1..]), (rank, &items[..half]));
+                    *window = select_unpredictable(is_before(&items[half], key), after, before);
+                }
+            }
+        }
+        windows.into_iter().map(|(rank, _)| rank).collect()
+    }
+
+    /// The rank of that leaf's first item, and its items. Empty if all items are before the point.
+    #[inline]
+    fn leaf_with_partition_point(&self, mut is_before: impl FnMut(&T) -> bool) -> (usize, &[T]) {
         let (mut tree, mut offset) = (self, 0);
         loop {
             match tree {
-                Self::Leaf(items) => return offset + items.partition_point(&mut is_before),
+                Self::Leaf(items) => return (offset, items),
                 Self::Branch(children) => {
                     let place = children.partition_point(|child| is_before(&child.last));
                     offset += start_of(children, place);
-                    let Some(child) = children.get(place) else { return offset };
+                    let Some(child) = children.get(place) else { return (offset, &[]) };
                     tree = &child.tree;
                 }
             }
@@ -232,6 +258,9 @@ mod tests {
                 }
                 versions.push((sequence.clone(), model.clone()));
             }
+            let keys = Vec::from_iter((0..=u8::MAX).rev());
+            let ranks = Vec::from_iter(keys.iter().map(|key| model.partition_point(|item| item < key)));
+            prop_assert_eq!(sequence.partition_points(&keys, |item, key| item < key), ranks);
             for (sequence, model) in versions {
                 prop_assert_eq!(sequence.len(), model.len());
                 prop_assert_eq!(Vec::from_iter(sequence.iter_from(0).copied()), model);

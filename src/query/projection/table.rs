@@ -15,6 +15,8 @@ use super::{
 use crate::query::value::{Map, Value};
 
 pub(super) const PAGE_SLOTS: usize = 256;
+/// Entities on different pages whose values are read together.
+const GATHERED_IDS: usize = 64;
 
 /// A label or a relationship type, by its number.
 pub(crate) type Tag = u32;
@@ -199,6 +201,9 @@ impl Table {
 
     /// The values of a property, as far as they are integers: the result may be shorter than `ids`.
     pub(crate) fn integers(&self, ids: &[DenseId], property: PropertyId) -> Vec<i64> {
+        if !ids.is_sorted() {
+            return self.scattered_integers(ids, property);
+        }
         let (mut numbers, mut last) = (Vec::with_capacity(ids.len()), (u32::MAX, None));
         for id in ids {
             let (number, slot) = locate(*id);
@@ -207,6 +212,23 @@ impl Table {
             }
             let Some(found) = last.1.and_then(|cells| cells.integer(slot)) else { break };
             numbers.push(found);
+        }
+        numbers
+    }
+
+    /// The same in two passes over each group of ids. The cache misses of a short loop overlap.
+    fn scattered_integers(&self, ids: &[DenseId], property: PropertyId) -> Vec<i64> {
+        let (mut numbers, mut columns) = (Vec::with_capacity(ids.len()), [None; GATHERED_IDS]);
+        for group in ids.chunks(GATHERED_IDS) {
+            for (cells, id) in columns.iter_mut().zip(group) {
+                *cells = self.pages.get(locate(*id).0).and_then(|page| page.cells(property));
+            }
+            for (cells, id) in columns.iter().zip(group) {
+                let Some(found) = cells.and_then(|cells| cells.integer(locate(*id).1)) else {
+                    return numbers;
+                };
+                numbers.push(found);
+            }
         }
         numbers
     }

@@ -95,9 +95,6 @@ impl Expanding {
                 step,
             );
             closing.iter().for_each(|closing| run.reads.hops(closing, &self.starts.second, Far::Known, step));
-            let has_links = !traversal.only_counts || second.is_some();
-            self.hops.prefetch(&self.starts.from, has_links);
-            self.closing.prefetch(&self.starts.second, has_links);
         }
         let mut sink =
             if traversal.only_counts { Sink::Counted(Vec::new()) } else { Sink::Listed(Matches::default()) };
@@ -111,6 +108,10 @@ impl Expanding {
                 continue;
             }
             if self.part == 0 && self.rank == 0 {
+                let Starts { from, second, row, .. } = &self.starts;
+                let has_links = !traversal.only_counts || !second.is_empty();
+                self.hops.prefetch(from, *row, has_links);
+                self.closing.prefetch(second, *row, has_links);
                 for (taken, hop) in
                     self.taken.iter_mut().zip(std::iter::once(expand).chain(closing.as_deref()))
                 {

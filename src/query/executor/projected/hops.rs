@@ -12,6 +12,9 @@ use crate::query::{
     value::Value,
 };
 
+/// Nodes whose lists are prefetched together. More would push the first ones out of the CPU's cache and TLB.
+const PREFETCHED_NODES: usize = 64;
+
 /// One list of each node for each type and direction.
 #[derive(Debug, Default)]
 pub(super) struct Hops(pub(super) Vec<Part>);
@@ -69,8 +72,14 @@ impl Hops {
         })
     }
 
-    /// See [`Adjacency::prefetch`]. The CPU finds ascending nodes by itself, as a scan returns them.
-    pub(super) fn prefetch(&self, nodes: &[DenseId], has_links: bool) {
+    /// To be called before each of some nodes is expanded: see [`Adjacency::prefetch`]. The CPU finds ascending nodes by itself,
+    /// as a scan returns them.
+    #[inline]
+    pub(super) fn prefetch(&self, nodes: &[DenseId], next: usize, has_links: bool) {
+        if !next.is_multiple_of(PREFETCHED_NODES) || next >= nodes.len() {
+            return;
+        }
+        let nodes = &nodes[next..nodes.len().min(next + PREFETCHED_NODES)];
         if !nodes.is_sorted() {
             self.0.iter().for_each(|part| part.lists.prefetch(nodes, has_links));
         }

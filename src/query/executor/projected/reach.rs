@@ -109,6 +109,7 @@ impl Reaching {
         let (mut next, mut level_end, mut depth, mut tested, mut returns) = (0, 1, 0, 1, length.min == 0);
         while next < queue.len() && depth < max && !(wants_one && returns && is_end(from)) {
             let mut examined = 0;
+            self.hops.prefetch(&queue, next, true);
             self.hops.links(queue[next]).for_each(|link| {
                 examined += 1;
                 returns |= link.node == from && expand.direction != Direction::Both;

@@ -253,6 +253,11 @@ impl Probes {
     /// The entries of an index for each probe.
     fn seek(&self, index: &IndexScan, run: &Run) -> Result<Vec<Range<usize>>, Error> {
         let (index, mut known) = (sorted_index(index, run), Vec::new());
+        if let ([key], [None, None, None]) = (&self.keys[..], &self.bounds) {
+            known.extend((0..self.rows.len()).map(|probe| key.value(probe).into_owned()));
+            run.meter.tick(known.iter().map(|value| 32 + run.meter.cost(value)).sum())?;
+            return Ok(index.seek_each(&known));
+        }
         let range = |probe| {
             known.clear();
             known.extend(self.keys.iter().map(|key| key.value(probe).into_owned()));
