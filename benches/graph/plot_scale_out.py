@@ -20,12 +20,14 @@ def main() -> None:
     options = parser.parse_args()
     pyplot.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "capacity", "font.family": "sans-serif"})
     figure, [panels] = pyplot.subplots(1, len(options.runs), sharey=True, squeeze=False, figsize=(9, 3.4), layout="constrained")
+    colours: dict[str, str] = {}
     for panel, run in zip(panels, options.runs, strict=True):
         costs = next(iter(json.loads(run.read_text().splitlines()[-1]).values()))
         nodes = [int(count) for count in next(iter(costs.values()))]
         panel.plot(nodes, [count / nodes[0] for count in nodes], color="grey", linestyle=":", label="linear")
         for statement, row in costs.items():
-            panel.plot(nodes, [cost["capacity"] for cost in row.values()], marker="o", label=statement)
+            colour = colours.setdefault(statement, f"C{len(colours)}")
+            panel.plot(nodes, [cost["capacity"] for cost in row.values()], color=colour, marker="o", label=statement)
         panel.set(title=run.stem, xlabel="nodes", xticks=nodes)
     panels[0].set(ylabel="capacity", ylim=(0, None))
     panels[0].legend(frameon=False, fontsize="small")
