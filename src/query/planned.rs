@@ -9,7 +9,8 @@ use super::{
     binder::BoundStatement,
     graph::{Counted, Schema},
     plan::{
-        Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, narrow, plan_for_projection, push_down,
+        Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, find_reachability, narrow,
+        plan_for_projection, push_down,
     },
     projection::{IndexKey, Projection},
 };
@@ -102,6 +103,7 @@ impl Planned {
         if !plan.iter().any(Operator::writes) {
             push_down(&mut plan, || *is_spread.insert((graph.is_spread)()));
         }
+        find_reachability(&mut plan);
         narrow(&mut plan);
         let (annotations, wanted, epoch) = Default::default();
         Self {

@@ -44,6 +44,10 @@ impl Aggregate {
         use AggregateKind::{Average, Count, CountRows, Max, Min, Sum};
         !self.is_distinct && matches!(self.kind, CountRows | Count | Sum | Average | Min | Max)
     }
+
+    pub(crate) fn ignores_duplicates(&self) -> bool {
+        self.is_distinct || matches!(self.kind, AggregateKind::Min | AggregateKind::Max)
+    }
 }
 
 impl AggregateKind {

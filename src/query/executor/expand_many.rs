@@ -6,16 +6,18 @@ use super::{
     super::{
         error::Error,
         eval::{Values, put},
-        graph::{Expansion, Graph, Hop, NodeFilter},
+        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
+        meter::{node_bytes, relationship_bytes},
         parser::ast::Length,
         plan::Expand,
-        value::{Node, NodeId, Path, Relationship, Value},
+        value::{Node, NodeId, Path, Relationship, RelationshipId, Value},
     },
     BATCH, Output, ROW_WORK, Row, Run, Session, Stage, State,
     expand::{Matcher, is_node, matches_node},
     memory::hops_bytes,
     scan::node_filter,
 };
+use crate::hashed::HashMap;
 
 const NAME: &str = "A path of many steps";
 
@@ -36,6 +38,34 @@ pub(super) struct Walking {
     places: Vec<Vec<usize>>,
     hops: std::vec::IntoIter<Hop>,
     page_bytes: usize,
+    visited: Visited,
+}
+
+/// The nodes that a breadth-first search has reached for each row, with the first relationship of the path there.
+///
+/// Without a direction, a path returns to its start only over another relationship than its first. So a node is entered a second
+/// time, by a path that begins differently. `None`: no further path may enter.
+#[derive(Debug, Default)]
+struct Visited(HashMap<(usize, NodeId), Option<RelationshipId>>);
+
+impl Visited {
+    /// The bytes of an entry, in a table that grows by doubling.
+    const ENTRY_BYTES: usize = 3 * size_of::<((usize, NodeId), Option<RelationshipId>)>();
+
+    /// Whether a hop is worth taking. It is remembered if its path goes on.
+    fn admits(&mut self, way: &Way, hop: &Hop, direction: Direction, goes_on: bool) -> bool {
+        let first = way.steps.first().map_or(&hop.relationship, |(first, _)| first).id;
+        let key = (way.row, hop.node.id);
+        let entry = match self.0.get(&key) {
+            None => (direction == Direction::Both).then_some(first),
+            Some(Some(other)) if *other != first && goes_on => None,
+            Some(_) => return false,
+        };
+        if goes_on {
+            self.0.insert(key, entry);
+        }
+        true
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +111,7 @@ impl Stage {
             session.run.count_hits(self.place, page.items.len() + expansion.from.len());
             let bytes = hops_bytes(&page.items);
             self.held.add(bytes, NAME, &session.run.meter)?;
-            walking.page_bytes = if is_last { bytes } else { 0 };
+            walking.page_bytes = if is_last || expand.is_reachability { bytes } else { 0 };
             walking.hops = page.items.into_iter();
             walking.request = page.resume.map(|resume| (expansion, Some(resume)));
         } else if walking.ways.is_empty() || length.max == Some(walking.length) {
@@ -138,6 +168,17 @@ impl Stage {
                 {
                     continue;
                 }
+                let mut goes_on = length.max != Some(walking.length + 1);
+                if expand.is_reachability {
+                    goes_on &= hop.node.id != way.start.id;
+                    if !walking.visited.admits(way, &hop, expand.direction, goes_on) {
+                        continue;
+                    }
+                    // The page is released, so what remains of it is charged here.
+                    let bytes =
+                        Visited::ENTRY_BYTES + node_bytes(&hop.node) + relationship_bytes(&hop.relationship);
+                    self.held.add(if goes_on { bytes } else { 0 }, NAME, env.meter)?;
+                }
                 let step = [(Arc::clone(&hop.relationship), Arc::clone(&hop.node))];
                 let way = Way {
                     row: way.row,
@@ -147,7 +188,7 @@ impl Stage {
                 if walking.length + 1 >= length.min {
                     found.extend(walking.arrival(&way, expand));
                 }
-                if length.max != Some(walking.length + 1) {
+                if goes_on {
                     self.held.add(way.weight(), NAME, env.meter)?;
                     walking.longer.push(way);
                 }

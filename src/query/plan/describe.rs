@@ -236,7 +236,10 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Expand(expand) => {
             (if expand.into { "Expand(Into)" } else { "Expand(All)" }, hop(print, expand, None))
         }
-        Operator::ExpandMany { expand, length } => ("VarLengthExpand", hop(print, expand, Some(*length))),
+        Operator::ExpandMany { expand, length } => {
+            let name = if expand.is_reachability { "VarLengthExpand(BFS)" } else { "VarLengthExpand" };
+            (name, hop(print, expand, Some(*length)))
+        }
         Operator::ShortestPath(search) => (
             if search.kind == Shortest::One { "ShortestPath" } else { "AllShortestPaths" },
             hop(print, &search.expand, Some(search.length)),

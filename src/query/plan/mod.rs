@@ -35,7 +35,9 @@ pub(crate) use self::{
     join_order::Planner,
     liveness::live_slots,
     names::Names,
-    optimizer::{Annotation, ProjectionPlan, Wanted, narrow, plan_for_projection, push_down},
+    optimizer::{
+        Annotation, ProjectionPlan, Wanted, find_reachability, narrow, plan_for_projection, push_down,
+    },
     pattern::{
         Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,
     },
@@ -325,6 +327,8 @@ pub(crate) struct Expand {
     pub(crate) is_reversed: bool,
     /// The relationship comes from a scan, so it is not null and has the right type.
     pub(crate) is_scanned: bool,
+    /// Of many steps on a store: one path to each end is enough.
+    pub(crate) is_reachability: bool,
     /// `None`: all rows, and all of each.
     pub(crate) wanted: Option<Wanted>,
 }

@@ -98,6 +98,19 @@ Feature: Plans of reading statements
       Projection b ⇒ b ≈ 1
       """
 
+  Scenario: A variable length whose duplicates are dropped
+    When executing query:
+      """
+      EXPLAIN MATCH (:Person {age: 1})-[:KNOWS*1..3]->(b) RETURN DISTINCT b
+      """
+    Then the plan should be:
+      """
+      NodeValueSeek (anon_0:Person {age: 1}) ≈ 1
+      VarLengthExpand(BFS) (anon_0)-[anon_1:KNOWS*1..3]->(b) ⇒ b ≈ 1
+      Projection b ⇒ b ≈ 1
+      Distinct b ⇒ b ≈ 1
+      """
+
   Scenario: A shortest path with a predicate
     When executing query:
       """

@@ -499,6 +499,7 @@ impl<'a> Solver<'a> {
             is_list: length.is_some(),
             is_reversed,
             is_scanned: false,
+            is_reachability: false,
             wanted: None,
         }
     }

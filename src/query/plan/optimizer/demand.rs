@@ -130,9 +130,6 @@ impl Analysis {
             inner_live = inner_live.union(demand.live);
             annotations.extend(inner);
         }
-        let is_set = |aggregate: &Aggregate| {
-            aggregate.is_distinct || matches!(aggregate.kind, AggregateKind::Min | AggregateKind::Max)
-        };
         match &*operator {
             Operator::Project { keep, items, .. } => {
                 // A dead item that is only a slot needs nothing.
@@ -145,7 +142,7 @@ impl Analysis {
             }
             Operator::Aggregate { keep, aggregates, .. } => {
                 input = Demand::rows_of(output.live.below(*keep));
-                input.ignores_duplicates = aggregates.iter().all(is_set);
+                input.ignores_duplicates = aggregates.iter().all(Aggregate::ignores_duplicates);
                 input.ignores_order =
                     aggregates.iter().all(|aggregate| aggregate.kind != AggregateKind::Collect);
             }

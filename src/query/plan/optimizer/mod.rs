@@ -9,12 +9,14 @@ mod merge_patterns;
 mod narrow;
 mod physical;
 mod pushdown;
+mod reachability;
 
 use self::{access_path::AccessPaths, demand::Demand};
 pub(crate) use self::{
     demand::Annotation,
     narrow::{Wanted, narrow},
     pushdown::push_down,
+    reachability::find_reachability,
 };
 use super::{Operator, Plan, SlotSet, join_order::Planner, live_slots};
 use crate::query::{
