@@ -13,7 +13,7 @@ use crate::{
     types::{FullCopy, resources::NoProjection},
 };
 
-/// Versions a second, in the whole cluster, above which `auto` gives the projection up. Following them takes about a seventh of a core.
+/// Versions a second, in the whole cluster, above which `auto` gives the projection up.
 const WRITE_RATE_MAX: u64 = 20_000;
 /// The write rate is averaged over so many samples, one a second.
 const WINDOW_SAMPLES: u32 = 10;
