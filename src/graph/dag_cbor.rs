@@ -274,6 +274,24 @@ impl<'a> Reader<'a> {
         self.expect(MAP)
     }
 
+    /// Number of items of a list that begins here.
+    pub(crate) fn list(&mut self) -> Result<u64, DagCborError> {
+        self.expect(ARRAY)
+    }
+
+    /// A text, without checking its encoding.
+    pub(crate) fn text_bytes(&mut self) -> Result<&'a [u8], DagCborError> {
+        let length = self.expect(TEXT)?;
+        self.take(length)
+    }
+
+    pub(crate) fn skip(&mut self) -> Result<(), DagCborError> {
+        match self.peek()? >> 5 {
+            TEXT => self.text_bytes().map(drop),
+            _ => self.check_within(VALUE_DEPTH_MAX),
+        }
+    }
+
     pub(crate) fn text(&mut self) -> Result<&'a str, DagCborError> {
         let length = self.expect(TEXT)?;
         self.text_of(length)

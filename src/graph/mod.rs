@@ -6,6 +6,7 @@
 //! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
 
 mod block;
+mod block_contents;
 #[cfg(feature = "node")]
 #[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
 pub(crate) mod bulk;
@@ -79,6 +80,7 @@ pub use self::{
 };
 #[cfg(feature = "node")]
 pub(crate) use self::{
+    block_contents::BlockContents,
     layout::is_of_old_release,
     living::LivingNodes,
     machine::Told,

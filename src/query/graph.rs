@@ -150,6 +150,16 @@ pub trait Graph: Send {
         after: Option<&[u8]>,
     ) -> impl Future<Output = Result<Page<Arc<Relationship>>, Failure>> + Send;
 
+    /// Like [`Graph::scan_relationships`]. What the statement does not read may be left empty.
+    fn scan_relationships_without(
+        &mut self,
+        kinds: &[Arc<str>],
+        _unread: Unread,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Arc<Relationship>>, Failure>> + Send {
+        self.scan_relationships(kinds, after)
+    }
+
     /// Nodes by name, in the same order. `None`: there is none, or it was deleted.
     fn nodes(
         &mut self,
@@ -176,6 +186,16 @@ pub trait Graph: Send {
         expansion: &Expansion,
         after: Option<&[u8]>,
     ) -> impl Future<Output = Result<Page<Hop>, Failure>> + Send;
+
+    /// Like [`Graph::expand`]. What the statement does not read may be left empty.
+    fn expand_without(
+        &mut self,
+        expansion: &Expansion,
+        _unread: Unread,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Hop>, Failure>> + Send {
+        self.expand(expansion, after)
+    }
 
     /// Creates a node. It has a name from now on, which it keeps.
     fn create_node(
@@ -361,6 +381,24 @@ impl<G: Graph> Graph for &mut G {
         (**self).expand(expansion, after).await
     }
 
+    async fn expand_without(
+        &mut self,
+        expansion: &Expansion,
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Hop>, Failure> {
+        (**self).expand_without(expansion, unread, after).await
+    }
+
+    async fn scan_relationships_without(
+        &mut self,
+        kinds: &[Arc<str>],
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        (**self).scan_relationships_without(kinds, unread, after).await
+    }
+
     async fn create_node(
         &mut self,
         labels: BTreeSet<Arc<str>>,
@@ -494,6 +532,16 @@ pub struct Expansion {
     pub kinds: Vec<Arc<str>>,
     /// Which lead to nodes like these.
     pub to: NodeFilter,
+}
+
+/// The parts of hops that a statement does not read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unread {
+    /// The properties of the relationships.
+    pub properties: bool,
+    /// The labels and properties of the nodes.
+    pub nodes: bool,
 }
 
 /// One step from a node to the next.

@@ -56,7 +56,7 @@ pub use self::{
     fragment::{Fragment, Scanned},
     graph::{
         Counted, Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Read, Schema,
-        SchemaChange,
+        SchemaChange, Unread,
     },
     memory::MemoryGraph,
     monitor::Monitor,

@@ -9,8 +9,8 @@ use super::{
     binder::BoundStatement,
     graph::{Counted, Schema},
     plan::{
-        Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, find_reachability, narrow,
-        plan_for_projection, push_down,
+        Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, count_rows, find_reachability,
+        find_unread, narrow, plan_for_projection, push_down,
     },
     projection::{IndexKey, Projection},
 };
@@ -99,9 +99,14 @@ impl Planned {
             }
             count
         };
+        let only_reads = !plan.iter().any(Operator::writes);
+        if only_reads {
+            count_rows(&mut plan);
+        }
         Planner { schema: graph.schema, estimate, projection: None }.solve(&mut plan, SlotSet::ALL);
-        if !plan.iter().any(Operator::writes) {
+        if only_reads {
             push_down(&mut plan, || *is_spread.insert((graph.is_spread)()));
+            find_unread(&mut plan);
         }
         find_reachability(&mut plan);
         narrow(&mut plan);

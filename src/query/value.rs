@@ -70,6 +70,13 @@ pub struct Node {
     pub properties: Map,
 }
 
+impl Node {
+    /// Stands for a node whose contents nothing reads.
+    pub(crate) fn bare(id: NodeId) -> Arc<Self> {
+        Arc::new(Self { id, labels: BTreeSet::new(), properties: Map::new() })
+    }
+}
+
 /// A relationship as it was when it was read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Relationship {

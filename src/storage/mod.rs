@@ -7,6 +7,9 @@
 pub mod disk;
 #[cfg(feature = "graph")]
 pub mod graph_store;
+#[cfg(feature = "graph")]
+#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the tables use the rest"))]
+pub(crate) mod shared_map;
 #[cfg(feature = "node")]
 #[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
 pub(crate) mod sort;

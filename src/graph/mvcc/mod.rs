@@ -17,7 +17,7 @@ pub use self::changes::{ChangeQuery, Entities};
 pub(super) use self::executor::read_with;
 pub use super::index::{Brief, brief};
 use crate::{
-    graph::{Block, Marks, validation::ConflictQuery},
+    graph::{Block, Marks, block_contents::BlockContents, validation::ConflictQuery},
     limits::ANSWER_BYTES_MAX,
     raft::{GroupId, Index},
     storage::graph_store::{ReadView, StoreError},
@@ -257,16 +257,26 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
     if filters.iter().all(|filter| !filter.labels.is_empty()) && !Marks::may_be_in(block) {
         return Ok(false);
     }
-    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
-    let properties = block.into_properties();
+    let damaged = |_| StoreError::Damaged("a block");
+    let contents = BlockContents::read(block).map_err(damaged)?;
+    let has_labels = |filter: &&Filter| {
+        filter.labels.iter().all(|label| contents.labels.binary_search(&label.as_str()).is_ok())
+    };
+    if filters.iter().filter(has_labels).any(|filter| filter.equal.is_empty()) {
+        return Ok(true);
+    }
+    let (filters, mut properties) = (Vec::from_iter(filters.iter().filter(has_labels)), BTreeMap::new());
+    if !filters.is_empty() {
+        let add = |(name, value, kind)| _ = properties.insert(name, (value, kind));
+        contents.for_each_property(add).map_err(damaged)?;
+    }
     // Hundreds of filters may ask for the same property.
     let mut briefs = BTreeMap::new();
-    let brief_of = |name: &String| brief(properties.get(name)?, marks.types.get(name).map(String::as_str));
-    Ok(filters.iter().any(|Filter { labels, equal }| {
-        labels.iter().all(|label| marks.labels.contains(label))
-            && equal
-                .iter()
-                .all(|(name, wanted)| *briefs.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
+    let brief_of = |name: &str| properties.get(name).and_then(|(value, kind)| brief(value, *kind));
+    Ok(filters.iter().any(|Filter { equal, .. }| {
+        equal
+            .iter()
+            .all(|(name, wanted)| *briefs.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
     }))
 }
 

@@ -5,7 +5,7 @@ use crate::{
     graph::{
         mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
         transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
-        watch::Watched,
+        watch::{CacheLoad, CachedTable, Watched},
     },
     txn::{Attempt, Holder, Timestamp},
 };
@@ -33,7 +33,9 @@ fn having(x: u8) -> ReadOp {
 
 fn questions() -> Vec<ReadOp> {
     let mut all = vec![ReadOp::Names { of_edges: false }, ReadOp::Names { of_edges: true }];
+    all.extend([ReadOp::EdgesLike(Vec::new()), ReadOp::NodesLike(vec![Filter::default()])]);
     for x in 0..NODES {
+        all.push(ReadOp::NodesLike(vec![Filter { labels: vec![format!("L{x}")], equal: Vec::new() }]));
         let nodes = vec![*Cid::of(&first(x)).digest()];
         let ends = Ends { nodes: nodes.clone(), labels: Vec::new() };
         all.extend([having(x), ReadOp::Nodes(nodes), ReadOp::Out(ends.clone()), ReadOp::In(ends)]);
@@ -138,6 +140,10 @@ proptest! {
             history.step(number, what, history.write(is_edge, a, b, x));
             if number <= unwatched {
                 continue;
+            }
+            let table = CachedTable::ALL[usize::from(x)];
+            if number % 4 == 0 && history.store.cached_bytes(GROUP, table).is_none() {
+                prop_assert!(matches!(history.store.cache(GROUP, table, 1 << 20), Ok(CacheLoad::Done(_))));
             }
             let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(number)).unwrap();
             prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));

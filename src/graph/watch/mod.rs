@@ -9,6 +9,7 @@
 mod membership;
 mod names;
 mod recent;
+mod row_cache;
 #[cfg(feature = "node")]
 mod search;
 
@@ -23,7 +24,13 @@ use std::{
 
 use bytes::Bytes;
 
-use self::{membership::MembershipFilters, names::NameCatalogue, recent::RecentChanges};
+pub use self::row_cache::{CacheLoad, CachedTable};
+use self::{
+    membership::MembershipFilters,
+    names::NameCatalogue,
+    recent::RecentChanges,
+    row_cache::{CachedView, RowCache, TableCopy},
+};
 use super::{
     Applied, applied,
     mvcc::{ChangeQuery, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
@@ -79,6 +86,7 @@ struct Watch {
     recent: RecentChanges,
     filters: MembershipFilters,
     catalogue: Option<NameCatalogue>,
+    cache: RowCache,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -136,6 +144,7 @@ impl<S: GraphStore> Watched<S> {
             applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
             return read_with(&view, group, look, &Hints::default(), quota);
         };
+        let view = if is_still { watch.cache.before(view) } else { CachedView::uncached(view) };
         let wants_names = matches!(look.question, ReadOp::Names { .. });
         if is_still {
             watch.filters.begin_for(group, look.question);
@@ -207,6 +216,36 @@ impl<S: GraphStore> Watched<S> {
             .watch
             .as_ref()
             .is_some_and(|watch| (watch.locked.is_empty() || mutant!(M339)) && watch.clock < since))
+    }
+
+    /// Loads a table into the row cache. Loads of one group must not overlap.
+    pub fn cache(
+        &self,
+        group: GroupId,
+        table: CachedTable,
+        bytes_max: usize,
+    ) -> Result<CacheLoad, StoreError> {
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let (view, is_still) = (self.store.group_view(group), held.under_way == 0);
+        held.begin(&view, group)?;
+        let Some(watch) = held.watch.as_mut().filter(|_| is_still) else { return Ok(CacheLoad::Busy) };
+        watch.cache.begin_load(table);
+        drop(held);
+        let copy = TableCopy::read(&view, group, table, bytes_max)?;
+        Ok(lock(&post).watch.as_mut().map_or(CacheLoad::Busy, |watch| watch.cache.end_load(copy)))
+    }
+
+    /// The size of a table, if it is in the row cache.
+    pub fn cached_bytes(&self, group: GroupId, table: CachedTable) -> Option<usize> {
+        lock(self.posts().get(&group)?).watch.as_ref()?.cache.bytes(table)
+    }
+
+    /// Removes a table from the row cache.
+    pub fn evict(&self, group: GroupId, table: CachedTable) {
+        let post = self.post(group);
+        // Freed after the lock is released.
+        let _copy = lock(&post).watch.as_mut().map(|watch| watch.cache.evict(table));
     }
 
     /// The transactions whose locks may hide something from a reader.
@@ -283,6 +322,7 @@ impl Post {
             recent: RecentChanges::new(clock),
             filters: MembershipFilters::default(),
             catalogue: None,
+            cache: RowCache::default(),
         });
         self.begun += 1;
         Ok(())
@@ -333,7 +373,8 @@ impl Watch {
         self.applied = Some(Applied::decode(applied.value?).ok()?.position.index)
             .filter(|index| *index > self.applied)?;
         let mut unlocked = BTreeSet::new();
-        for Change { key, value, .. } in changes {
+        for change @ Change { key, value, .. } in changes {
+            self.cache.note(change);
             match (rows::table_of(key)?, value) {
                 (IMPORTING, _) => return None,
                 (CLOCK, Some(row)) => {

@@ -111,10 +111,15 @@ pub(crate) struct ProjectionMetrics {
     pub(crate) fenced_reads: Counter,
     /// The bytes of each of [`Self::PARTS`].
     bytes: [Gauge; 4],
+    row_cache_bytes: Gauge,
 }
 
 impl ProjectionMetrics {
     const PARTS: [&str; 4] = ["topology", "columns", "indexes", "old_snapshots"];
+
+    pub(crate) fn set_row_cache_bytes(&self, bytes: usize) {
+        self.row_cache_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
 
     pub(crate) fn set_bytes(&self, bytes: [usize; 4]) {
         for (gauge, bytes) in self.bytes.iter().zip(bytes) {
@@ -220,6 +225,8 @@ impl Metrics {
             let help = format!("Memory of the projection's {}", part.replace('_', " "));
             registry.register(format!("projection_{part}_bytes"), help, bytes.clone());
         }
+        let cache_help = "Memory of the row cache, which a node without a projection keeps";
+        registry.register("row_cache_bytes", cache_help, projection.row_cache_bytes.clone());
         let start_help = "When the node started, in seconds since 1970";
         registry.register("process_start_time_seconds", start_help, ConstGauge::new(*started));
         let dispute_help =

@@ -14,6 +14,7 @@ use crate::{
         mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
         read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
+        watch::{CacheLoad, CachedTable},
     },
     level::FeatureLevel,
     placement::PartitionId,
@@ -86,6 +87,21 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn is_unchanged(&self, _partition: PartitionId, _since: Timestamp) -> bool {
         false
     }
+    /// Loads a table into the row cache.
+    fn cache_rows(
+        &self,
+        _: PartitionId,
+        _: CachedTable,
+        _bytes_max: usize,
+    ) -> Result<CacheLoad, ClusterError> {
+        Ok(CacheLoad::TooLarge)
+    }
+    /// The size of a table, if it is in the row cache.
+    fn cached_bytes(&self, _partition: PartitionId, _table: CachedTable) -> Option<usize> {
+        None
+    }
+    /// Removes a table from the row cache.
+    fn evict_rows(&self, _partition: PartitionId, _table: CachedTable) {}
     /// A count of the versions that all replicas here have stored, from feature level 9.
     fn versions_written(&self) -> u64 {
         0

@@ -15,7 +15,7 @@ use crate::{
         read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
         transaction::{Concern, Left},
-        watch::Watched,
+        watch::{CacheLoad, CachedTable, Watched},
     },
     level::FeatureLevel,
     limits::ANSWER_BYTES_MAX,
@@ -183,6 +183,23 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn is_unchanged(&self, partition: PartitionId, since: Timestamp) -> bool {
         // After an error the caller reads the store, which reports it.
         self.0.is_unchanged(partition.group(), since).unwrap_or(false)
+    }
+
+    fn cache_rows(
+        &self,
+        partition: PartitionId,
+        table: CachedTable,
+        bytes_max: usize,
+    ) -> Result<CacheLoad, ClusterError> {
+        self.0.cache(partition.group(), table, bytes_max).map_err(failed(partition))
+    }
+
+    fn cached_bytes(&self, partition: PartitionId, table: CachedTable) -> Option<usize> {
+        self.0.cached_bytes(partition.group(), table)
+    }
+
+    fn evict_rows(&self, partition: PartitionId, table: CachedTable) {
+        self.0.evict(partition.group(), table);
     }
 
     fn versions_written(&self) -> u64 {

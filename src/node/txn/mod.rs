@@ -35,7 +35,7 @@ use self::{
     commit::write_set::WriteSet,
     contention::LockService,
     projection::{ProjectionService, Slot},
-    read::{read_set::Reads, shared_snapshot::SharedSnapshot},
+    read::{convoy::Convoy, read_set::Reads, shared_snapshot::SharedSnapshot},
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
         activity::{Activity, Client},
@@ -85,6 +85,7 @@ pub(crate) struct Transactions {
     projection: ProjectionService,
     temporary_files: Option<Arc<dyn TemporaryFiles>>,
     shared_snapshot: SharedSnapshot,
+    convoy: Convoy,
     /// The memory of all statements and transactions.
     pool: Pool,
     budget: Budget,
@@ -129,6 +130,7 @@ impl Transactions {
             projection: ProjectionService::default(),
             temporary_files,
             shared_snapshot: SharedSnapshot::default(),
+            convoy: Convoy::default(),
             pool: Pool::new(budget.query_bytes),
             budget,
             scheduler,
@@ -149,6 +151,7 @@ impl Transactions {
         tokio::spawn(locks::cleanup::run(Arc::downgrade(&transactions)));
         tokio::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
         ProjectionService::start(&transactions);
+        tokio::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
         Ok(transactions)
     }
 

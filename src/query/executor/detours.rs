@@ -60,7 +60,7 @@ impl Stage {
             let expansion = Expansion { from, direction, kinds, to: NodeFilter::default() };
             let mut resume = None;
             loop {
-                let page = session.expand(&expansion, resume.as_deref()).await?;
+                let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
                 session.run.count_hits(self.place, page.items.len() + part.len());
                 self.held.add(hops_bytes(&page.items), NAME, &session.run.meter)?;
                 let mut verdicts = Vec::new();

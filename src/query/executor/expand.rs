@@ -157,7 +157,8 @@ impl Stage {
         let State::Expand(expanding) = &mut self.state else { return Ok(Output::Finished) };
         if expanding.hops.len() == 0 {
             self.held.release(&session.run.meter);
-            let page = session.expand(&expanding.expansion, expanding.resume.as_deref()).await?;
+            let page =
+                session.expand(&expanding.expansion, expand.unread, expanding.resume.as_deref()).await?;
             session.run.count_hits(self.place, page.items.len() + expanding.expansion.from.len());
             let reached = self.reached.capacity() * size_of::<NodeId>();
             self.held.add(hops_bytes(&page.items) + reached, "A hop", &session.run.meter)?;

@@ -107,7 +107,7 @@ impl Stage {
         }
         if let Some((expansion, resume)) = walking.request.take() {
             self.held.release_bytes(std::mem::take(&mut walking.page_bytes), &session.run.meter);
-            let page = session.expand(&expansion, resume.as_deref()).await?;
+            let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
             session.run.count_hits(self.place, page.items.len() + expansion.from.len());
             let bytes = hops_bytes(&page.items);
             self.held.add(bytes, NAME, &session.run.meter)?;

@@ -114,10 +114,16 @@ impl Stage {
             }
             (scan.relationships, scan.nodes) = (Vec::new(), Vec::new());
             self.held.release(&session.run.meter);
-            let page = session.graph.scan_relationships(&expand.kinds, scan.resume.as_deref()).await?;
+            let page = session
+                .graph
+                .scan_relationships_without(&expand.kinds, expand.unread, scan.resume.as_deref())
+                .await?;
             scan.turn(&page);
             let ids: Vec<_> = page.items.iter().flat_map(|found| [found.start, found.end]).collect();
-            let nodes = session.graph.nodes(&ids).await?;
+            let nodes = match expand.unread.nodes {
+                true => ids.iter().map(|id| Some(Node::bare(*id))).collect(),
+                false => session.graph.nodes(&ids).await?,
+            };
             session.run.count_hits(self.place, page.items.len() + ids.len() + 1);
             let ends = estimate(&nodes, |node| {
                 node.as_ref().map_or(0, |node| node_bytes(node) / Arc::strong_count(node))

@@ -142,7 +142,7 @@ impl Stage {
                 Expansion { from, direction, kinds: expand.kinds.clone(), to: NodeFilter::default() };
             let mut resume = None;
             loop {
-                let page = session.expand(&expansion, resume.as_deref()).await?;
+                let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
                 session.run.count_hits(self.place, page.items.len() + part.len());
                 if let [search] = &mut open[..] {
                     search.sides[end as usize].reached.reserve(page.items.len());

@@ -36,7 +36,8 @@ pub(crate) use self::{
     liveness::live_slots,
     names::Names,
     optimizer::{
-        Annotation, ProjectionPlan, Wanted, find_reachability, narrow, plan_for_projection, push_down,
+        Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, narrow,
+        plan_for_projection, push_down,
     },
     pattern::{
         Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,
@@ -49,7 +50,7 @@ pub(crate) use self::{
 use super::{
     eval::{Aggregate, AggregateKind},
     fragment::Fragment,
-    graph::{Direction, Index, SchemaChange},
+    graph::{Direction, Index, SchemaChange, Unread},
     parser::ast::{Length, Shortest},
     procedures::Procedure,
 };
@@ -331,6 +332,8 @@ pub(crate) struct Expand {
     pub(crate) is_reachability: bool,
     /// `None`: all rows, and all of each.
     pub(crate) wanted: Option<Wanted>,
+    /// On a store: what need not be fetched.
+    pub(crate) unread: Unread,
 }
 
 /// What a condition on a whole path, like `all(r IN relationships(p) WHERE r.open)`, says of its parts.

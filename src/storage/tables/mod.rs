@@ -11,17 +11,14 @@
 
 mod buffer;
 mod generation;
-mod leaf;
 mod leftovers;
 mod manifest;
 mod pace;
 mod pile;
 mod read;
 mod rebuild;
-mod row;
 mod rows;
 mod sections;
-mod shared_map;
 mod sieve;
 mod tree;
 mod workers;
@@ -50,8 +47,9 @@ use self::{
 pub(crate) use self::{
     read::{Stretch, TablesView},
     rebuild::{exists, import},
-    row::{Row, SMALL_VALUE_BYTES, Value},
 };
+use super::shared_map::row;
+pub(crate) use super::shared_map::row::{Row, SMALL_VALUE_BYTES, Value};
 
 /// How long a disk without room, or a system without file descriptors, is left alone before the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,7 +4,8 @@
 
 use std::sync::Arc;
 
-use super::{pile::Pile, row::Row, shared_map::SharedMap};
+use super::{pile::Pile, row::Row};
+use crate::storage::shared_map::SharedMap;
 
 /// Their keys are without the group's name.
 #[derive(Clone, Debug, Default)]

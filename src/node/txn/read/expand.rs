@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     lookup::Living,
-    requests::PartitionRead,
+    requests::{Blocks, PartitionRead},
     scan::{Part, resumed},
 };
 use crate::{
@@ -21,13 +21,19 @@ use crate::{
         supervision::reservation::{Reservation, cluster_error},
     },
     placement::PartitionId,
-    query::{Direction, Expansion, Hop, Node, NodeFilter, NodeId, Page, Relationship},
+    query::{Direction, Expansion, Hop, Node, NodeFilter, NodeId, Page, Relationship, Unread},
 };
 
 /// The approximate count of relationships in a page.
 const PAGE: usize = 32_768;
 /// The lowest limit of one partition's response, however many partitions are read.
 const PART_MIN: usize = 64;
+
+/// An expansion from at most so many nodes to nodes with given values first reads a small page, from either end if need be. So a
+/// supernode's relationships are not read to find one of them.
+const PROBED_NODES_MAX: usize = 16;
+/// The relationships in that page.
+const PROBE: usize = 1024;
 
 /// The resume point of an expansion. Nodes are named by their positions in it.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -59,16 +65,76 @@ impl Transaction {
     pub(crate) async fn hops(
         &mut self,
         expansion: &Expansion,
+        mut unread: Unread,
         after: Option<&[u8]>,
     ) -> Result<Page<Hop>, ClusterError> {
-        let mut rest = after.map_or_else(|| Ok(self.first_parts(expansion)), resumed)?;
-        let (kinds, mut steps) =
-            (Vec::from_iter(expansion.kinds.iter().map(ToString::to_string)), Vec::new());
-        let mut memory = self.page_memory();
-        if rest.parts() > 0 {
-            steps = self.ask_steps(&expansion.from, &kinds, &mut rest, &mut memory).await?;
+        let to = &expansion.to;
+        unread.nodes &= *to == NodeFilter::default();
+        if let Some(after) = after {
+            return self.page_of_hops(expansion, unread, resumed(after)?, bound!(PAGE)).await;
         }
-        let mut items = self.follow(expansion, steps).await?;
+        let is_keyed = !to.labels.is_empty() && !to.equal.is_empty() && self.write_set.is_empty();
+        if !is_keyed || expansion.from.len() > PROBED_NODES_MAX {
+            return self.page_of_hops(expansion, unread, self.first_parts(expansion), bound!(PAGE)).await;
+        }
+        let page = self.page_of_hops(expansion, unread, self.first_parts(expansion), bound!(PROBE)).await?;
+        if page.resume.is_some()
+            && let Some(items) = Box::pin(self.hops_from_far_end(expansion, unread)).await?
+        {
+            return Ok(Page { items, resume: None });
+        }
+        Ok(page)
+    }
+
+    /// Seeks the far nodes, and follows their relationships back. `None`: either are too many. The write set must be empty.
+    async fn hops_from_far_end(
+        &mut self,
+        expansion: &Expansion,
+        unread: Unread,
+    ) -> Result<Option<Vec<Hop>>, ClusterError> {
+        let seeks = self.everywhere(ReadOp::NodesLike(vec![values::filter(&expansion.to)]));
+        let limit = PROBED_NODES_MAX as u32;
+        let answers =
+            self.ask(seeks.into_iter().map(|seek| PartitionRead { limit, ..seek }).collect()).await?;
+        let (found, mut memory) = (answers.iter().flat_map(|answer| &answer.found), self.page_memory());
+        if found.clone().count() > PROBED_NODES_MAX || answers.iter().any(|answer| answer.resume.is_some()) {
+            return Ok(None);
+        }
+        let mut far = found.map(|found| memory.node(found)).collect::<Result<Vec<_>, _>>()?;
+        far.retain(|node| values::passes(node, &expansion.to));
+        let back = Expansion {
+            from: far.iter().map(|node| node.id).collect(),
+            direction: expansion.direction.reversed(),
+            kinds: expansion.kinds.clone(),
+            to: NodeFilter::default(),
+        };
+        let unread = Unread { nodes: true, ..unread };
+        let page = self.page_of_hops(&back, unread, self.first_parts(&back), bound!(PROBE)).await?;
+        let mut hops = Vec::new();
+        for (from, id) in expansion.from.iter().enumerate() {
+            hops.extend(page.items.iter().filter(|hop| hop.node.id == *id).map(|hop| Hop {
+                from,
+                relationship: Arc::clone(&hop.relationship),
+                node: Arc::clone(&far[hop.from]),
+            }));
+        }
+        Ok(page.resume.is_none().then_some(hops))
+    }
+
+    async fn page_of_hops(
+        &mut self,
+        expansion: &Expansion,
+        unread: Unread,
+        mut rest: Rest,
+        size: usize,
+    ) -> Result<Page<Hop>, ClusterError> {
+        let (mut steps, mut memory) = (Vec::new(), self.page_memory());
+        if let Some(share) = size.checked_div(rest.parts()) {
+            let limit = (share.max(PART_MIN.min(size / 64)) >> self.page_shift).max(1) as u32;
+            let blocks = Blocks::unless(unread.properties);
+            steps = self.ask_steps(expansion, blocks, limit, &mut rest, &mut memory).await?;
+        }
+        let mut items = self.follow(expansion, Blocks::unless(unread.nodes), steps).await?;
         let is_last = rest.parts() == 0;
         if is_last && !self.write_set.edges.is_empty() {
             items.extend(self.new_hops(expansion).await?);
@@ -111,25 +177,22 @@ impl Transaction {
     /// Reads one page from each remaining partition.
     async fn ask_steps(
         &mut self,
-        from: &[NodeId],
-        kinds: &[String],
+        Expansion { from, kinds, .. }: &Expansion,
+        blocks: Blocks,
+        limit: u32,
         rest: &mut Rest,
         memory: &mut Reservation,
     ) -> Result<Vec<Step>, ClusterError> {
-        let limit =
-            u32::try_from((bound!(PAGE) / rest.parts()).max(PART_MIN.min(bound!(PAGE))) >> self.page_shift)
-                .unwrap_or(u32::MAX)
-                .max(1);
         let ends = |places: &[usize]| Ends {
             nodes: places.iter().map(|place| from[*place].0).collect(),
-            labels: kinds.to_vec(),
+            labels: kinds.iter().map(ToString::to_string).collect(),
         };
         let entering = Arc::new(ReadOp::In(ends(&rest.entered)));
         let leaving =
             rest.leaving.iter().map(|(part, places)| part.ask(&Arc::new(ReadOp::Out(ends(places)))));
         let requests = leaving.chain(rest.entering.iter().map(|part| part.ask(&entering)));
         let requests = requests.map(|ask| PartitionRead { limit, ..ask }).collect();
-        let answers = self.ask(requests).await?;
+        let answers = self.ask_for(requests, blocks).await?;
         memory.add_answers(&answers)?;
         let mut answers = answers.into_iter();
         let leaving =
@@ -159,18 +222,26 @@ impl Transaction {
     }
 
     /// Reads the far nodes, and keeps the steps whose endpoints are both live.
-    async fn follow(&mut self, expansion: &Expansion, steps: Vec<Step>) -> Result<Vec<Hop>, ClusterError> {
+    async fn follow(
+        &mut self,
+        expansion: &Expansion,
+        blocks: Blocks,
+        steps: Vec<Step>,
+    ) -> Result<Vec<Hop>, ClusterError> {
         // A partition knows whether the sources of its edges are live, but not the targets.
         let entered = if steps.iter().any(|step| step.is_incoming) { &expansion.from[..] } else { &[] };
-        let ids: Vec<_> =
-            steps.iter().map(|step| step.far).chain(entered.iter().map(|node| node.0)).collect();
-        let mut far = self.stored_nodes(&ids).await?;
-        let entered = far.split_off(steps.len());
-        let hop = |(Step { from, is_incoming, relationship, target_generation, .. }, far): (
-            Step,
-            Option<Living>,
-        )| {
-            let far = far?;
+        let skips_sources = blocks == Blocks::Unread && self.is_read_only();
+        let is_fetched = |step: &Step| !(step.is_incoming && skips_sources);
+        let far = steps.iter().filter(|step| is_fetched(step)).map(|step| step.far);
+        let ids: Vec<_> = far.chain(entered.iter().map(|node| node.0)).collect();
+        let mut far = self.stored_nodes(&ids, blocks).await?;
+        let (entered, mut far) = (far.split_off(ids.len() - entered.len()), far.into_iter());
+        let hop = |step: Step| {
+            let far = match is_fetched(&step) {
+                true => far.next().flatten()?,
+                false => Living { node: Node::bare(NodeId(step.far)), generation: 0 },
+            };
+            let Step { from, is_incoming, relationship, target_generation, .. } = step;
             let target = if is_incoming { entered[from].as_ref()? } else { &far };
             let is_second =
                 is_incoming && expansion.direction == Direction::Both && far.node.id == target.node.id;
@@ -183,7 +254,7 @@ impl Transaction {
                 node: self.write_set.node(far.node)?,
             })
         };
-        Ok(steps.into_iter().zip(far).filter_map(hop).collect())
+        Ok(steps.into_iter().filter_map(hop).collect())
     }
 
     /// Steps along edges that the transaction has created.

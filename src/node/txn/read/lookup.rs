@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::requests::{NAMED_MAX, PartitionRead};
+use super::requests::{Blocks, NAMED_MAX, PartitionRead};
 use crate::{
     error::ClusterError,
     graph::{
@@ -31,6 +31,14 @@ pub(crate) struct Living {
 impl Transaction {
     /// Reads live nodes by identity from the partitions, without the write set.
     pub(crate) async fn living(&mut self, ids: BTreeSet<Identity>) -> Result<Vec<Found>, ClusterError> {
+        self.read_nodes(ids, Blocks::Wanted).await
+    }
+
+    async fn read_nodes(
+        &mut self,
+        ids: BTreeSet<Identity>,
+        blocks: Blocks,
+    ) -> Result<Vec<Found>, ClusterError> {
         let mut by_partition: BTreeMap<PartitionId, Vec<Identity>> = BTreeMap::new();
         for id in ids {
             by_partition.entry(self.shell.partition_of_node(&Cid::from_digest(id))).or_default().push(id);
@@ -42,23 +50,29 @@ impl Transaction {
                     .map(|named| PartitionRead::new(partition, ReadOp::Nodes(named.to_vec()))),
             );
         }
-        let found = self.ask(requests).await?.into_iter().flat_map(|answer| answer.found);
+        let found = self.ask_for(requests, blocks).await?.into_iter().flat_map(|answer| answer.found);
         Ok(found.filter(|found| !found.deleted).collect())
     }
 
-    /// Like [`Self::living`], decoded and in the order of `ids`.
+    /// Like [`Self::living`], decoded and in the order of `ids`. Without its block a node has only its identity.
     pub(crate) async fn stored_nodes(
         &mut self,
         ids: &[Identity],
+        blocks: Blocks,
     ) -> Result<Vec<Option<Living>>, ClusterError> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let (stored, mut page) = (self.living(ids.iter().copied().collect()).await?, self.page_memory());
+        let (stored, mut page) =
+            (self.read_nodes(ids.iter().copied().collect(), blocks).await?, self.page_memory());
         page.add_found(&stored)?;
         let mut read = HashMap::default();
         for found in stored {
-            read.insert(found.identity, Living { node: page.node(&found)?, generation: found.generation });
+            let node = match blocks {
+                Blocks::Wanted => page.node(&found)?,
+                Blocks::Unread => Node::bare(NodeId(found.identity)),
+            };
+            read.insert(found.identity, Living { node, generation: found.generation });
         }
         Ok(ids.iter().map(|id| read.get(id).cloned()).collect())
     }
@@ -91,7 +105,7 @@ impl Transaction {
         Ok(found)
     }
 
-    fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
+    pub(super) fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
         let question = Arc::new(question);
         let partitions = self.shell.partitions().filter(|partition| self.may_find(*partition, &question));
         partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()
@@ -109,7 +123,7 @@ impl Transaction {
                 edges.push((edge.target_generation, found));
             }
         }
-        let edges = edges.into_iter().zip(self.stored_nodes(&targets).await?);
+        let edges = edges.into_iter().zip(self.stored_nodes(&targets, Blocks::Unread).await?);
         Ok(edges
             .filter_map(|((life, found), target)| (target?.generation == life).then_some(found))
             .collect())
@@ -186,7 +200,7 @@ impl Transaction {
     ) -> Result<Vec<Option<Arc<Node>>>, ClusterError> {
         let unknown: Vec<_> =
             ids.iter().map(|id| id.0).filter(|id| !self.write_set.nodes.contains_key(id)).collect();
-        let mut stored = self.stored_nodes(&unknown).await?.into_iter();
+        let mut stored = self.stored_nodes(&unknown, Blocks::Wanted).await?.into_iter();
         let node = |id: &NodeId| match self.write_set.nodes.get(&id.0) {
             Some(changed) => changed.now.clone(),
             None => stored.next().flatten().map(|living| living.node),

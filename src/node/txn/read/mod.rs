@@ -8,12 +8,15 @@
 //! | `requests` | retries requests, and resolves the locks that they meet |
 //! | `transport` | batches requests by leader, and serves other nodes' |
 //! | `fan_out` | the compact form of one small read of many partitions |
+//! | `convoy` | lets concurrent fan-outs share frames |
+//! | `row_cache` | decides which tables are kept in memory |
 //! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
 //! | `shared_snapshot` | one start timestamp for the readers of a one-node cluster |
 //! | `read_set` | records reads, and drives their validation |
 //! | `repeated` | validation below feature level 9 |
 
+pub(super) mod convoy;
 mod expand;
 pub(super) mod fan_out;
 mod lookup;
@@ -21,6 +24,7 @@ pub(crate) mod pushdown;
 pub(crate) mod read_set;
 pub(crate) mod repeated;
 pub(crate) mod requests;
+pub(super) mod row_cache;
 pub(crate) mod scan;
 pub(crate) mod shared_snapshot;
 pub(crate) mod transport;

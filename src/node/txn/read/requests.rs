@@ -38,6 +38,19 @@ impl PartitionRead {
     }
 }
 
+/// Whether entities come with their blocks, which hold their labels and properties.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Blocks {
+    Wanted,
+    Unread,
+}
+
+impl Blocks {
+    pub(crate) const fn unless(is_unread: bool) -> Self {
+        if is_unread { Self::Unread } else { Self::Wanted }
+    }
+}
+
 /// How a partition is read.
 #[derive(Debug)]
 pub(crate) struct View<'a> {
@@ -56,13 +69,23 @@ impl Transaction {
         &mut self,
         requests: Vec<PartitionRead>,
     ) -> Result<Vec<ReadResponse>, ClusterError> {
+        self.ask_for(requests, Blocks::Wanted).await
+    }
+
+    /// Like [`Self::ask`]. A transaction that may write always gets the blocks.
+    pub(crate) async fn ask_for(
+        &mut self,
+        requests: Vec<PartitionRead>,
+        blocks: Blocks,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
+        let blocks = if self.is_read_only() { blocks } else { Blocks::Wanted };
         let view = View {
             activity: &self.activity,
             timestamp: self.timestamp,
             committing: None,
             admitted: &mut self.admitted,
         };
-        let answers = self.shell.ask(&requests, view).await?;
+        let answers = self.shell.ask_for(&requests, view, blocks).await?;
         if self.is_read_only() {
             return Ok(answers);
         }
@@ -87,6 +110,16 @@ impl Transactions {
         requests: &[PartitionRead],
         view: View<'_>,
     ) -> Result<Vec<ReadResponse>, ClusterError> {
+        let blocks = Blocks::unless(view.committing.is_some());
+        self.ask_for(requests, view, blocks).await
+    }
+
+    async fn ask_for(
+        &self,
+        requests: &[PartitionRead],
+        view: View<'_>,
+        blocks: Blocks,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
         let began = Instant::now();
         let mut until = began + self.coordinator.deadline;
         let mut answers: Vec<Option<ReadResponse>> = requests.iter().map(|_| None).collect();
@@ -94,7 +127,7 @@ impl Transactions {
             LockResolutions::new(view.committing),
             ReadOptions {
                 timestamp: view.timestamp,
-                wants_blocks: view.committing.is_none(),
+                wants_blocks: blocks == Blocks::Wanted,
                 window: self.window.get(),
                 replicas: Replicas::Any,
             },

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::requests::{PartitionRead, View};
+use super::requests::{Blocks, PartitionRead, View};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::mvcc::{Filter, ReadOp, ReadResponse, Until},
@@ -250,12 +250,14 @@ impl Transaction {
     pub(crate) async fn find_edges(
         &mut self,
         kinds: &[Arc<str>],
+        blocks: Blocks,
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Relationship>>, ClusterError> {
         let mut rest = self.rest(after)?;
         let parts = rest.take(bound!(FIRST_ROUND, 2), self.page_shift);
         let question = Arc::new(ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
-        let mut answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+        let mut answers =
+            self.ask_for(parts.iter().map(|part| part.ask(&question)).collect(), blocks).await?;
         let resume =
             rest.into_resume(parts.into_iter().zip(answers.iter_mut().map(|answer| answer.resume.take())));
         let (mut items, mut memory) = (Vec::new(), self.page_memory());

@@ -48,6 +48,8 @@ const ROWS_IN_PLACE: usize = 128;
 const BYTES_IN_PLACE: usize = 1 << 20;
 /// The rows that a short range scan counts for.
 const RANGE_ROWS: usize = 16;
+/// Nodes from which on a small read joins a convoy.
+const WIDE_NODES: usize = 4;
 /// Threads that one request keeps busy.
 const THREADS: usize = 4;
 
@@ -297,6 +299,9 @@ impl Transactions {
                 routes.entry(*leader).or_default().push(visit);
             }
         }
+        let is_wide = routes.len() >= bound!(WIDE_NODES, 2)
+            && routes.values().flatten().all(AdmittedRead::is_selective);
+        let _passage = if is_wide && attempt == 0 { Some(self.convoy.join().await) } else { None };
         let asking = routes.into_iter().map(|(peer, visits)| async move {
             let answers = match peer == self.peer() {
                 true => self.read_here(visits, reading, memory).await,

@@ -10,13 +10,14 @@ use crate::{
         txn::{
             Access, Scope, Transaction,
             commit::{blocks::check_names, prepare::CommitError},
+            read::requests::Blocks,
             supervision::reservation::{Cost, Purpose, Reservation},
         },
     },
     query::{
         Counted, EntityKind, Error, Expansion, Failure, Fragment, Graph, Hop, Index, IndexKey, Map, Monitor,
         Node, NodeFilter, NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned,
-        Schema, SchemaChange, TemporaryFiles, Termination, TransactionInfo, Value,
+        Schema, SchemaChange, TemporaryFiles, Termination, TransactionInfo, Unread, Value,
     },
     runtime::Step,
     types::resources::NoProjection,
@@ -212,8 +213,17 @@ impl Graph for Transaction {
         kinds: &[Arc<str>],
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Relationship>>, Failure> {
+        self.scan_relationships_without(kinds, Unread::default(), after).await
+    }
+
+    async fn scan_relationships_without(
+        &mut self,
+        kinds: &[Arc<str>],
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
         loop {
-            match self.find_edges(kinds, after).await {
+            match self.find_edges(kinds, Blocks::unless(unread.properties), after).await {
                 Ok(page) => return Ok(page),
                 Err(error) => self.shrink_pages(error)?,
             }
@@ -240,8 +250,17 @@ impl Graph for Transaction {
     }
 
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
+        self.expand_without(expansion, Unread::default(), after).await
+    }
+
+    async fn expand_without(
+        &mut self,
+        expansion: &Expansion,
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Hop>, Failure> {
         loop {
-            match self.hops(expansion, after).await {
+            match self.hops(expansion, unread, after).await {
                 Ok(page) => return Ok(page),
                 Err(error) => self.shrink_pages(error)?,
             }

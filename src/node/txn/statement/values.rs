@@ -12,7 +12,7 @@ use std::{
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
-        self, Block, Marks, Properties,
+        self, BlockContents, Marks, Properties,
         mvcc::{Brief, Filter, Found, brief},
     },
     hashed::HashSet,
@@ -59,13 +59,13 @@ pub(crate) fn node(found: &Found) -> Result<Arc<Node>, ClusterError> {
 
 /// Decodes a node from its block.
 pub(crate) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, ClusterError> {
-    let (block, marks) = Block::decode_with_marks(block).map_err(|_| damaged())?;
-    let labels = marks.labels.iter().map(|label| shared(label)).collect();
-    let properties = properties_of(block.into_properties(), &marks.types);
-    Ok(Arc::new(Node { id: NodeId(identity), labels, properties }))
+    let contents = BlockContents::read(block).map_err(|_| damaged())?;
+    let mut labels = BTreeSet::new();
+    labels.extend(contents.labels.iter().map(|label| shared(label)));
+    Ok(Arc::new(Node { id: NodeId(identity), labels, properties: properties_of(contents)? }))
 }
 
-/// Decodes a relationship of a read response.
+/// Decodes a relationship of a read response. Without a block it has no properties.
 pub(crate) fn relationship(found: &Found) -> Result<Arc<Relationship>, ClusterError> {
     let edge = found.edge.as_ref().ok_or_else(damaged)?;
     relationship_of(found.identity, &edge.label, [edge.source, edge.target], &found.block)
@@ -78,22 +78,27 @@ pub(crate) fn relationship_of(
     [source, target]: [[u8; 32]; 2],
     block: &[u8],
 ) -> Result<Arc<Relationship>, ClusterError> {
-    let (block, marks) = Block::decode_with_marks(block).map_err(|_| damaged())?;
+    let properties = match block {
+        [] => Map::new(),
+        _ => properties_of(BlockContents::read(block).map_err(|_| damaged())?)?,
+    };
     Ok(Arc::new(Relationship {
         id: RelationshipId(identity),
         kind: shared(label),
         start: NodeId(source),
         end: NodeId(target),
-        properties: properties_of(block.into_properties(), &marks.types),
+        properties,
     }))
 }
 
-fn properties_of(properties: Properties, types: &BTreeMap<String, String>) -> Map {
-    let value = |(name, value): (String, graph::Value)| {
-        let value = value_of(value, types.get(&name).map(String::as_str));
-        (shared(&name), value)
+fn properties_of(contents: BlockContents<'_>) -> Result<Map, ClusterError> {
+    let mut properties = Map::new();
+    let add = |(name, value, kind)| match value_of(value, kind) {
+        Value::Null => {}
+        value => _ = properties.insert(shared(name), value),
     };
-    properties.into_iter().map(value).filter(|(_, value)| *value != Value::Null).collect()
+    contents.for_each_property(add).map_err(|_| damaged())?;
+    Ok(properties)
 }
 
 /// Converts a stored property to a query value, by its type tag.

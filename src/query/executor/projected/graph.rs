@@ -8,7 +8,7 @@ use super::{
 };
 use crate::query::{
     error::Error,
-    graph::{Expansion, Graph, Hop, Page, Read},
+    graph::{Expansion, Graph, Hop, Page, Read, Unread},
     projection::{DenseId, EntityKind, Link, NO_ID},
     value::{Node, NodeId, Value},
 };
@@ -32,10 +32,11 @@ impl<G: Graph> Session<G> {
     pub(crate) async fn expand(
         &mut self,
         expansion: &Expansion,
+        unread: Unread,
         after: Option<&[u8]>,
     ) -> Result<Page<Hop>, Error> {
         if self.run.projection.is_none() || !self.run.only_reads {
-            return Ok(self.graph.expand(expansion, after).await?);
+            return Ok(self.graph.expand_without(expansion, unread, after).await?);
         }
         let start = after.and_then(|after| postcard::from_bytes(after).ok()).unwrap_or_default();
         let (links, end) = self.run.links(expansion, start);

@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use self::search::{Step, cheapest_order};
 use super::{
     super::{
-        graph::{Counted, Schema},
+        graph::{Counted, Schema, Unread},
         parser::ast::{LabelExpression, Quantifier},
         projection::Projection,
     },
@@ -501,6 +501,7 @@ impl<'a> Solver<'a> {
             is_scanned: false,
             is_reachability: false,
             wanted: None,
+            unread: Unread::default(),
         }
     }
 

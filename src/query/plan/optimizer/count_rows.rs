@@ -5,7 +5,7 @@ use crate::query::{
     plan::{Expr, Operator, SlotSet},
 };
 
-pub(super) fn count_rows(plan: &mut [Operator]) {
+pub(crate) fn count_rows(plan: &mut [Operator]) {
     let mut matched = SlotSet::default();
     for operator in plan {
         operator.plans_mut().into_iter().for_each(|plan| count_rows(plan));

@@ -10,13 +10,16 @@ mod narrow;
 mod physical;
 mod pushdown;
 mod reachability;
+mod unread;
 
 use self::{access_path::AccessPaths, demand::Demand};
 pub(crate) use self::{
+    count_rows::count_rows,
     demand::Annotation,
     narrow::{Wanted, narrow},
     pushdown::push_down,
     reachability::find_reachability,
+    unread::find_unread,
 };
 use super::{Operator, Plan, SlotSet, join_order::Planner, live_slots};
 use crate::query::{
@@ -49,7 +52,7 @@ pub(crate) fn plan_for_projection(
         };
         Some(table.tags.number(name).map_or(0, |tag| table.members(Some(tag)).count))
     };
-    count_rows::count_rows(&mut plan);
+    count_rows(&mut plan);
     merge_patterns::merge_patterns(&mut plan);
     Planner { schema, estimate: &estimate, projection: Some(projection) }.solve(&mut plan, needed);
     Planner { schema, estimate: &estimate, projection: None }.solve(&mut writes, SlotSet::ALL);

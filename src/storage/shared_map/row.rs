@@ -37,14 +37,14 @@ impl<'l> Value<'l> {
         if value.len() <= SMALL_VALUE_BYTES { Self::Small(value) } else { Self::Large(value) }
     }
 
-    pub(super) fn as_slice(self) -> &'l [u8] {
+    pub(crate) fn as_slice(self) -> &'l [u8] {
         match self {
             Self::Small(value) => value,
             Self::Large(value) => value,
         }
     }
 
-    pub(super) fn to_bytes(self) -> Bytes {
+    pub(crate) fn to_bytes(self) -> Bytes {
         match self {
             Self::Small(value) => Bytes::copy_from_slice(value),
             Self::Large(value) => value.clone(),
@@ -54,7 +54,7 @@ impl<'l> Value<'l> {
 
 impl<'l> Row<'l> {
     /// What it takes of memory, in a leaf that is two thirds full as the average one is.
-    pub(super) fn cost(&self) -> usize {
+    pub(crate) fn cost(&self) -> usize {
         let large = match self.value {
             Some(Value::Large(value)) => 2 * size_of::<Bytes>() + value.len(),
             Some(Value::Small(_)) | None => 0,
@@ -62,14 +62,14 @@ impl<'l> Row<'l> {
         (SLOT_BYTES + self.record_bytes()) * 3 / 2 + large
     }
 
-    pub(super) fn record_bytes(&self) -> usize {
+    pub(crate) fn record_bytes(&self) -> usize {
         let small = if let Some(Value::Small(value)) = self.value { value.len() } else { 0 };
         HEADER_BYTES + self.key.len() + small
     }
 
     /// Hands out its record, piece by piece. A large value joins the others.
     #[inline]
-    pub(super) fn write(&self, large: &mut Vec<Bytes>, mut put: impl FnMut(&[u8])) {
+    pub(crate) fn write(&self, large: &mut Vec<Bytes>, mut put: impl FnMut(&[u8])) {
         let (kind, number, small): (_, _, &[u8]) = match self.value {
             None => (REMOVED, 0, &[]),
             Some(Value::Small(value)) => (0, value.len(), value),
@@ -86,7 +86,7 @@ impl<'l> Row<'l> {
     }
 
     /// Writes its record over one of the same length, which `records` begin with.
-    pub(super) fn overwrite(&self, large: &mut Vec<Bytes>, records: &mut [u8]) {
+    pub(crate) fn overwrite(&self, large: &mut Vec<Bytes>, records: &mut [u8]) {
         let mut at = 0;
         self.write(large, |piece| {
             records[at..][..piece.len()].copy_from_slice(piece);
@@ -96,7 +96,7 @@ impl<'l> Row<'l> {
 
     /// The row that `records` begin with, and where its value is if that is a large one.
     #[inline]
-    pub(super) fn read(records: &'l [u8], large: &'l [Bytes]) -> (Self, Option<usize>) {
+    pub(crate) fn read(records: &'l [u8], large: &'l [Bytes]) -> (Self, Option<usize>) {
         let record = records.split_first_chunk::<HEADER_BYTES>();
         let (&[flags, key @ .., low, high], rest) = record.expect("a record begins here");
         let (key, rest) = rest.split_at(u32::from_le_bytes(key) as usize);
@@ -110,14 +110,14 @@ impl<'l> Row<'l> {
     }
 
     /// What stays of it where it follows another change of the same row. What is absent below and removed here needs no trace.
-    pub(super) fn after(self, before: Option<Row<'_>>) -> Option<Self> {
+    pub(crate) fn after(self, before: Option<Row<'_>>) -> Option<Self> {
         let fresh = before.map_or(self.fresh, |before| before.fresh);
         (self.value.is_some() || !fresh).then_some(Self { fresh, ..self })
     }
 }
 
 /// The first bytes of a key, which sort like it: where they differ nobody has to look at the rest.
-pub(super) fn head<const N: usize>(key: &[u8]) -> [u8; N] {
+pub(crate) fn head<const N: usize>(key: &[u8]) -> [u8; N] {
     key.first_chunk().copied().unwrap_or_else(|| {
         let mut head = [0; N];
         head[..key.len()].copy_from_slice(key);
@@ -126,7 +126,7 @@ pub(super) fn head<const N: usize>(key: &[u8]) -> [u8; N] {
 }
 
 /// What a row costs more than it did.
-pub(super) fn more_cost(before: Option<Row<'_>>, now: Option<Row<'_>>) -> isize {
+pub(crate) fn more_cost(before: Option<Row<'_>>, now: Option<Row<'_>>) -> isize {
     let cost = |row: Option<Row<'_>>| row.map_or(0, |row| row.cost().cast_signed());
     cost(now) - cost(before)
 }

@@ -3,9 +3,12 @@
 //! Rows lie in small leaves. A clone shares all of them; whoever changes the map afterwards copies the leaf that
 //! changes and the list of leaves.
 
+mod leaf;
+pub(crate) mod row;
+
 use std::{cmp::Ordering, fmt, iter::once, sync::Arc};
 
-use super::{
+use self::{
     leaf::{Leaf, ROWS_MAX},
     row::{Row, head, more_cost},
 };
@@ -24,7 +27,7 @@ fn listed(leaf: Leaf) -> (Head, Arc<Leaf>) {
 
 /// Rows in order of their keys. No leaf is empty.
 #[derive(Clone, Default)]
-pub(super) struct SharedMap(Arc<Vec<(Head, Arc<Leaf>)>>);
+pub(crate) struct SharedMap(Arc<Vec<(Head, Arc<Leaf>)>>);
 
 impl fmt::Debug for SharedMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -41,9 +44,15 @@ struct Place {
 
 impl SharedMap {
     /// Of rows that are in order. Leaves are as full as [`Row::cost`] takes them to be.
-    pub(super) fn of(rows: &[Row<'_>]) -> Self {
+    pub(crate) fn of(rows: &[Row<'_>]) -> Self {
         let leaf = |rows: &[Row<'_>]| listed(Leaf::with_room(rows.iter().copied(), 3));
         Self(Arc::new(rows.chunks(ROWS_MAX * 2 / 3).map(leaf).collect()))
+    }
+
+    /// Adds rows that are in order and behind all others, in full leaves.
+    pub(crate) fn append(&mut self, rows: &[Row<'_>]) {
+        let leaf = |rows: &[Row<'_>]| listed(Leaf::with_room(rows.iter().copied(), 2));
+        Arc::make_mut(&mut self.0).extend(rows.chunks(ROWS_MAX).map(leaf));
     }
 
     /// Where a key is, or where it would have to stand.
@@ -63,12 +72,12 @@ impl SharedMap {
         self.0[at.leaf].1.row(at.row)
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
         self.find(key).ok().map(|place| self.row(place))
     }
 
     /// The rows from `start`, which is included, to `end`, which is not; `None`: to the last.
-    pub(super) fn range<'m>(
+    pub(crate) fn range<'m>(
         &'m self,
         start: &[u8],
         end: Option<&[u8]>,
@@ -86,7 +95,7 @@ impl SharedMap {
     }
 
     /// Puts a row behind what has become of it so far. Returns what the rows cost more.
-    pub(super) fn change(&mut self, row: Row<'_>) -> isize {
+    pub(crate) fn change(&mut self, row: Row<'_>) -> isize {
         let found = self.find(row.key);
         let before = found.ok().map(|place| self.row(place));
         let row = row.after(before);
@@ -146,8 +155,7 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    use super::*;
-    use crate::storage::tables::row::Value;
+    use super::{row::Value, *};
 
     /// Short keys, and long ones that begin alike.
     fn key_of(id: u16) -> Vec<u8> {
