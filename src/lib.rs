@@ -122,4 +122,4 @@ pub use self::{
     },
 };
 #[cfg(feature = "node")]
-pub use crate::types::{HealthProblem, LinkFault, Sickness};
+pub use crate::types::{Bookmark, Freshness, HealthProblem, LinkFault, QueryOptions, ReadLevel, Sickness};

@@ -14,7 +14,7 @@ use crate::{
         Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, TemporaryFiles, Termination,
         TransactionInfo,
     },
-    types::Table,
+    types::{Bookmark, QueryOptions, Table},
 };
 
 /// What a statement's `$names` stand for.
@@ -176,7 +176,28 @@ impl KotobaCluster {
     /// # Errors
     /// Where it cannot be carried out. See [`ClusterError`]: each says whether anything changed.
     pub async fn query(&self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
-        self.transactions().await?.query(statement, parameters).await
+        self.query_with(statement, parameters, QueryOptions::default()).await
+    }
+
+    /// Like [`KotobaCluster::query`]. A statement that only reads gets the snapshot that the options ask for.
+    ///
+    /// # Errors
+    /// Also [`ErrorCode::Unavailable`] where the node has no such snapshot, and cannot get one.
+    pub async fn query_with(
+        &self,
+        statement: &str,
+        parameters: Parameters,
+        options: QueryOptions,
+    ) -> Result<Table, ClusterError> {
+        self.transactions().await?.query(statement, parameters, options).await
+    }
+
+    /// A bookmark that includes every transaction that this node has committed.
+    ///
+    /// # Errors
+    /// Where the node does not run.
+    pub async fn bookmark(&self) -> Result<Bookmark, ClusterError> {
+        Ok(self.transactions().await?.freshness_of_writes().bookmark)
     }
 
     /// Begins a transaction.

@@ -19,7 +19,7 @@ use super::{
     version::Version,
     waiting::Waiting,
 };
-use crate::query::{Failure, Value};
+use crate::query::{Failure, Map, Value};
 
 /// What a connection is to know from the start.
 #[derive(Clone, Debug)]
@@ -46,6 +46,7 @@ pub struct Connection {
     /// How values look, once the version is agreed on.
     dialect: Option<Dialect>,
     client: Client,
+    routing_context: Arc<Map>,
     /// It has proved once who it is.
     is_known: bool,
     dechunker: Dechunker,
@@ -66,6 +67,7 @@ impl Connection {
             state: State::Greeting(Greeting::default()),
             dialect: None,
             client: Client::default(),
+            routing_context: Arc::default(),
             is_known: false,
             dechunker: Dechunker::default(),
             waiting: Waiting::default(),
@@ -257,6 +259,12 @@ impl Connection {
         self.dechunker.is_within_message()
     }
 
+    /// The parameters of a routed client's URL, as in `neo4j://host?zone=west`.
+    #[must_use]
+    pub const fn routing_context(&self) -> &Arc<Map> {
+        &self.routing_context
+    }
+
     /// What the client says of itself, once it has.
     pub fn client(&self) -> &Client {
         &self.client
@@ -330,7 +338,7 @@ impl Connection {
     }
 
     fn meet(&mut self, hello: Hello) -> Option<Request> {
-        self.client = hello.client;
+        (self.client, self.routing_context) = (hello.client, Arc::new(hello.routing_context));
         if hello.wants_utc {
             self.dialect = Some(Dialect { has_utc: true, ..self.dialect() });
         }

@@ -32,6 +32,8 @@ pub(super) enum Message {
 #[derive(Debug)]
 pub(super) struct Hello {
     pub(super) client: Client,
+    /// The parameters of its URL.
+    pub(super) routing_context: Map,
     /// From Bolt 5.1 on they come with LOGON.
     pub(super) credentials: Option<Credentials>,
     /// On Bolt 4.4 the client may ask that moments are told in UTC.
@@ -59,7 +61,10 @@ impl Message {
                 let credentials = if version.has_log_on() { None } else { Some(extra.credentials()?) };
                 let patches = extra.texts("patch_bolt")?;
                 let wants_utc = version.major < 5 && patches.iter().any(|patch| &**patch == "utc");
-                Self::Hello(Hello { client: extra.client()?, credentials, wants_utc })
+                let routing = extra.map("routing")?;
+                let client = extra.client(routing.is_some())?;
+                let routing_context = routing.map(|Extra(context)| context).unwrap_or_default();
+                Self::Hello(Hello { client, routing_context, credentials, wants_utc })
             }
             tag::LOGON if version.has_log_on() => Self::LogOn(fields.map("LOGON")?.credentials()?),
             tag::LOGOFF if version.has_log_on() => Self::LogOff,
@@ -202,12 +207,12 @@ impl Extra {
         })
     }
 
-    fn client(&mut self) -> Result<Client, Failure> {
+    fn client(&mut self, is_routed: bool) -> Result<Client, Failure> {
         let driver = self.map("bolt_agent")?.map_or(Ok(None), |mut agent| agent.text("product"))?;
         Ok(Client {
             user_agent: self.text("user_agent")?,
             driver,
-            is_routed: self.map("routing")?.is_some(),
+            is_routed,
             notifications: self.notifications(&NotificationFilter::default())?,
         })
     }

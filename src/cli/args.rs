@@ -326,6 +326,8 @@ pub(super) struct QueryArgs {
     #[arg(long, value_name = "FORM", value_enum, default_value_t)]
     pub(super) output: QueryOutput,
     #[command(flatten)]
+    pub(super) snapshot: super::query::SnapshotArgs,
+    #[command(flatten)]
     pub(super) connect: ConnectArgs,
 }
 

@@ -7,14 +7,18 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Request, Streaming};
 
 use super::{backoff::Backoff, connection::Client, failure::Purpose, health::Health};
 use crate::{
     error::{ClusterError, ErrorCode},
     limits::GRPC_MESSAGE_BYTES_MAX,
     query::{Map, Statement, Value},
-    wire::statements::{datum, value},
+    types::{Freshness, QueryOptions, ReadLevel},
+    wire::{
+        read_level,
+        statements::{datum, value},
+    },
 };
 
 /// What is told of a statement's result.
@@ -38,6 +42,8 @@ pub struct Records {
     pub rows: Vec<Vec<Value>>,
     /// What the statement did.
     pub summary: v1::Summary,
+    /// Which snapshot it has read.
+    pub freshness: Freshness,
 }
 
 /// Statements that are run one after the other, by one node.
@@ -47,6 +53,9 @@ pub struct Statements {
     answers: Streaming<v1::TransactResponse>,
     client: Client,
     address: String,
+    level: ReadLevel,
+    /// Of the last statement.
+    freshness: Freshness,
     /// The last answer has parts that were not read.
     is_answering: bool,
     /// The node is gone.
@@ -64,9 +73,23 @@ impl Client {
     /// # Errors
     /// Where it cannot be carried out. [`ErrorCode::UnknownOutcome`]: it may have been.
     pub async fn cypher(&self, statement: &str, parameters: &Map) -> Result<Records, ClusterError> {
+        self.cypher_with(statement, parameters, QueryOptions::default()).await
+    }
+
+    /// Like [`Client::cypher`]. A statement that only reads gets the snapshot that the options ask for. A session read includes all
+    /// that this client has written and read, beside their bookmark.
+    ///
+    /// # Errors
+    /// Also [`ErrorCode::Unavailable`] where no node has such a snapshot.
+    pub async fn cypher_with(
+        &self,
+        statement: &str,
+        parameters: &Map,
+        options: QueryOptions,
+    ) -> Result<Records, ClusterError> {
         let (began, mut backoff) = (Instant::now(), Backoff::default());
         loop {
-            let mut node = self.statements().await?;
+            let mut node = self.statements_with(options).await?;
             match node.query(statement, parameters).await {
                 Ok(records) => return Ok(records),
                 Err(error) => node.await_retry(statement, error, began, &mut backoff).await?,
@@ -74,16 +97,17 @@ impl Client {
         }
     }
 
-    /// Like [`Client::cypher`], but returns with the first part of the result.
+    /// Like [`Client::cypher_with`], but returns with the first part of the result.
     #[cfg(not(madsim))]
     pub(crate) async fn start(
         &self,
         statement: &str,
         parameters: &Map,
+        options: QueryOptions,
     ) -> Result<(Statements, Part), ClusterError> {
         let (began, mut backoff) = (Instant::now(), Backoff::default());
         loop {
-            let mut node = self.statements().await?;
+            let mut node = self.statements_with(options).await?;
             match node.start(statement, parameters).await {
                 Ok(part) => return Ok((node, part)),
                 Err(error) => node.await_retry(statement, error, began, &mut backoff).await?,
@@ -166,10 +190,21 @@ impl Client {
     /// # Errors
     /// Where no node does.
     pub async fn statements(&self) -> Result<Statements, ClusterError> {
+        self.statements_with(QueryOptions::default()).await
+    }
+
+    /// Like [`Client::statements`], with the options of [`Client::cypher_with`]. Below [`ReadLevel::Strong`], a transaction that
+    /// [begins](Statements::begin) only reads.
+    ///
+    /// # Errors
+    /// Where no node answers.
+    pub async fn statements_with(&self, mut options: QueryOptions) -> Result<Statements, ClusterError> {
+        options.after = options.after.max(read_level::bookmark(self.after()));
         let (mut last, mut fallback) = (None, None);
-        let has_alternative = self.routes().has_fit_alternative();
+        // A node that is cut off still serves weak reads.
+        let has_alternative = options.level == ReadLevel::Strong && self.routes().has_fit_alternative();
         for address in self.addresses_to_try() {
-            match self.statements_at(&address).await {
+            match self.statements_at(&address, options).await {
                 // The node has just said that it is sick, and a better one is known.
                 Ok((statements, Health::Unfit)) if fallback.is_none() && has_alternative => {
                     fallback = Some(statements);
@@ -184,11 +219,17 @@ impl Client {
         fallback.ok_or_else(|| last.unwrap_or(ClusterError::NoLeader))
     }
 
-    async fn statements_at(&self, address: &str) -> Result<(Statements, Health), ClusterError> {
+    async fn statements_at(
+        &self,
+        address: &str,
+        options: QueryOptions,
+    ) -> Result<(Statements, Health), ClusterError> {
         self.greet(address).await?;
         let (requests, stream) = mpsc::channel(1);
         let mut service = self.shared.channels.transactions(address)?;
-        let call = service.transact(ReceiverStream::new(stream));
+        let mut request = Request::new(ReceiverStream::new(stream));
+        read_level::write_options(&options, request.metadata_mut());
+        let call = service.transact(request);
         match timeout(self.shared.options.attempt_timeout, call).await {
             Err(_) => Err(Purpose::Read.no_answer(address)),
             Ok(Err(status)) => Err(Purpose::Read.failure(&status, address)),
@@ -200,6 +241,8 @@ impl Client {
                     requests,
                     answers: answers.into_inner(),
                     client: self.clone(),
+                    level: options.level,
+                    freshness: Freshness::default(),
                     is_answering: false,
                     is_lost: false,
                     is_managed: false,
@@ -258,7 +301,7 @@ impl Statements {
             match self.next().await? {
                 Part::Columns(columns) => records.columns = columns,
                 Part::Rows(rows) => records.rows.extend(rows),
-                Part::Done(summary) => return Ok(Records { summary, ..records }),
+                Part::Done(summary) => return Ok(Records { summary, freshness: self.freshness, ..records }),
             }
         }
     }
@@ -288,7 +331,8 @@ impl Statements {
                 let row = |row: v1::DatumList| row.items.into_iter().map(value).collect::<Result<_, _>>();
                 Ok(Part::Rows(rows.rows.into_iter().map(row).collect::<Result<_, _>>()?))
             }
-            Some(Answer::Summary(summary)) => {
+            Some(Answer::Summary(mut summary)) => {
+                self.freshness = read_level::take_freshness(&mut summary, self.level);
                 self.client.hear_of_number(summary.number);
                 Ok(Part::Done(summary))
             }
@@ -301,6 +345,12 @@ impl Statements {
                 Err(error)
             }
         }
+    }
+
+    /// Which snapshot the last statement has read, once it is [done](Part::Done).
+    #[must_use]
+    pub const fn freshness(&self) -> Freshness {
+        self.freshness
     }
 
     /// Else the rest of it would be taken for the next answer.

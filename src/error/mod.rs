@@ -12,7 +12,7 @@ mod storage;
 use std::fmt;
 
 pub use code::{Effect, ErrorCode, ExitStatus, GrpcCode, Retry};
-pub(crate) use statement::{CONFLICT, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement, statement_code};
+pub(crate) use statement::{CONFLICT, TOO_STALE, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement, statement_code};
 pub(crate) use storage::unless_full;
 
 use crate::placement::{GenesisError, MetaRefusal, NodeId, RingError, manager::PlacementError};

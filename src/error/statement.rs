@@ -8,6 +8,8 @@ pub(crate) const CONFLICT: &str = "Neo.TransientError.Transaction.Outdated";
 pub(crate) const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.TransactionCommitFailed";
 /// Nothing has changed, and it may work soon: drivers try again.
 pub(crate) const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
+/// The node has no snapshot that is recent enough. Drivers try again, and keep the node in their tables.
+pub(crate) const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
 const CONSTRAINT: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
 
 /// What a driver is told of an error.
@@ -33,7 +35,7 @@ pub(crate) fn of_statement(code: &str, message: &str) -> ClusterError {
         UNKNOWN_OUTCOME => ErrorCode::UnknownOutcome,
         // Drivers know a node that still has relationships under the same code.
         CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
-        UNAVAILABLE => ErrorCode::Unavailable,
+        UNAVAILABLE | TOO_STALE => ErrorCode::Unavailable,
         code if code.starts_with("Neo.DatabaseError") && !code.contains(".Schema.") => ErrorCode::Internal,
         _ => ErrorCode::Statement,
     };

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     raft::{GroupId, Index},
-    storage::graph_store::{KeyRange, ReadView, StoreError},
+    storage::graph_store::{KeyRange, Order, ReadView, StoreError},
     txn::{Timestamp, WriteKeys},
 };
 
@@ -45,6 +45,21 @@ pub(super) type Getter<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Bytes>, S
 pub(super) fn range(group: GroupId, start: Timestamp, end: Timestamp) -> KeyRange {
     let key = |timestamp: Timestamp| rows::key(group, CHANGE, &[&timestamp.0.to_be_bytes()]);
     KeyRange { start: key(start), end: Some(key(end)) }
+}
+
+/// The timestamp in a change row's key.
+pub(super) fn timestamp_of(key: &[u8]) -> Option<Timestamp> {
+    key.get(KEY_PREFIX..)?.first_chunk().map(|timestamp| Timestamp(u64::from_be_bytes(*timestamp)))
+}
+
+/// The highest timestamp that has a change row.
+pub(super) fn newest(view: &impl ReadView, group: GroupId) -> Result<Option<Timestamp>, StoreError> {
+    let mut newest = None;
+    view.scan(&KeyRange::prefix(&rows::key(group, CHANGE, &[])), Order::Descending, &mut |key, _| {
+        newest = timestamp_of(key);
+        std::ops::ControlFlow::Break(())
+    })?;
+    Ok(newest)
 }
 
 /// Reads a range of change rows.

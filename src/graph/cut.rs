@@ -15,19 +15,19 @@ use crate::{
     graph::{
         command::Fingerprint,
         content,
-        cursor::Cursor,
+        cursor::{Cursor, Row},
         guard::Defined,
         level,
         rows::{self, CLOCK, GUARD, HELD, INTENT, KEY_PREFIX, LEVEL, OUTCOME, RECORD, SESSION},
         session,
         single::Report,
         snapshot::{self, ImportError},
-        transaction::{Intent, clock_of, parse_clock, split_held_key},
+        transaction::{FirstLocks, Intent, clock_of, first_locks, parse_clock, split_held_key},
     },
     level::FeatureLevel,
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError},
-    txn::Timestamp,
+    txn::{self, Timestamp},
 };
 
 /// What is left out of a snapshot.
@@ -165,6 +165,20 @@ pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp,
         complete = complete.min(clock.max(age));
     }
     Ok(Timestamp(complete.0 + 1))
+}
+
+/// A replica's [closed timestamp](txn::closed_timestamp). Costs one seek for each transaction with intents.
+pub(super) fn closed_timestamp(
+    view: &impl ReadView,
+    group: GroupId,
+    first: Option<&FirstLocks>,
+) -> Result<Timestamp, StoreError> {
+    let issued = |(key, row): &Row| {
+        let (_, attempt, _) = split_held_key(group, key).ok_or(StoreError::Damaged("a lock"))?;
+        Ok(if row.is_empty() { attempt.age } else { parse_clock(row)?.max(attempt.age) })
+    };
+    let locks: Result<Vec<_>, StoreError> = first_locks(view, group, first)?.iter().map(issued).collect();
+    Ok(txn::closed_timestamp(clock_of(view, group)?, locks?))
 }
 
 /// When a row was locked. From feature level 9 the lock records the clock, whose table has stopped growing.

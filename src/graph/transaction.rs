@@ -377,6 +377,19 @@ pub(super) fn first_intents(
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<Vec<Intent>, StoreError> {
+    let intent = |(key, _): &Row| {
+        let (.., intent) = damaged(split_held_key(group, key))?;
+        Intent::parse(&damaged(view.get(&intent)?)?)
+    };
+    first_locks(view, group, first)?.iter().map(intent).collect()
+}
+
+/// The first [`HELD`] row of each of those transactions.
+pub(super) fn first_locks(
+    view: &impl ReadView,
+    group: GroupId,
+    first: Option<&FirstLocks>,
+) -> Result<Vec<Row>, StoreError> {
     let of_attempt = |start: &Vec<u8>| {
         let (prefix, ..) = damaged(split_held_key(group, start))?;
         Ok(KeyRange { start: start.clone(), ..KeyRange::prefix(prefix) })
@@ -385,21 +398,21 @@ pub(super) fn first_intents(
         Some(first) => first.iter().map(of_attempt).collect::<Result<_, StoreError>>()?,
         None => vec![KeyRange::prefix(&rows::key(group, HELD, &[]))],
     };
-    let mut intents = Vec::new();
+    let mut locks = Vec::new();
     for mut range in ranges {
         while !range.is_empty() {
             let mut found = None;
-            view.scan(&range, Order::Ascending, &mut |key, _| {
-                found = Some(key.to_vec());
+            view.scan(&range, Order::Ascending, &mut |key, row| {
+                found = Some((key.to_vec(), Bytes::copy_from_slice(row)));
                 std::ops::ControlFlow::Break(())
             })?;
             let Some(found) = found else { break };
-            let (prefix, _, intent) = damaged(split_held_key(group, &found))?;
-            intents.push(Intent::parse(&damaged(view.get(&intent)?)?)?);
+            let (prefix, ..) = damaged(split_held_key(group, &found.0))?;
             range.start = damaged(KeyRange::prefix(prefix).end)?;
+            locks.push(found);
         }
     }
-    Ok(intents)
+    Ok(locks)
 }
 
 /// What a read without a timestamp depends on. Other intents hide nothing from it.

@@ -739,4 +739,20 @@ mutants! {
         "an entry in the meta group between two fences, then a write and a read";
     M361 Node Safety "a reader fences a snapshot although a partition has changed",
         "a write just before the fence, at or above the snapshot's timestamp";
+    M362 Transactions Safety "a replica is closed above its clock",
+        "a weak read, and then a write at the clock";
+    M363 Transactions Safety "a replica is closed above its intents",
+        "a clock that passes a commit whose intents are not resolved yet";
+    M364 Transactions Safety "a weak read does not check that its replica is closed",
+        "another replica than the one that reported, which lacks a version";
+    M365 Transactions Safety "the safe timestamp leaves out a partition that did not answer",
+        "that partition behind the others, and a reader that trusts the safe timestamp";
+    M366 Transactions Safety "a snapshot is as recent as the last round, closed or not",
+        "a write before a round that a replica has not applied";
+    M367 Transactions Safety "a bookmark does not include its own commit",
+        "a session read at a safe timestamp equal to its client's last commit";
+    M368 Transactions Safety "a round renews a snapshot although a partition has changed",
+        "a write to one partition between two rounds";
+    M369 Transactions Safety "a closing round levels the clocks, without a fresh timestamp",
+        "a write at the highest clock before the round";
 }

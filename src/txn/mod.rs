@@ -14,12 +14,14 @@
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
 //! | [`ReadTracker`] | tracks the highest read timestamp on a partition's leader |
 //! | [`Fence`] | proves that a snapshot is still the latest |
+//! | [`SafeTimestamp`] | the snapshot that replicas serve without a leader, and its age |
 //! | [`LockResolver`] | resolves a lock that a reader finds |
 //! | [`LockTable`] | advisory locks, on which contending transactions queue |
 //!
 //! This module does no I/O. The caller fetches timestamps, proposes entries until their outcome is known, and reads rows.
 //! `docs/transactions.md` has the rules and their reasons.
 
+mod closed;
 mod conflict;
 mod coordinator;
 mod fence;
@@ -37,6 +39,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    closed::{SafeTimestamp, closed_timestamp},
     conflict::{ConflictKey, Predicate, Predicates, PropertySet, ReadKeys, WriteKeys},
     coordinator::{Coordinator, LocalReads, Output, Plan, Request, Staging},
     fence::{Fence, LogEnd},

@@ -6,6 +6,7 @@ pub mod config;
 mod freshness;
 mod health;
 mod query;
+mod read_level;
 mod receipt;
 pub(crate) mod resources;
 mod table;
@@ -22,6 +23,7 @@ pub use self::{
     freshness::{Answer, Consistency, ReadOptions, ReadPlace, SessionToken, Staleness},
     health::HealthProblem,
     query::{Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult, Version},
+    read_level::{Bookmark, Freshness, QueryOptions, ReadLevel},
     receipt::Receipt,
     resources::{FullCopy, ResourceLimits},
     table::Table,

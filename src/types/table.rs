@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::Freshness;
 use crate::query::{Summary, Value};
 
 /// The result of a statement.
@@ -14,10 +15,12 @@ pub struct Table {
     pub rows: Vec<Vec<Value>>,
     /// What the statement did.
     pub summary: Summary,
+    /// Which snapshot it has read. Within an explicit transaction its bookmark is empty.
+    pub freshness: Freshness,
 }
 
 impl Table {
     pub(crate) fn new(columns: Vec<Arc<str>>, rows: Vec<Vec<Value>>, summary: Summary) -> Self {
-        Self { columns, rows, summary }
+        Self { columns, rows, summary, freshness: Freshness::default() }
     }
 }

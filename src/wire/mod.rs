@@ -16,6 +16,7 @@ pub(crate) mod marks;
 #[cfg(feature = "node")]
 pub(crate) mod projection;
 #[cfg(feature = "node")]
+pub(crate) mod read_level;
 pub(crate) mod statements;
 
 #[cfg(feature = "node")]

@@ -17,6 +17,7 @@ mod certificates;
 mod checks;
 mod command;
 mod conflicts;
+mod consistency;
 mod constraints;
 mod damaged_log;
 mod disk_budget;

@@ -54,8 +54,8 @@ async fn until_counted(address: &str, counter: &Receipt, seq: u64) {
     .await;
 }
 
-/// Until a node has applied everything, and nothing more for longer than a round of levelling clocks.
-async fn until_idle(cluster: &Cluster, node: usize) {
+/// Until a node has applied everything, and nothing more for longer than the delay of a closing round.
+pub(crate) async fn until_idle(cluster: &Cluster, node: usize) {
     let mut last = (Vec::new(), Instant::now());
     eventually("idle cluster", PATIENCE, async || {
         let status = cluster.status_of(node).await?;

@@ -67,10 +67,21 @@ pub(crate) enum Action {
     Commit(Vec<Step>),
     /// Any other transaction. It has no effect, but must have seen its snapshot and its own writes.
     Snapshot(Vec<Step>, Ending),
+    /// A session or eventual transaction, which only reads.
+    WeakRead(Vec<Step>, Promise),
     /// A single write, with its partition and log index.
     Single(SingleWrite, (u32, u64)),
     /// A single write that may have taken effect anywhere up to this position.
     Indeterminate(SingleWrite, Position),
+}
+
+/// The writes that a weak read must include.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Promise {
+    /// All that ended before then, by the age that it reported.
+    pub(crate) complete_at: TrueTime,
+    /// At the session level: all that this client had written or read when it began.
+    pub(crate) session: Option<u8>,
 }
 
 /// What the client of a transaction was told.
@@ -86,7 +97,7 @@ pub(crate) enum Ending {
 
 impl Operation {
     pub(crate) const fn writes(&self) -> bool {
-        !matches!(self.action, Action::Snapshot(..))
+        !matches!(self.action, Action::Snapshot(..) | Action::WeakRead(..))
     }
 
     pub(crate) const fn is_transaction(&self) -> bool {
@@ -103,7 +114,8 @@ impl Operation {
         let is_earlier = self.ended < other.begun;
         match (&self.action, &other.action) {
             // Readers may share a snapshot. A commit between them orders them.
-            (Action::Snapshot(..), Action::Snapshot(..))
+            (Action::Snapshot(..) | Action::WeakRead(..), Action::Snapshot(..))
+            | (_, Action::WeakRead(..))
             | (Action::Indeterminate(..), _)
             | (_, Action::Indeterminate(..)) => false,
             (Action::Single(_, (partition, index)), Action::Single(_, later))

@@ -25,6 +25,7 @@ type Candidate = (Graph, BTreeSet<usize>);
 /// Whether the history is strictly serializable, and keeps its constraints.
 pub(crate) fn check(history: &History) -> Verdict {
     check_real_time(&history.operations)?;
+    check_promises(&history.operations)?;
     let enforced = enforcement(history);
     let mut open: Vec<_> =
         history.observations.iter().map(|it| (it, window(it, &history.operations))).collect();
@@ -62,6 +63,33 @@ fn check_real_time(operations: &[Operation]) -> Verdict {
             operations.iter().find(|second| second.position < first.position && first.precedes(second))
         {
             return Err(Violation::new(Check::RealTime, format!("{first} happened before {second}")));
+        }
+    }
+    Ok(())
+}
+
+/// A weak read may lack only writes that its age and its session allow it to lack.
+fn check_promises(operations: &[Operation]) -> Verdict {
+    for read in operations {
+        let Action::WeakRead(_, promise) = read.action else { continue };
+        let own = operations
+            .iter()
+            .filter(|it| it.client.is_some() && it.client == promise.session && it.ended < read.begun);
+        let seen = own.clone().filter(|it| !it.writes()).map(|it| it.position).max();
+        let is_due = |write: &Operation| {
+            write.client.is_some() && write.ended < promise.complete_at
+                || Some(write.position) < seen
+                || own.clone().any(|own| std::ptr::eq(own, write))
+        };
+        // A single write may have changed nothing.
+        let mut later = operations
+            .iter()
+            .filter(|it| matches!(it.action, Action::Commit(_)) && it.position > read.position);
+        if let Some(write) = later.find(|write| is_due(write)) {
+            return Err(Violation::new(
+                Check::RealTime,
+                format!("{read} lacks {write}, against {promise:?}"),
+            ));
         }
     }
     Ok(())
@@ -158,8 +186,10 @@ fn apply(
 
 fn run_write(operation: &Operation, graph: &mut Graph) -> Verdict {
     let problem = match &operation.action {
-        Action::Commit(steps) | Action::Snapshot(steps, _) => run_steps(operation, steps, graph)?
-            .map(|StillConnected| "deleted a node that has relationships".to_owned()),
+        Action::Commit(steps) | Action::Snapshot(steps, _) | Action::WeakRead(steps, _) => {
+            run_steps(operation, steps, graph)?
+                .map(|StillConnected| "deleted a node that has relationships".to_owned())
+        }
         Action::Single(write, _) | Action::Indeterminate(write, _) => {
             (!write.run(graph, operation.id)).then(|| format!("succeeded without its node: {write:?}"))
         }
@@ -188,7 +218,11 @@ fn run_steps(
 }
 
 fn check_snapshot(operation: &Operation, before: &Graph, history: &History) -> Verdict {
-    let Action::Snapshot(steps, ending) = &operation.action else { return Ok(()) };
+    let (steps, ending) = match &operation.action {
+        Action::Snapshot(steps, ending) => (steps, ending),
+        Action::WeakRead(steps, _) => (steps, &Ending::Aborted),
+        _ => return Ok(()),
+    };
     let mut after = before.clone();
     let is_connected = run_steps(operation, steps, &mut after)?.is_some();
     let mut constraints = possible_constraints(history, operation.begun..=operation.ended);

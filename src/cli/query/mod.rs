@@ -5,6 +5,7 @@ mod parameters;
 mod prompt;
 mod sheet;
 pub(super) mod show;
+mod snapshot;
 mod split;
 
 use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
@@ -12,6 +13,7 @@ use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 use self::show::Printer;
+pub(super) use self::snapshot::SnapshotArgs;
 use super::{
     args::{QueryArgs, QueryOutput},
     connect::connect,
@@ -22,10 +24,18 @@ use crate::{
     error::{ClusterError, ErrorCode},
     query::Map,
     runtime::tasks,
+    types::{QueryOptions, ReadLevel},
 };
 
 /// A statement that takes longer says now and then how far it is.
 const PROGRESS: Duration = Duration::from_secs(2);
+
+/// How all statements of a command are run and printed.
+#[derive(Clone, Copy)]
+struct Settings {
+    snapshot: QueryOptions,
+    form: QueryOutput,
+}
 
 pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
     let encoding = args.encoding.as_deref();
@@ -35,29 +45,30 @@ pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
         (None, None) if std::io::stdin().is_terminal() => None,
         (None, file) => Some(super::files::text::read(file.as_deref().unwrap_or("-".as_ref()), encoding)?),
     };
+    let settings = Settings { snapshot: args.snapshot.options(), form: args.output };
     let client = connect(args.connect).await?;
     match text {
-        Some(text) => all(&client, &text, &parameters, args.output).await?,
-        None => prompt::run(&client, &parameters, args.output).await?,
+        Some(text) => all(&client, &text, &parameters, settings).await?,
+        None => prompt::run(&client, &parameters, settings).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Runs the statements of a text as one transaction.
-async fn all(client: &Client, text: &str, parameters: &Map, form: QueryOutput) -> Result<(), ClusterError> {
+async fn all(client: &Client, text: &str, parameters: &Map, settings: Settings) -> Result<(), ClusterError> {
     let (mut statements, rest) = split::statements(text);
     statements.extend((!split::is_blank(rest)).then_some(rest));
     match statements[..] {
         [] => Err(ClusterError::new(ErrorCode::Usage, "there is no statement")),
-        [statement] => one(client, statement, parameters, form).await,
+        [statement] => one(client, statement, parameters, settings).await,
         _ => {
-            let mut node = client.statements().await?;
+            let mut node = client.statements_with(settings.snapshot).await?;
             node.begin().await?;
             for (number, statement) in (1..).zip(&statements) {
                 let running = async {
                     let mut progress = Progress::new();
                     let first = progress.during(node.start(statement, parameters)).await?;
-                    print(&mut node, first, progress, form).await
+                    print(&mut node, first, progress, settings).await
                 };
                 running.await.map_err(|error| {
                     let what = format!(
@@ -77,11 +88,11 @@ async fn one(
     client: &Client,
     statement: &str,
     parameters: &Map,
-    form: QueryOutput,
+    settings: Settings,
 ) -> Result<(), ClusterError> {
     let mut progress = Progress::new();
-    let (mut node, first) = progress.during(client.start(statement, parameters)).await?;
-    print(&mut node, first, progress, form).await
+    let (mut node, first) = progress.during(client.start(statement, parameters, settings.snapshot)).await?;
+    print(&mut node, first, progress, settings).await
 }
 
 /// Prints a result as it comes.
@@ -89,10 +100,11 @@ async fn print(
     node: &mut Statements,
     mut part: Part,
     mut progress: Progress,
-    form: QueryOutput,
+    Settings { snapshot, form }: Settings,
 ) -> Result<(), ClusterError> {
     let mut printer = Printer::new(form);
     loop {
+        printer.freshness = (snapshot.level != ReadLevel::Strong).then(|| node.freshness());
         let text = printer.print(&part);
         // A slow reader must not keep this side from answering the node's pings.
         let printed = tasks::blocking(move || output::write(text.as_bytes())).await;
@@ -101,6 +113,9 @@ async fn print(
         if let Part::Done(summary) = part {
             if form == QueryOutput::Table {
                 output::message(&show::footer(printer.rows, &summary, progress.began.elapsed()));
+            }
+            if let Some(freshness) = printer.freshness.filter(|_| form != QueryOutput::Json) {
+                output::message(&snapshot::describe(&freshness));
             }
             return Ok(());
         }

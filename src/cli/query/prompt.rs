@@ -5,7 +5,7 @@ use std::{env, path::PathBuf, time::Duration};
 use rustyline::{CompletionType, Config, error::ReadlineError, history::FileHistory};
 use tokio::{signal::ctrl_c, time::timeout};
 
-use super::{super::output, QueryOutput, complete::Words, one, split};
+use super::{super::output, Settings, complete::Words, one, split};
 use crate::{
     client::Client,
     error::{ClusterError, ErrorCode},
@@ -20,7 +20,7 @@ const SEARCH: Duration = Duration::from_secs(5);
 type Editor = rustyline::Editor<Words, FileHistory>;
 
 /// Reads statements and runs them until the input ends.
-pub(super) async fn run(client: &Client, parameters: &Map, form: QueryOutput) -> Result<(), ClusterError> {
+pub(super) async fn run(client: &Client, parameters: &Map, settings: Settings) -> Result<(), ClusterError> {
     let broken =
         |error: ReadlineError| ClusterError::new(ErrorCode::File, format!("the prompt failed: {error}"));
     let config = Config::builder().completion_type(CompletionType::List).build();
@@ -51,7 +51,7 @@ pub(super) async fn run(client: &Client, parameters: &Map, form: QueryOutput) ->
         for statement in statements {
             // Without a history it runs all the same.
             let _ = editor.add_history_entry(format!("{statement};"));
-            let done = one(client, statement, parameters, form);
+            let done = one(client, statement, parameters, settings);
             tokio::select! {
                 biased;
                 Ok(()) = ctrl_c() => {

@@ -10,6 +10,7 @@ use crate::{
     client::{Part, v1},
     graph::Cid,
     query::{Map, Value, temporal},
+    types::Freshness,
 };
 
 /// Rows of a table that are lined up with each other. No more than these are held.
@@ -20,6 +21,8 @@ pub(super) struct Printer {
     form: QueryOutput,
     /// How many there were so far.
     pub(super) rows: usize,
+    /// What to say about the snapshot, below strong consistency.
+    pub(super) freshness: Option<Freshness>,
     /// What comes before the rows waits for the first one: a statement that fails at once prints nothing.
     head: String,
     table: Vec<Vec<String>>,
@@ -27,7 +30,7 @@ pub(super) struct Printer {
 
 impl Printer {
     pub(super) fn new(form: QueryOutput) -> Self {
-        Self { form, rows: 0, head: String::new(), table: Vec::new() }
+        Self { form, rows: 0, freshness: None, head: String::new(), table: Vec::new() }
     }
 
     /// What can be printed after this part.
@@ -79,7 +82,16 @@ impl Printer {
                 let changes: Json =
                     summary.counters.iter().map(|(name, count)| (name.replace('-', "_"), *count)).collect();
                 let plan = (!summary.plan.is_empty()).then(|| format!(r#","plan":{}"#, json!(summary.plan)));
-                format!("],\"changes\":{changes}{}}}\n", plan.unwrap_or_default())
+                let snapshot = self.freshness.map(|freshness| {
+                    let (level, bookmark) = (freshness.level.to_string(), freshness.bookmark.to_string());
+                    let snapshot = json!({ "consistency": level, "age_ms": freshness.age_millis(), "bookmark": bookmark });
+                    format!(r#","snapshot":{snapshot}"#)
+                });
+                format!(
+                    "],\"changes\":{changes}{}{}}}\n",
+                    plan.unwrap_or_default(),
+                    snapshot.unwrap_or_default()
+                )
             }
             QueryOutput::Csv => String::new(),
         }

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::{
-    Edge, Ends, Filter, Found, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, pages::Page, passes,
-    reader::MvccReader,
+    CLOSED, Edge, Ends, Filter, Found, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, pages::Page,
+    passes, reader::MvccReader,
 };
 use crate::{
     graph::{
-        Block, Cid, Generation, index,
+        Block, Cid, Generation, cut, index,
         rows::{self, KEY_PREFIX, LABELLED, NODE, OUT, VALUED, label_part},
         stored::Stored,
         transaction, validation,
@@ -30,6 +30,10 @@ pub(crate) fn read_with(
     hints: &Hints,
     quota: Quota<'_>,
 ) -> Result<ReadResponse, StoreError> {
+    let is_unadmitted = look.admitted == CLOSED && hints.closed < look.timestamp && !mutant!(M364);
+    if is_unadmitted && cut::closed_timestamp(view, group, None)? < look.timestamp {
+        return Err(StoreError::NoState(group.0));
+    }
     if let ReadOp::Conflicts(query) = look.question {
         return validation::validate(view, group, look, query, hints);
     }
@@ -51,7 +55,9 @@ pub(crate) fn read_with(
         examined: 0,
         source: None,
     };
-    looking.answer.met = looking.met()?;
+    if look.admitted != CLOSED {
+        looking.answer.met = looking.met()?;
+    }
     if looking.answer.met.is_empty() {
         looking.find()?;
     }

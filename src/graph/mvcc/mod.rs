@@ -27,6 +27,10 @@ use crate::{
 /// Names an entity.
 pub type Identity = [u8; 32];
 
+/// The admission index of a reader that no leader has admitted. Only a replica that is [closed](crate::txn::closed_timestamp) at its
+/// timestamp serves it, and no intent concerns it.
+pub const CLOSED: Index = Index(u64::MAX);
+
 /// A read operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadOp {
@@ -228,7 +232,9 @@ impl Quota<'_> {
 /// What is known of a view without reading it. The response is the same without hints.
 #[derive(Debug, Default)]
 pub(crate) struct Hints {
-    /// The partition clock is below the reader's timestamp.
+    /// The view is closed at this timestamp, and perhaps at a later one.
+    pub(super) closed: Timestamp,
+    /// All versions are below the reader's timestamp.
     pub(super) sees_all: bool,
     /// The keys of all intents, except those that the reader ignores.
     pub(super) locked: Option<BTreeSet<Vec<u8>>>,

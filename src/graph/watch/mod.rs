@@ -32,9 +32,10 @@ use self::{
     row_cache::{CachedView, RowCache, TableCopy},
 };
 use super::{
-    Applied, applied,
+    Applied, applied, changes, cut,
+    level::activation_of,
     mvcc::{ChangeQuery, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
-    rows::{self, APPLIED, CHANGE, CLOCK, HELD, IMPORTING, INTENT, RECORD},
+    rows::{self, APPLIED, CHANGE, CLOCK, HELD, IMPORTING, INTENT, LEVEL, RECORD},
     transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
     validation::ConflictQuery,
 };
@@ -43,7 +44,7 @@ use crate::{
     storage::graph_store::{
         Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
     },
-    txn::{Attempt, Holder, Timestamp},
+    txn::{self, Attempt, Holder, Timestamp},
 };
 
 /// Intents that are read one by one. More are found faster by a scan.
@@ -77,8 +78,12 @@ struct Post {
 
 #[derive(Debug)]
 struct Watch {
-    /// No version has a higher timestamp.
     clock: Timestamp,
+    /// No version has a higher timestamp. Without change rows this is the clock.
+    newest: Timestamp,
+    has_change_rows: bool,
+    /// The highest timestamp at which the store was seen closed.
+    closed: Timestamp,
     /// The [`HELD`] keys of all intents, which sort by transaction.
     locked: BTreeSet<Vec<u8>>,
     /// The last log entry that it has seen.
@@ -109,8 +114,8 @@ impl<S: GraphStore> Watched<S> {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(M265))
                 && match question {
-                    ReadOp::Conflicts(query) => watch.clock < query.since,
-                    ReadOp::Changes(query) => watch.clock < query.since,
+                    ReadOp::Conflicts(query) => watch.newest < query.since,
+                    ReadOp::Changes(query) => watch.newest < query.since,
                     _ => watch.filters.lack_all(question),
                 }
         };
@@ -153,7 +158,8 @@ impl<S: GraphStore> Watched<S> {
             }
         }
         let mut hints = Hints {
-            sees_all: watch.clock < look.timestamp,
+            closed: watch.closed,
+            sees_all: watch.newest < look.timestamp,
             locked: watch.intents(group, &look.ignored),
             first_locks: matches!(look.question, ReadOp::Changes(_))
                 .then(|| watch.first_locks(group))
@@ -215,7 +221,38 @@ impl<S: GraphStore> Watched<S> {
         Ok(post
             .watch
             .as_ref()
-            .is_some_and(|watch| (watch.locked.is_empty() || mutant!(M339)) && watch.clock < since))
+            .is_some_and(|watch| (watch.locked.is_empty() || mutant!(M339)) && watch.newest < since))
+    }
+
+    /// A timestamp at which the replica is [closed](txn::closed_timestamp): `wanted` or above, or else the highest.
+    pub fn closed(&self, group: GroupId, wanted: Timestamp) -> Result<Timestamp, StoreError> {
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let is_still = held.under_way == 0;
+        if let Some(watch) = &mut held.watch {
+            let is_known = is_still && watch.locked.is_empty();
+            if is_known {
+                watch.closed = txn::closed_timestamp(watch.clock, []);
+            }
+            if is_known || watch.closed >= wanted {
+                return Ok(watch.closed);
+            }
+        }
+        let view = self.store.group_view(group);
+        held.begin(&view, group)?;
+        let (begun, first) = (held.begun, held.watch.as_ref().and_then(|watch| watch.first_locks(group)));
+        drop(held);
+        applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+        let closed = cut::closed_timestamp(&view, group, first.as_ref())?;
+        let mut held = lock(&post);
+        let is_same = held.begun == begun;
+        held.watch.iter_mut().filter(|_| is_same).for_each(|watch| watch.closed = watch.closed.max(closed));
+        Ok(closed)
+    }
+
+    /// A timestamp that no version is above, if the replica is watched.
+    pub fn newest_version(&self, group: GroupId) -> Option<Timestamp> {
+        lock(self.posts().get(&group)?).watch.as_ref().map(|watch| watch.newest)
     }
 
     /// Loads a table into the row cache. Loads of one group must not overlap.
@@ -315,8 +352,16 @@ impl Post {
             ControlFlow::Continue(())
         })?;
         let clock = clock_of(view, group)?;
+        let activation = activation_of(view, group)?;
+        let newest = match activation {
+            Some(activation) => activation.floor.max(changes::newest(view, group)?.unwrap_or_default()),
+            None => clock,
+        };
         self.watch = Some(Watch {
             clock,
+            newest,
+            has_change_rows: activation.is_some(),
+            closed: Timestamp::ZERO,
             locked,
             applied: index,
             recent: RecentChanges::new(clock),
@@ -376,11 +421,15 @@ impl Watch {
         for change @ Change { key, value, .. } in changes {
             self.cache.note(change);
             match (rows::table_of(key)?, value) {
-                (IMPORTING, _) => return None,
+                (IMPORTING | LEVEL, _) => return None,
                 (CLOCK, Some(row)) => {
                     self.clock = self.clock.max(Timestamp(u64::from_le_bytes(row[..].try_into().ok()?)));
+                    self.newest = if self.has_change_rows { self.newest } else { self.clock };
                 }
-                (CHANGE, Some(_)) => self.recent.note(key),
+                (CHANGE, Some(_)) => {
+                    self.newest = self.newest.max(changes::timestamp_of(key)?);
+                    self.recent.note(key);
+                }
                 (INTENT, _) => {}
                 (HELD, Some(_)) => {
                     unlocked.remove(key);

@@ -2,11 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    graph::{changes, rows::KEY_PREFIX},
-    raft::GroupId,
-    txn::Timestamp,
-};
+use crate::{graph::changes, raft::GroupId, txn::Timestamp};
 
 /// Keys that are kept. An older transaction scans the store.
 const KEYS_MAX: usize = 256;
@@ -28,9 +24,9 @@ impl RecentChanges {
         self.keys.insert(key.to_vec());
         if self.keys.len() > bound!(KEYS_MAX)
             && let Some(oldest) = self.keys.pop_first()
-            && let Some(timestamp) = oldest[KEY_PREFIX..].first_chunk().filter(|_| !mutant!(M341))
+            && let Some(timestamp) = changes::timestamp_of(&oldest).filter(|_| !mutant!(M341))
         {
-            self.floor = self.floor.max(Timestamp(u64::from_be_bytes(*timestamp)));
+            self.floor = self.floor.max(timestamp);
         }
     }
 

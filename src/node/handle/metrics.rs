@@ -58,6 +58,10 @@ pub(crate) struct Metrics {
     pub(crate) tls_missing: Gauge,
     /// Snapshots of a group's state.
     pub(crate) snapshots: Snapshots,
+    /// Transactions that began at the safe timestamp, or on the projection beyond it.
+    pub(crate) weak_reads: Counter,
+    /// Rounds of this node that have advanced all clocks.
+    pub(crate) closing_rounds: Counter,
     /// The graph in memory.
     pub(crate) projection: ProjectionMetrics,
     /// The graph store, which counts for itself.
@@ -151,6 +155,8 @@ impl Default for Metrics {
             disputed: Gauge::default(),
             tls_missing: Gauge::default(),
             snapshots: Snapshots::default(),
+            weak_reads: Counter::default(),
+            closing_rounds: Counter::default(),
             projection: ProjectionMetrics::default(),
             store: StoreWatch::default(),
             connections_refused: Counter::default(),
@@ -187,6 +193,8 @@ impl Metrics {
             disputed,
             tls_missing,
             snapshots,
+            weak_reads,
+            closing_rounds,
             projection,
             store: _,
             connections_refused,
@@ -210,6 +218,8 @@ impl Metrics {
         count("snapshot_installed", "Snapshots that took the place of a state here", installed);
         count("snapshot_sent_bytes", "Bytes of snapshots sent", bytes_sent);
         count("snapshot_received_bytes", "Bytes of snapshots received", bytes_received);
+        count("weak_reads", "Session and eventual transactions that took no timestamp", weak_reads);
+        count("closing_rounds", "Times this node advanced the clocks of all partitions", closing_rounds);
         count("projection_hits", "Statements that ran on the projection", &projection.hits);
         count(
             "projection_misses",

@@ -87,6 +87,14 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn is_unchanged(&self, _partition: PartitionId, _since: Timestamp) -> bool {
         false
     }
+    /// A timestamp at which the replica is closed: `wanted` or above, or else the highest.
+    fn closed(&self, _partition: PartitionId, _wanted: Timestamp) -> Result<Timestamp, ClusterError> {
+        Ok(Timestamp::ZERO)
+    }
+    /// A timestamp that no version is above, if that is known from memory.
+    fn newest_version(&self, _partition: PartitionId) -> Option<Timestamp> {
+        None
+    }
     /// Loads a table into the row cache.
     fn cache_rows(
         &self,

@@ -185,6 +185,14 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.0.is_unchanged(partition.group(), since).unwrap_or(false)
     }
 
+    fn closed(&self, partition: PartitionId, wanted: Timestamp) -> Result<Timestamp, ClusterError> {
+        self.0.closed(partition.group(), wanted).map_err(failed(partition))
+    }
+
+    fn newest_version(&self, partition: PartitionId) -> Option<Timestamp> {
+        self.0.newest_version(partition.group())
+    }
+
     fn cache_rows(
         &self,
         partition: PartitionId,

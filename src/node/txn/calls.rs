@@ -29,7 +29,7 @@ use crate::{
         peers::{CallHandler, CallReplier, ForwardError},
     },
     raft::{Index, PeerId},
-    txn::{LeaderWindow, LogEnd},
+    txn::{LeaderWindow, LogEnd, Timestamp},
     wire::errors,
 };
 
@@ -55,6 +55,8 @@ pub(super) enum Call {
     LogEnd,
     /// Asks the meta group's leader for a committed entry above a fence.
     Barrier(Index),
+    /// Asks for the closed timestamps of partitions.
+    Closed(Vec<u32>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -71,6 +73,7 @@ pub(super) enum Reply {
     FanOut(Vec<FanOutAnswer>),
     LogEnd(Option<LogEnd>),
     Barrier(Option<Index>),
+    Closed(Vec<Option<Timestamp>>),
 }
 
 /// Serves other nodes' calls for as long as this node coordinates transactions.
@@ -136,6 +139,7 @@ impl Transactions {
             Call::Admission(request) => Ok(Reply::Admission(self.serve_admission(request).await)),
             Call::LogEnd => Ok(Reply::LogEnd(self.coordinator.handle.ask_fence(FenceCommand::LogEnd).await)),
             Call::Barrier(fence) => Ok(Reply::Barrier(self.serve_barrier(fence).await)),
+            Call::Closed(partitions) => Ok(Reply::Closed(self.serve_closed(&partitions))),
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let response = Box::pin(self.answer_within(request, window, &memory())).await?;

@@ -6,6 +6,7 @@
 mod backoff;
 mod backup;
 mod calls;
+mod closed;
 mod commit;
 mod contention;
 #[cfg(feature = "fuzzing")]
@@ -32,6 +33,7 @@ use tokio::{
 };
 
 use self::{
+    closed::ClosingService,
     commit::write_set::WriteSet,
     contention::LockService,
     projection::{ProjectionService, Slot},
@@ -86,6 +88,7 @@ pub(crate) struct Transactions {
     temporary_files: Option<Arc<dyn TemporaryFiles>>,
     shared_snapshot: SharedSnapshot,
     convoy: Convoy,
+    closing: ClosingService,
     /// The memory of all statements and transactions.
     pool: Pool,
     budget: Budget,
@@ -131,6 +134,7 @@ impl Transactions {
             temporary_files,
             shared_snapshot: SharedSnapshot::default(),
             convoy: Convoy::default(),
+            closing: ClosingService::default(),
             pool: Pool::new(budget.query_bytes),
             budget,
             scheduler,
@@ -152,6 +156,7 @@ impl Transactions {
         tokio::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
         ProjectionService::start(&transactions);
         tokio::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
+        ClosingService::start(&transactions);
         Ok(transactions)
     }
 
@@ -206,6 +211,7 @@ impl Transactions {
             began: Instant::now(),
             statements: 0,
             timestamp,
+            staleness: Some(Duration::ZERO),
             since: None,
             admitted: GroupMap::default(),
             reads: Reads::new(
@@ -280,6 +286,8 @@ pub(crate) struct Transaction {
     statements: u32,
     /// The start timestamp: reads see the versions below it.
     timestamp: Timestamp,
+    /// How stale the snapshot may have been when the transaction began.
+    staleness: Option<Duration>,
     /// This node's append counts before the start timestamp was allocated.
     since: Option<AppendCounts>,
     /// Each partition's admission index: a replica that has applied it can serve the reads.
@@ -320,6 +328,8 @@ enum Locality {
     Distributed,
     /// This node is the only voter, and has admitted a snapshot that read-only transactions share to all partitions.
     SharedSnapshot,
+    /// The snapshot is closed, so any replica that has come that far serves it.
+    Closed,
 }
 
 impl Transaction {

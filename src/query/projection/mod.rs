@@ -131,6 +131,12 @@ impl fmt::Debug for Projection {
 }
 
 impl Projection {
+    /// Whether it has every property value, so that a statement needs nothing from the graph.
+    #[cfg(feature = "node")]
+    pub(crate) fn is_complete(&self) -> bool {
+        [EntityKind::Node, EntityKind::Relationship].into_iter().all(|kind| self.table(kind).is_complete())
+    }
+
     /// How many nodes or relationships it has.
     #[must_use]
     pub fn count(&self, kind: EntityKind) -> u64 {

@@ -187,6 +187,13 @@ impl Table {
         }
     }
 
+    #[cfg(feature = "node")]
+    pub(super) fn is_complete(&self) -> bool {
+        (0..self.properties.len())
+            .filter_map(|property| self.columns.get(property))
+            .all(|column| column.stored == 0)
+    }
+
     /// Whether some value of a property has to be read from the store.
     pub(crate) fn has_stored_values(&self, name: &str) -> bool {
         let statistics = self.properties.number(name).and_then(|property| self.columns.get(property));

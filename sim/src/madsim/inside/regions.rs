@@ -6,9 +6,10 @@
 use std::{fmt::Display, ops::Range, time::Duration};
 
 use kotoba_db_cluster::{
-    RaftTuning,
+    QueryOptions, RaftTuning,
     client::{Client, ClientOptions, ReadFrom, v1},
     error::ClusterError,
+    query::{Map, Value},
 };
 use madsim::{
     plugin::simulator,
@@ -73,6 +74,14 @@ const SLACK: u128 = 15;
 /// Milliseconds without writes where the leaders are lost, at most.
 const FAILOVER: u128 = 5_000;
 
+/// A ring of accounts, a write to it, and two reads whose results are known.
+const RING: &str = "UNWIND range(0, 19) AS i CREATE (a:Account {i: i, balance: 0}) WITH collect(a) AS all
+    UNWIND all AS a WITH a, all[(a.i + 1) % 20] AS b CREATE (a)-[:PAYS]->(b)";
+const TRANSFER: &str =
+    "MATCH (a:Account {i: 0})-[:PAYS]->(b) SET a.balance = a.balance - 1, b.balance = b.balance + 1";
+const TOTAL: (&str, i64) = ("MATCH (a:Account) RETURN sum(a.balance) + count(a)", 20);
+const HOPS: (&str, i64) = ("MATCH (:Account {i: 0})<--()<--()<--()<--()<--()<--(z) RETURN z.i", 14);
+
 /// Plays the run.
 pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Result<(), Failure> {
     for node in cluster.nodes() {
@@ -89,6 +98,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.measure(0).await?;
     stage.lose(B, A, 0..SLACK, 0).await?;
     stage.lose(C, A, 0..SLACK, 0).await?;
+    stage.measure_cypher().await?;
     stage.lose_all_voters().await?;
     stage.gossip_over_a_broken_link().await?;
 
@@ -230,6 +240,67 @@ impl Stage<'_> {
         Ok(())
     }
 
+    /// Runs a statement on a stream that is open already. Returns its time and its age.
+    async fn cypher(
+        &self,
+        from: Region,
+        (text, expected): (&'static str, i64),
+        options: QueryOptions,
+    ) -> Result<(Duration, Option<Duration>), Failure> {
+        let read = async move |client: Client| {
+            let mut node = client.statements_with(options).await?;
+            let began = TimeHandle::current().elapsed();
+            Ok((node.query(text, &Map::new()).await?, TimeHandle::current().elapsed() - began))
+        };
+        let ((records, took), _) = self.users[from as usize].call(read).await?;
+        if records.rows != [[Value::Integer(expected)]] {
+            return Err(broken(format!("`{text}` in {from:?} gives {:?}", records.rows)));
+        }
+        Ok((took, records.freshness.age))
+    }
+
+    async fn write_cypher(&self, text: &'static str) -> Result<(), Failure> {
+        self.users[A as usize]
+            .call(async move |client| client.cypher(text, &Map::new()).await)
+            .await
+            .map(drop)
+    }
+
+    /// Reads at the learners, each just after a transfer.
+    async fn measure_cypher(&self) -> Result<(), Failure> {
+        let (strong, eventual) = (QueryOptions::default(), QueryOptions::eventual(None));
+        self.write_cypher(RING).await?;
+        for from in [B, C] {
+            let way = from.round_trip(A).as_millis();
+            self.cypher(from, TOTAL, strong).await?;
+            sleep(Duration::from_secs(2)).await;
+            let [mut hops, mut local, mut oldest] = [Duration::ZERO; 3];
+            for round in 0..20 {
+                self.write_cypher(TRANSFER).await?;
+                let (took, age) = self.cypher(from, TOTAL, eventual).await?;
+                local = local.max(took);
+                if round >= 10 {
+                    oldest = oldest.max(age.unwrap_or(Duration::MAX));
+                }
+                sleep(Duration::from_millis(50)).await;
+            }
+            sleep(Duration::from_secs(6)).await;
+            for _ in 0..10 {
+                self.write_cypher(TRANSFER).await?;
+                hops = hops.max(self.cypher(from, HOPS, strong).await?.0);
+            }
+            self.figure(&format!("Cypher, eventual in {from:?}"), local, 0..5)?;
+            self.figure("  its age", oldest, way..8 * way + 300)?;
+            self.figure("  strong, six hops, after a write", hops, way..3 * way + SLACK)?;
+            for _ in 0..8 {
+                sleep(Duration::from_millis(400)).await;
+                hops = self.cypher(from, HOPS, strong).await?.0;
+            }
+            self.figure("  strong, six hops, quiet graph", hops, way..way + SLACK)?;
+        }
+        Ok(())
+    }
+
     fn switch_off(&self, region: Region) {
         for node in self.cluster.nodes().iter().filter(|node| Region::of_node(node.number) == region) {
             self.cluster.kill(node, End::PowerLost);
@@ -302,6 +373,8 @@ impl Stage<'_> {
         let (took, age) = self.read(B, v1::Consistency::Eventual).await?;
         self.figure("A lost for 10 s: eventual read in B", took, 0..5)?;
         self.figure("  its age", age, 10_000..10_500)?;
+        let (took, _) = self.cypher(B, HOPS, QueryOptions::eventual(None)).await?;
+        self.figure("  the same in Cypher", took, 0..5)?;
         if self.write(B).await.is_ok() {
             return Err(broken("learners alone acknowledged a write"));
         }

@@ -10,7 +10,7 @@ use kotoba_db_cluster::{
         single::Report,
         snapshot,
         transaction::{Answer, Concern, left_of},
-        watch::Watched,
+        watch::{CachedTable, Watched},
     },
     raft::{GroupId, Index, Position, Term},
     txn::Record,
@@ -66,6 +66,10 @@ impl Replica {
     pub(crate) fn restart(&mut self) {
         self.store = Watched::new(self.durable.clone());
         self.machine = intact(GraphMachine::open(&self.store, self.group));
+        // Half of the replicas go on with a row cache.
+        for table in CachedTable::ALL.into_iter().filter(|_| self.applied() % 2 == 1) {
+            intact(self.store.cache(self.group, table, usize::MAX));
+        }
     }
 
     /// Replaces the state with a snapshot of another replica.

@@ -64,7 +64,7 @@ pub(crate) async fn outcome(sim: &Sim, proposal: &Proposal) -> Outcome {
 }
 
 /// Sends an entry under a request id of its own.
-pub(super) async fn once(sim: &Sim, session: &Session, partition: usize, entry: &Entry) -> Outcome {
+pub(crate) async fn once(sim: &Sim, session: &Session, partition: usize, entry: &Entry) -> Outcome {
     let ticket = session.ticket();
     outcome(sim, &encode(&ticket, partition, &Terms::default(), entry)).await
 }

@@ -65,7 +65,7 @@ impl Snapshot {
     }
 
     /// Admits the reader to a partition, and asks whether it may have changed since an earlier snapshot.
-    pub(super) async fn has_changed(&mut self, partition: usize, since: Timestamp) -> bool {
+    pub(crate) async fn has_changed(&mut self, partition: usize, since: Timestamp) -> bool {
         let index = admission::admit(&self.sim, partition, self.window).await;
         self.admitted.insert(partition, index);
         let is_unchanged = self.sim.with(|world| {

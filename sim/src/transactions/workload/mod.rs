@@ -1,4 +1,5 @@
-//! The phases of a run: load a graph, run clients under faults, heal, and audit. Some runs end with a nearly quiet graph.
+//! The phases of a run: load a graph, run clients under faults, heal, and audit. Some runs end with a nearly quiet graph, or with
+//! weak reads.
 
 mod audit;
 mod client;
@@ -7,6 +8,7 @@ mod generate;
 mod single;
 mod statements;
 mod transaction;
+mod weak_reads;
 
 use kotoba_db_cluster::{FeatureLevel, graph::mvcc::ReadOp};
 
@@ -54,16 +56,23 @@ pub(super) async fn run(sim: Sim) {
     audit::run(&operator).await;
     if operator.chance(300) {
         write_rarely(&operator).await;
+    } else if operator.chance(400) {
+        admit_above_audit(&operator).await;
+        weak_reads::run(&operator).await;
     }
+}
+
+/// The audit has read above all clocks without an admission, and later writes must land above it.
+async fn admit_above_audit(client: &Client) {
+    let mut reader = transaction::Transaction::begin(client, history::Kind::Query).await;
+    reader.read_all(&ReadOp::Nodes(Vec::new())).await;
+    reader.close();
 }
 
 /// Two readers fence the graph between rare writes, under faults again.
 async fn write_rarely(client: &Client) {
     let sim = &client.sim;
-    // The audit has read above all clocks without an admission, and later writes must land above it.
-    let mut reader = transaction::Transaction::begin(client, history::Kind::Query).await;
-    reader.read_all(&ReadOp::Nodes(Vec::new())).await;
-    reader.close();
+    admit_above_audit(client).await;
     let singles = sim.with(|world| {
         world.enable_faults();
         world.oracle.has_fences = true;

@@ -7,6 +7,7 @@
 //! | `requests` | what is done about a request |
 //! | `routes` | the table that leads drivers to all nodes |
 
+mod consistency;
 mod listen;
 mod requests;
 mod routes;

@@ -8,11 +8,13 @@ use std::{
 use tokio::time::Instant;
 
 use super::{
+    consistency,
     listen::Guest,
     routes::{self, Routing},
 };
 use crate::{
-    bolt::{Access, Credentials, Fetch, Request, RoutingTable, Run, TransactionOptions},
+    bolt::{Access, Credentials, Fetch, Notification, Request, RoutingTable, Run, TransactionOptions},
+    level::FeatureLevel,
     net::credentials,
     node::{
         handle::calls::{Call, Ending},
@@ -22,17 +24,12 @@ use crate::{
             users::Pass,
         },
         txn::{
-            statement::{
-                graph::failure,
-                options::{BeginOptions, INVALID_BOOKMARK},
-                results::Batch,
-                session::Session,
-            },
+            statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
             supervision::activity::{Client, Protocol},
         },
     },
-    query::{Error, Failure, Summary},
-    txn::Timestamp,
+    query::{Error, Failure, Map, Summary},
+    types::{QueryOptions, ReadLevel},
 };
 
 /// The one database there is.
@@ -71,6 +68,7 @@ pub(super) enum Rest {
         took: Duration,
         database: &'static str,
         bookmark: Option<String>,
+        notification: Option<Box<Notification>>,
     },
 }
 
@@ -80,6 +78,8 @@ pub(super) struct Requests {
     pub(super) session: Session,
     database: &'static str,
     bookmark_prefix: OnceLock<String>,
+    /// The transaction's notification filter admits the report of a weak read.
+    reports_age: bool,
     /// When the latest result became available.
     opened: Instant,
     /// From the first request on.
@@ -97,6 +97,7 @@ impl Requests {
             session: Session::new(Arc::clone(&serving.transactions), client),
             database: DATABASE,
             bookmark_prefix: OnceLock::new(),
+            reports_age: false,
             opened: Instant::now(),
             clock: None,
         }
@@ -106,6 +107,7 @@ impl Requests {
         &mut self,
         pass: &Pass,
         routing: Routing,
+        url: &Map,
         request: Request,
     ) -> Result<Done, Error> {
         let guest = Arc::clone(&self.guest);
@@ -116,9 +118,6 @@ impl Requests {
             Request::Run(run) => clock.begin(&run.statement),
             Request::Pull(_) | Request::Discard(_) => clock.resume(),
             _ => clock.end(Ending::Done),
-        }
-        if matches!(request, Request::Begin(_) | Request::Run(Run { auto_commit: Some(_), .. })) {
-            routes::admit(&guest.services, serving, routing).map_err(failure)?;
         }
         let done = match request {
             Request::LogOn(credentials) => {
@@ -135,21 +134,15 @@ impl Requests {
                 // A driver files the table under the name in it. Having none under the name that it asked for, it would depend
                 // on its first address for every session.
                 let database =
-                    if route.database.is_some_and(|name| !name.is_empty()) { database } else { "" };
-                Done::Route(routes::table(
-                    &guest.services,
-                    serving,
-                    routing,
-                    route.address.as_deref(),
-                    database,
-                ))
+                    if route.database.as_ref().is_some_and(|name| !name.is_empty()) { database } else { "" };
+                Done::Route(routes::table(&guest.services, serving, routing, &route, database)?)
             }
             Request::Begin(options) => {
-                let terms = self.terms(serving, &options)?;
+                let terms = self.terms(serving, routing, url, &options)?;
                 self.session.begin(terms, options.metadata).await?;
                 Done::Nothing
             }
-            Request::Run(run) => self.run(serving, run).await?,
+            Request::Run(run) => self.run(serving, routing, url, run).await?,
             Request::Pull(fetch) => {
                 let (rows, rest) = self.fetch(serving, fetch, Request::Pull).await?;
                 Done::Rows(rows, rest)
@@ -179,13 +172,13 @@ impl Requests {
         Ok(done)
     }
 
-    async fn run(&mut self, serving: &Serving, run: Run) -> Result<Done, Error> {
+    async fn run(&mut self, serving: &Serving, routing: Routing, url: &Map, run: Run) -> Result<Done, Error> {
         let Run { result, statement, parameters, auto_commit } = run;
         let began = Instant::now();
         let columns = match auto_commit {
             None => Box::pin(self.session.run(result.0, &statement, parameters)).await?,
             Some(options) => {
-                let terms = self.terms(serving, &options)?;
+                let terms = self.terms(serving, routing, url, &options)?;
                 self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await?
             }
         };
@@ -215,33 +208,42 @@ impl Requests {
 
     fn end(&self, serving: &Serving, summary: Summary) -> Rest {
         let (took, bookmark) = (self.opened.elapsed(), self.bookmark(serving));
-        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark }
+        let freshness = self.session.freshness.as_ref().filter(|_| self.reports_age);
+        let notification = freshness.and_then(consistency::notification).map(Box::new);
+        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark, notification }
     }
 
-    fn terms(&mut self, serving: &Serving, options: &TransactionOptions) -> Result<BeginOptions, Error> {
+    /// Checks the options of a new transaction, and whether it is better run at another node.
+    fn terms(
+        &mut self,
+        serving: &Serving,
+        routing: Routing,
+        url: &Map,
+        options: &TransactionOptions,
+    ) -> Result<BeginOptions, Error> {
         refuse_impersonation(options.impersonated_user.as_deref())?;
         self.database = database(options.database.as_deref())?;
-        let mut after = None;
-        for bookmark in &options.bookmarks {
-            let number =
-                bookmark.strip_prefix(self.bookmark_prefix(serving)).and_then(|number| number.parse().ok());
-            let foreign =
-                || format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it.");
-            after = after.max(Some(Timestamp(number.ok_or_else(|| refusal(INVALID_BOOKMARK, foreign()))?)));
+        self.reports_age = consistency::is_reported(&options.notifications);
+        let chosen = consistency::choose(QueryOptions::default(), url, "")?;
+        let mut chosen = consistency::choose(chosen, &options.metadata, "kotoba.")?;
+        consistency::add_bookmarks(&mut chosen, &options.bookmarks, self.bookmark_prefix(serving))?;
+        if options.access == Access::Write {
+            chosen.level = ReadLevel::Strong;
         }
+        routes::admit(&self.guest.services, serving, routing, chosen.level).map_err(failure)?;
         Ok(BeginOptions {
             timeout: options.timeout,
             only_reads: options.access == Access::Read || self.database == SYSTEM,
-            after,
             is_administrative: options.access == Access::Write,
-            told: None,
+            ..chosen.into()
         })
     }
 
     /// Names the cluster and the transaction, once that has ended.
     fn bookmark(&self, serving: &Serving) -> Option<String> {
-        let Timestamp(number) = self.session.timestamp.filter(|_| !self.session.is_in_transaction())?;
-        Some(format!("{}{number}", self.bookmark_prefix(serving)))
+        let freshness = self.session.freshness.filter(|_| !self.session.is_in_transaction())?;
+        let is_inclusive = serving.coordinator.routing.level() >= FeatureLevel::CHANGE_ROWS;
+        Some(consistency::bookmark_text(self.bookmark_prefix(serving), freshness.bookmark, is_inclusive))
     }
 
     fn bookmark_prefix(&self, serving: &Serving) -> &str {

@@ -1,15 +1,18 @@
 //! The table that leads drivers to the fit nodes, and the refusal that makes them leave the others.
 //!
-//! Any node takes any statement, so each is a router, a reader and a writer: when a leader dies drivers need no other table.
+//! Any node takes any statement, so drivers need no other table when a leader dies. Writes go to the voters' nodes, and reads to the
+//! client's zone.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use super::host;
+use super::{consistency, host};
 use crate::{
-    bolt::{Client, RoutingTable},
+    bolt::{Client, Route, RoutingTable},
     error::{ClusterError, ErrorCode},
     node::service::{Services, Serving},
-    placement::health::Sickness,
+    placement::{Duty, health::Sickness},
+    query::{Failure, Value},
+    types::{QueryOptions, ReadLevel},
 };
 
 /// How long drivers may use a table. Refreshes should be rare: one that meets a hanging node stalls all of a driver's sessions.
@@ -45,10 +48,18 @@ struct Server {
     address: String,
     is_own: bool,
     is_fit: bool,
+    is_connected: bool,
+    is_learner: bool,
+    zone: Option<String>,
 }
 
 /// Refuses a new transaction that is better run at another node.
-pub(super) fn admit(services: &Services, serving: &Serving, routing: Routing) -> Result<(), ClusterError> {
+pub(super) fn admit(
+    services: &Services,
+    serving: &Serving,
+    routing: Routing,
+    level: ReadLevel,
+) -> Result<(), ClusterError> {
     if routing != Routing::Direct {
         serving.transactions.drain.note_routed_request();
     }
@@ -56,7 +67,7 @@ pub(super) fn admit(services: &Services, serving: &Serving, routing: Routing) ->
         return Ok(());
     }
     let cause = own_sickness(serving);
-    if choose(&servers(services, serving), cause).iter().any(|server| server.is_own) {
+    if eligible(&servers(services, serving), cause, level).iter().any(|server| server.is_own) {
         return Ok(());
     }
     let why = cause.map_or("it is stopping or leaving the cluster", Sickness::description);
@@ -64,38 +75,79 @@ pub(super) fn admit(services: &Services, serving: &Serving, routing: Routing) ->
     Err(ClusterError::new(ErrorCode::Unavailable, what))
 }
 
-/// The table for a client that was told to connect to `given`.
+/// The table for a client.
 pub(super) fn table(
     services: &Services,
     serving: &Serving,
     routing: Routing,
-    given: Option<&str>,
+    route: &Route,
     database: &str,
-) -> RoutingTable {
-    let servers = servers(services, serving);
-    let chosen = choose(&servers, own_sickness(serving));
+) -> Result<RoutingTable, Failure> {
+    let level = consistency::choose(QueryOptions::default(), &route.context, "")?.level;
+    let zone = match route.context.get("zone") {
+        Some(Value::String(zone)) => Some(&**zone),
+        _ => None,
+    };
+    let (servers, sickness) = (servers(services, serving), own_sickness(serving));
+    let Roles { routers, readers, writers } = Roles::of(&servers, sickness, level, zone);
     let voters_and_learners =
         serving.coordinator.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
     let lifetime = match routing {
         Routing::TableOnly => SHORT_LIFETIME,
-        _ if chosen.len() < voters_and_learners => PARTIAL_LIFETIME,
+        _ if choose(&servers, sickness).len() < voters_and_learners => PARTIAL_LIFETIME,
         _ => LIFETIME,
     };
-    let addresses: Vec<Arc<str>> = match given {
+    let addresses = |chosen: Vec<&Server>| match route.address.as_deref() {
         // What has led the client to the only node leads it there again, whatever that is called elsewhere.
         Some(given) if serving.transactions.is_alone() => vec![given.into()],
-        _ => {
+        given => {
             let alias = given.filter(|given| is_alias(given, &servers));
             alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect()
         }
     };
-    RoutingTable {
-        lifetime,
-        database: database.into(),
-        routers: addresses.clone(),
-        readers: addresses.clone(),
-        writers: addresses,
+    let [routers, readers, writers] = [routers, readers, writers].map(addresses);
+    Ok(RoutingTable { lifetime, database: database.into(), routers, readers, writers })
+}
+
+/// The servers of a table.
+struct Roles<'s> {
+    routers: Vec<&'s Server>,
+    readers: Vec<&'s Server>,
+    writers: Vec<&'s Server>,
+}
+
+impl<'s> Roles<'s> {
+    /// Without a zone of its own, a client is taken to be in this node's.
+    fn of(
+        servers: &'s [Server],
+        own_sickness: Option<Sickness>,
+        level: ReadLevel,
+        zone: Option<&str>,
+    ) -> Self {
+        let own_zone = servers.iter().find(|server| server.is_own).and_then(|own| own.zone.as_deref());
+        let in_zone = |zone| move |server: &Server| server.zone.as_deref() == Some(zone);
+        let mut routers = eligible(servers, own_sickness, level);
+        let zone = zone.into_iter().chain(own_zone).find(|zone| routers.iter().copied().any(in_zone(*zone)));
+        let is_near = |server: &Server| zone.is_none_or(|zone| in_zone(zone)(server));
+        // Drivers ask the first router for their next table.
+        routers.sort_by_key(|server| !is_near(server));
+        let readers = routers.iter().copied().filter(|server| is_near(server)).collect();
+        let mut writers = choose(servers, own_sickness);
+        if writers.iter().any(|server| !server.is_learner) {
+            writers.retain(|server| !server.is_learner);
+        }
+        Self { routers, readers, writers }
     }
+}
+
+/// The servers that can serve a level. An isolated node still serves the weak ones, and comes first.
+fn eligible(servers: &[Server], own_sickness: Option<Sickness>, level: ReadLevel) -> Vec<&Server> {
+    if own_sickness != Some(Sickness::Isolated) || level == ReadLevel::Strong {
+        return choose(servers, own_sickness);
+    }
+    let mut all: Vec<_> = servers.iter().filter(|server| server.is_own || server.is_connected).collect();
+    all.sort_by_key(|server| !server.is_own);
+    all
 }
 
 fn own_sickness(serving: &Serving) -> Option<Sickness> {
@@ -116,7 +168,14 @@ fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
             let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
             if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? }
         };
-        Some(Server { address, is_own, is_fit: serving.is_fit_for_clients(peer) })
+        Some(Server {
+            address,
+            is_own,
+            is_fit: serving.is_fit_for_clients(peer),
+            is_connected: coordinator.peers.is_connected(peer),
+            is_learner: member.duty == Duty::Learn,
+            zone: meta.zones.get(&member.node).map(ToString::to_string),
+        })
     });
     servers.collect()
 }
@@ -151,8 +210,14 @@ mod tests {
 
     /// Servers at ports from 1 on. The first is this node.
     fn cluster(fitness: &[bool]) -> Vec<Server> {
-        let server =
-            |(port, &is_fit)| Server { address: format!("127.0.0.1:{port}"), is_own: port == 1, is_fit };
+        let server = |(port, &is_fit)| Server {
+            address: format!("127.0.0.1:{port}"),
+            is_own: port == 1,
+            is_fit,
+            is_connected: is_fit,
+            is_learner: false,
+            zone: None,
+        };
         (1..).zip(fitness).map(server).collect()
     }
 
@@ -170,6 +235,36 @@ mod tests {
                 .filter_map(|server| server.address.chars().last())
                 .collect();
             assert_eq!(chosen, ports, "{fitness:?}, {cause:?}");
+        }
+    }
+
+    #[test]
+    fn writes_go_to_voters_and_reads_to_the_nearest_zone_that_serves_them() {
+        let (strong, weak, isolated) = (ReadLevel::Strong, ReadLevel::Eventual, Some(Sickness::Isolated));
+        // This node and the next are learners in the west, and the others vote in the east.
+        for (fitness, cause, level, zone, readers, writers) in [
+            ([true, true, true, true], None, strong, None, "12", "34"),
+            ([true, true, true, true], None, weak, Some("east"), "34", "34"),
+            ([true, true, true, true], None, weak, Some("north"), "12", "34"),
+            ([false, false, true, true], Some(Sickness::SlowDisk), weak, Some("west"), "34", "34"),
+            ([false, true, false, false], isolated, weak, Some("east"), "12", "34"),
+            ([false, false, false, false], isolated, strong, Some("east"), "34", "34"),
+            ([true, false, false, false], None, strong, None, "1", "1"),
+        ] {
+            let mut servers = cluster(&fitness);
+            for (place, server) in servers.iter_mut().enumerate() {
+                (server.is_learner, server.zone) = (place < 2, Some(["west", "east"][place / 2].to_owned()));
+            }
+            let roles = Roles::of(&servers, cause, level, zone);
+            let ports = |chosen: &[&Server]| {
+                String::from_iter(chosen.iter().filter_map(|server| server.address.chars().last()))
+            };
+            assert_eq!(
+                [ports(&roles.readers), ports(&roles.writers)],
+                [readers, writers],
+                "{fitness:?}, {zone:?}"
+            );
+            assert!(ports(&roles.routers).starts_with(readers));
         }
     }
 

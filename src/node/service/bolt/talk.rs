@@ -348,6 +348,7 @@ impl Talk {
             Err(failure) => return self.connection.failure(failure.code, &failure.message),
         };
         let (pass, routing) = (self.pass.clone(), Routing::of(self.connection.client()));
+        let url = Arc::clone(self.connection.routing_context());
         let is_timed = matches!(request, Request::Commit)
             && routing == Routing::Full
             && !serving.transactions.is_alone();
@@ -361,10 +362,9 @@ impl Talk {
             let on_detach = move || custody.upgrade().iter().for_each(|custody| custody.hand_over());
             serving.transactions.scheduler.runner(Some(Box::new(on_detach)))
         });
-        let work =
-            Box::pin(
-                async move { requests.answer(&pass, routing, request).await.map(|done| (requests, done)) },
-            );
+        let work = Box::pin(async move {
+            requests.answer(&pass, routing, &url, request).await.map(|done| (requests, done))
+        });
         self.work = Some(Box::pin(runner.handle().run(work)));
     }
 
@@ -438,14 +438,14 @@ impl Talk {
                 match rest {
                     Rest::Wanted(request) => self.begin(request),
                     Rest::Waits => self.connection.success(Success::More),
-                    Rest::None { summary, took, database, bookmark } => {
+                    Rest::None { summary, took, database, bookmark, notification } => {
                         let (summary, bookmark) = (&summary, bookmark.as_deref());
                         self.connection.success(Success::End {
                             summary,
                             took,
                             database,
                             bookmark,
-                            notifications: &[],
+                            notifications: notification.as_deref().map_or(&[], std::slice::from_ref),
                         });
                     }
                 }

@@ -29,6 +29,7 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     net::{LIVE_PATH, METRICS_PATH, READY_PATH, is_grpc},
+    types::{QueryOptions, ReadLevel},
 };
 
 /// The page loads nothing from elsewhere, makes no markup of text, and stands in nobody's frame.
@@ -68,7 +69,13 @@ impl Http {
             },
             // Load balancers probe with all of these.
             (&Method::GET | &Method::HEAD | &Method::OPTIONS, path @ (LIVE_PATH | READY_PATH)) => {
-                self.probe(path)
+                match head.uri.query().filter(|_| path == READY_PATH).map(read_options) {
+                    Some(Err(error)) => line(StatusCode::BAD_REQUEST, &error.what()),
+                    Some(Ok(options)) if options.level != ReadLevel::Strong => {
+                        self.probe_weak_reads(&options).await
+                    }
+                    _ => self.probe(path),
+                }
             }
             (&Method::POST, "/page/overview") => json(self.overview(&head).await),
             (&Method::POST, "/page/query") => json(self.query(&head, body).await),
@@ -76,6 +83,21 @@ impl Http {
                 respond(StatusCode::OK, kind, file.to_owned())
             }
             _ => line(StatusCode::NOT_FOUND, "not found; next: GET /, /livez, /readyz or /metrics"),
+        }
+    }
+
+    /// A node that is cut off from the majority is not ready, and may still serve weak reads.
+    async fn probe_weak_reads(&self, options: &QueryOptions) -> Response<String> {
+        let is_running = !matches!(self.health.condition(), Condition::Stuck | Condition::Stopping);
+        match self.services.serving() {
+            Ok(serving) if is_running && serving.transactions.serves(options).await => {
+                line(StatusCode::OK, "ok")
+            }
+            Ok(_) if is_running => {
+                let why = "not ready: it has no such snapshot; next: `kotoba-cluster status` says more";
+                line(StatusCode::SERVICE_UNAVAILABLE, why)
+            }
+            _ => self.probe(READY_PATH),
         }
     }
 
@@ -95,6 +117,12 @@ impl Http {
         };
         line(StatusCode::SERVICE_UNAVAILABLE, &why)
     }
+}
+
+/// The consistency that the query of a URL asks for.
+fn read_options(query: &str) -> Result<QueryOptions, ClusterError> {
+    let value = |name| query.split('&').find_map(|pair| pair.strip_prefix(name));
+    QueryOptions::default().with(value("consistency="), value("max_staleness_ms="))
 }
 
 /// Why the page gets no answer, as it is shown there.

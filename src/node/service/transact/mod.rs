@@ -35,8 +35,9 @@ use crate::{
     },
     query::{Description, Error, Failure, Map, Share, Summary, Value},
     runtime::scheduler::RunnerHandle,
+    types::{QueryOptions, ReadLevel},
     wire::{
-        errors,
+        errors, read_level,
         statements::{list, values},
     },
 };
@@ -64,6 +65,7 @@ impl Services {
     fn do_transact(&self, request: Request<Streaming<Bytes>>) -> Result<Answers<Encoded>, ClusterError> {
         let (serving, pass) = (self.serving()?, Pass::of(&request));
         serving.transactions.drain.admit()?;
+        let options = read_level::read_options(request.metadata())?;
         let client = self.client(Protocol::Grpc, pass.clone(), net::client_address(request.extensions()));
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.coordinator.handle.commands.clone();
@@ -74,6 +76,7 @@ impl Services {
             clock: StatementClock::new(serving, Call::TransactRun),
             transactions: Arc::clone(&serving.transactions),
             session: Session::new(Arc::clone(&serving.transactions), client),
+            options,
             answers,
         });
         let job = serving
@@ -95,6 +98,8 @@ struct Dialogue {
     clock: StatementClock,
     transactions: Arc<Transactions>,
     session: Session,
+    /// Its bookmark includes the statements so far.
+    options: QueryOptions,
     answers: mpsc::Sender<Result<Encoded, Status>>,
 }
 
@@ -150,7 +155,7 @@ impl Dialogue {
         };
         self.clock.end(Ending::done_if(answered.is_ok()));
         let last = match answered {
-            Ok(summary) => Answer::Summary(v1::Summary { number: self.transactions.known().0, ..summary }),
+            Ok(summary) => Answer::Summary(self.with_freshness(summary)),
             Err(error) => {
                 // A part of it may have been done.
                 self.session.roll_back();
@@ -161,9 +166,23 @@ impl Dialogue {
         Ok(())
     }
 
+    fn with_freshness(&mut self, mut summary: v1::Summary) -> v1::Summary {
+        summary.number = self.transactions.known().0;
+        if let Some(freshness) = self.session.freshness.filter(|_| self.options.level != ReadLevel::Strong) {
+            self.options.after = self.options.after.max(freshness.bookmark);
+            if freshness.level != ReadLevel::Strong {
+                read_level::write_freshness(&freshness, &mut summary);
+            }
+        }
+        summary
+    }
+
     async fn answer(&mut self, command: Command) -> Result<v1::Summary, Error> {
         match command {
-            Command::Begin => self.session.begin(BeginOptions::default(), Map::new()).await?,
+            Command::Begin => {
+                let only_reads = self.options.level != ReadLevel::Strong;
+                self.session.begin(BeginOptions { only_reads, ..self.options.into() }, Map::new()).await?;
+            }
             Command::Commit => {
                 Stopwatch::start(&self.shared, Call::TransactCommit)
                     .stop_with(Box::pin(self.session.commit()).await)?;
@@ -181,7 +200,7 @@ impl Dialogue {
         let columns = if self.session.is_in_transaction() {
             self.session.run(RESULT, text, parameters).await?
         } else {
-            self.session.run_alone(BeginOptions::default(), Map::new(), RESULT, text, parameters).await?
+            self.session.run_alone(self.options.into(), Map::new(), RESULT, text, parameters).await?
         };
         let names = columns.iter().map(ToString::to_string).collect();
         self.send(encode(Answer::Columns(v1::Columns { names })), None).await;

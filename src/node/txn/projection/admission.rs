@@ -43,16 +43,27 @@ pub(crate) struct Position {
 }
 
 /// The answers of all leaders.
-pub(super) struct RoundAdmission {
+pub(crate) struct RoundAdmission {
     pub(super) admitted: GroupMap<Index>,
     /// The partitions that have to be read, including those without an answer.
-    pub(super) changed: Vec<GroupId>,
+    pub(crate) changed: Vec<GroupId>,
     /// Every leader has accepted the fence.
     pub(super) is_fenced: bool,
 }
 
 impl Transactions {
-    pub(super) async fn admit_round(
+    /// Stands for the admission of a round at or below the safe timestamp, which needs no leader.
+    pub(super) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
+        let is_unchanged = |partition: &PartitionId| {
+            self.closed_here(*partition) >= Some(timestamp)
+                && self.coordinator.reads.is_unchanged(*partition, since)
+        };
+        let changed =
+            self.partitions().filter(|partition| !is_unchanged(partition)).map(PartitionId::group).collect();
+        RoundAdmission { admitted: self.closed_everywhere(), changed, is_fenced: false }
+    }
+
+    pub(crate) async fn admit_round(
         &self,
         timestamp: Timestamp,
         since: Timestamp,

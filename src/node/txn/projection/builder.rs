@@ -102,7 +102,7 @@ pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<D
         };
         let Some(shell) = shell.upgrade() else { return };
         let mut timestamp = demand.borrow_and_update().timestamp;
-        // Not every entry counts: a round raises the clocks, and a learner logs that.
+        // Not every entry counts: closing rounds log some too.
         if asked.is_none()
             && is_watching
             && std::mem::replace(&mut written, shell.coordinator.reads.versions_written()) != written
@@ -210,12 +210,18 @@ impl Builder {
         }
         let began = Instant::now();
         let fence_index = fence.as_ref().map(|standing| standing.fence.index());
-        let RoundAdmission { admitted, changed, is_fenced } =
-            shell.admit_round(timestamp, since.unwrap_or_default(), fence_index).await;
+        let is_closed = timestamp <= shell.safe_timestamp();
+        let RoundAdmission { admitted, changed, is_fenced } = match is_closed {
+            true => shell.closed_round(timestamp, since.unwrap_or_default()),
+            false => shell.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
+        };
         if admitted.len() == shell.partitions().count() {
             shell.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
-                status.round_trip = began.elapsed().min(2 * status.round_trip + Duration::from_millis(20));
+                if !is_closed {
+                    status.round_trip =
+                        began.elapsed().min(2 * status.round_trip + Duration::from_millis(20));
+                }
                 take(&mut status.has_failed)
             });
         }

@@ -57,13 +57,12 @@ impl Transactions {
         if after > Some(reserved) || !Box::pin(service.quorum_reads.share(self.check_fence())).await {
             return None;
         }
-        let snapshot = service.status.borrow().snapshot.clone()?;
-        let reader = self.at(activity, snapshot.through, None);
-        let slot = reader.empty_slot();
-        slot.fill(&snapshot);
+        let snapshot = service.latest()?;
+        let mut reader =
+            Transaction { access: Access::ReadOnly, ..self.at(activity, snapshot.through, None) };
+        reader.pin_snapshot(&snapshot);
         self.coordinator.handle.shared.metrics.projection.fenced_reads.inc();
-        let admitted = snapshot.admitted.clone();
-        Some(Transaction { admitted, access: Access::ReadOnly, projection: Some(slot), ..reader })
+        Some(reader)
     }
 
     /// Returns whether the fence stood at the call, and how many nodes were asked. One that has fallen is forgotten.

@@ -113,13 +113,13 @@ impl Demand {
 
 /// A projection, and the timestamps at which it equals the store.
 #[derive(Clone, Debug)]
-struct Snapshot {
-    projection: Arc<Projection>,
+pub(super) struct Snapshot {
+    pub(super) projection: Arc<Projection>,
     /// Counts the projections that this node has published.
     version: u64,
     bytes: usize,
-    from: Timestamp,
-    through: Timestamp,
+    pub(super) from: Timestamp,
+    pub(super) through: Timestamp,
     /// Each partition's admission index for `through`.
     admitted: GroupMap<Index>,
     /// The nodes that are missing for edges which are visible otherwise.
@@ -179,6 +179,15 @@ impl ProjectionService {
             indexes.extend(keys.iter().take(WANTED_INDEXES_MAX.saturating_sub(before)).cloned());
             indexes.len() > before
         });
+    }
+
+    pub(super) fn latest(&self) -> Option<Arc<Snapshot>> {
+        self.status.borrow().snapshot.clone()
+    }
+
+    /// Brings the projection to a timestamp, if there is one. Returns whether it got there in time.
+    pub(super) async fn follow(&self, timestamp: Timestamp) -> bool {
+        self.latest().is_some() && self.reach(timestamp, Benefit::Small).await.is_some()
     }
 
     /// A snapshot that holds at this timestamp or a later one. `None`: it is not worth waiting for.
@@ -261,6 +270,19 @@ impl Transaction {
             open.reserve(kept);
         }
         open.push(slot);
+    }
+
+    /// Gives a read-only transaction the projection that equals its snapshot.
+    pub(super) fn pin_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
+        self.projection.insert(self.empty_slot()).fill(snapshot);
+        if self.admitted.is_empty() {
+            self.admitted.clone_from(&snapshot.admitted);
+        }
+    }
+
+    /// The lowest timestamp whose snapshot is known to equal this transaction's.
+    pub(crate) fn lowest_equal_timestamp(&self) -> Timestamp {
+        self.snapshot().map_or(self.timestamp, |snapshot| snapshot.from.min(self.timestamp))
     }
 
     /// A statement that may write has begun: later ones will read the store.

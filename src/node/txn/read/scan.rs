@@ -193,11 +193,9 @@ impl Transaction {
             self.page_shift,
         ) {
             let partition = PartitionId(part.partition);
-            match shell.leader_of(partition, 0).filter(|leader| *leader != shell.peer()) {
-                Some(leader) => routes
-                    .entry(leader)
-                    .or_default()
-                    .push((part, self.admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO))),
+            let admitted = self.admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO);
+            match shell.server_of(partition, admitted, 0).filter(|server| *server != shell.peer()) {
+                Some(server) => routes.entry(server).or_default().push((part, admitted)),
                 None => own.push(part),
             }
         }

@@ -17,7 +17,7 @@ use tonic::Request;
 use super::{fan_out::FanOut, requests::PartitionRead};
 use crate::{
     error::{ClusterError, ErrorCode},
-    graph::mvcc::{ChangeQuery, Entities, Quota, ReadOp, ReadRequest, ReadResponse},
+    graph::mvcc::{CLOSED, ChangeQuery, Entities, Quota, ReadOp, ReadRequest, ReadResponse},
     limits::{ANSWER_BYTES_MAX, ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX},
     net,
     node::{
@@ -32,7 +32,7 @@ use crate::{
             timestamp::leader_window,
         },
     },
-    placement::PartitionId,
+    placement::{Duty, PartitionId},
     query::Share,
     raft::{Index, PeerId},
     runtime::left,
@@ -242,12 +242,22 @@ impl Transactions {
         self.coordinator.handle.shared.peer
     }
 
-    /// This node's follower or learner, if it can serve a read.
+    /// The node to ask first for a reader with this admission index.
+    pub(crate) fn server_of(&self, partition: PartitionId, admitted: Index, attempt: u32) -> Option<PeerId> {
+        if admitted == CLOSED {
+            self.nearest_replica(partition, attempt)
+        } else {
+            self.leader_of(partition, attempt)
+        }
+    }
+
+    /// This node's follower or learner, if it can serve a read. A learner may be far from the leaders, so it serves pruned ones too.
     fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
-        let group =
-            Some(read.ask.partition.group()).filter(|_| read.admitted > Index::ZERO && !read.is_pruned())?;
+        let is_learner = || self.coordinator.handle.meta().duty_of(self.peer()) == Some(Duty::Learn);
+        let group = Some(read.ask.partition.group())
+            .filter(|_| read.admitted > Index::ZERO && (!read.is_pruned() || is_learner()))?;
         let replica = self.coordinator.handle.hint(group)?;
-        let has_applied = replica.applied() >= read.admitted || mutant!(M353);
+        let has_applied = replica.applied() >= read.admitted || read.admitted != CLOSED && mutant!(M353);
         (has_applied && !replica.leads() && self.coordinator.routing.keeps_up(group)).then_some(replica)
     }
 
@@ -262,7 +272,9 @@ impl Transactions {
         let mut followers = Vec::new();
         let route = |(place, visit): (usize, &AdmittedRead)| {
             let follower = (reading.replicas == Replicas::Any).then(|| self.follower_for(visit)).flatten();
-            let Some(follower) = follower else { return self.leader_of(visit.ask.partition, attempt) };
+            let Some(follower) = follower else {
+                return self.server_of(visit.ask.partition, visit.admitted, attempt);
+            };
             followers.push((place, visit.ask.partition, follower));
             Some(self.peer())
         };
@@ -306,10 +318,14 @@ impl Transactions {
             let answers = match peer == self.peer() {
                 true => self.read_here(visits, reading, memory).await,
                 false => {
-                    let groups: Vec<_> = visits.iter().map(|visit| visit.ask.partition.group()).collect();
+                    let groups: Vec<_> = visits
+                        .iter()
+                        .map(|visit| (visit.admitted != CLOSED).then(|| visit.ask.partition.group()))
+                        .collect();
                     let answers = self.read_at(peer, visits, reading, memory).await;
                     // Without this, every statement would search anew for the leaders that have moved.
                     for (group, answer) in groups.into_iter().zip(&answers) {
+                        let Some(group) = group else { continue };
                         match answer {
                             Ok(_) if attempt > 0 => self.coordinator.routing.trust(group, peer),
                             Ok(_) => {}
@@ -361,6 +377,11 @@ impl Transactions {
                         .map(|told| told.unwrap_or(Err(RequestError::Stopping))),
                     None => None,
                 }
+            } else if admitted == CLOSED {
+                let closed = self.coordinator.reads.closed(partition, timestamp);
+                let is_served = self.coordinator.routing.is_here(partition.group())
+                    && closed.is_ok_and(|closed| closed >= timestamp);
+                is_served.then_some(Ok(CLOSED))
             } else {
                 match handle
                     .hint(partition.group())
@@ -453,7 +474,10 @@ impl Transactions {
             }
             // A read from a hung disk never returns, and by now the partition may have a leader that can answer.
             let routing = &self.coordinator.routing;
-            if open.iter().any(|(_, visit)| !routing.leads(visit.ask.partition.group())) {
+            if open
+                .iter()
+                .any(|(_, visit)| visit.admitted != CLOSED && !routing.leads(visit.ask.partition.group()))
+            {
                 return answers;
             }
         };

@@ -19,23 +19,24 @@ use crate::{
             reservation::{Cost, Purpose, Reservation},
         },
     },
-    query::{Context, DateTime, Error, Map, Share, Statement, Zone},
+    query::{Context, DateTime, Error, Failure, Map, Share, Statement, Zone},
     runtime::{Step, clock},
     txn::Timestamp,
+    types::{Bookmark, Freshness, ReadLevel},
 };
 
 /// How long a statement is repeated after its first conflict: as long as drivers repeat a transaction.
 const REPEATING: Duration = Duration::from_secs(30);
 
 impl Transactions {
-    /// Runs a statement as a transaction of its own, and again after a conflict. Also returns the transaction's timestamp.
+    /// Runs a statement as a transaction of its own, and again after a conflict.
     pub(crate) async fn run_on(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
         terms: BeginOptions,
         text: &str,
         parameters: Map,
-    ) -> Result<(Rows, Timestamp), Error> {
+    ) -> Result<(Rows, Freshness), Error> {
         let waiting = reserve_parameters(activity, &parameters)?;
         let (statement, plan_memory) = self.prepare(activity, text)?;
         terms.allow(&statement)?;
@@ -52,11 +53,11 @@ impl Transactions {
         transaction.attach_projection(&statement).await?;
         drop(waiting);
         transaction.trace_statement(&parameters);
-        let timestamp = transaction.timestamp;
+        let freshness = terms.freshness_of(&transaction);
         let cursor =
             activity.within(pin!(statement.run(transaction, parameters, context(activity)?))).await?;
         let stream = Stream { cursor, activity: Arc::clone(activity), _plan_memory: plan_memory };
-        Ok((Rows::Streaming(Box::new(stream)), timestamp))
+        Ok((Rows::Streaming(Box::new(stream)), freshness))
     }
 
     async fn run_writing(
@@ -66,7 +67,7 @@ impl Transactions {
         statement: &Statement,
         parameters: Map,
         _parameter_memory: Option<Share>,
-    ) -> Result<(Rows, Timestamp), Error> {
+    ) -> Result<(Rows, Freshness), Error> {
         let has_batches = statement.commits_in_batches();
         if has_batches {
             activity.checkpoint(Step::Irreversible)?;
@@ -85,7 +86,6 @@ impl Transactions {
             }
             transaction.attach_projection(statement).await?;
             transaction.trace_statement(&parameters);
-            let timestamp = transaction.timestamp;
             age = Some(transaction.age());
             let running = pin!(async {
                 Buffer::fill(
@@ -110,7 +110,7 @@ impl Transactions {
             match done {
                 Err(error) if error.code == CONFLICT && has_time => {}
                 Err(error) if mutant!(M255) && error.code == UNKNOWN_OUTCOME && has_time => activity.reopen(),
-                done => return Ok((Rows::Buffered(done?), timestamp)),
+                done => return Ok((Rows::Buffered(done?), self.freshness_of_writes())),
             }
         }
     }
@@ -123,19 +123,36 @@ impl Transactions {
         age: Option<Timestamp>,
     ) -> Result<Transaction, Error> {
         let beginning = async {
-            if terms.only_reads
-                && let Some(reader) = self.begin_fenced(activity, terms.after).await
-            {
-                return Ok(reader);
+            match terms.only_reads && terms.level != ReadLevel::Strong {
+                true => self.begin_weak(activity, terms).await,
+                false => self.begin_strong(activity, terms, age).await,
             }
-            let begun = match terms.only_reads {
-                true => self.begin_reading(activity, terms.after).await,
-                false => Box::pin(self.begin_again(activity, age)).await,
-            };
-            let transaction = begun.map_err(failure)?;
-            terms.check_order(&transaction).map(|()| transaction)
         };
         Ok(activity.within(pin!(beginning)).await?)
+    }
+
+    pub(crate) async fn begin_strong(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+        age: Option<Timestamp>,
+    ) -> Result<Transaction, Failure> {
+        if terms.only_reads
+            && let Some(reader) = self.begin_fenced(activity, terms.after).await
+        {
+            return Ok(reader);
+        }
+        let begun = match terms.only_reads {
+            true => self.begin_reading(activity, terms.after).await,
+            false => Box::pin(self.begin_again(activity, age)).await,
+        };
+        let transaction = begun.map_err(failure)?;
+        terms.check_order(&transaction).map(|()| transaction)
+    }
+
+    /// Its bookmark includes every transaction that this node has acknowledged.
+    pub(crate) fn freshness_of_writes(&self) -> Freshness {
+        Freshness { bookmark: Bookmark(self.known().including().0), ..Freshness::default() }
     }
 
     /// The deadline for retrying an operation that begins now.

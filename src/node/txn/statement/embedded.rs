@@ -17,7 +17,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     autocommit::{context, to_cluster_error},
-    options::BeginOptions,
     results::{Buffer, Rows},
 };
 use crate::{
@@ -35,7 +34,7 @@ use crate::{
         scheduler::{INLINE_MAX, attempt},
     },
     txn::Timestamp,
-    types::Table,
+    types::{QueryOptions, Table},
 };
 
 /// Hashes of statements whose latest run was long. They skip the inline attempt.
@@ -61,17 +60,24 @@ impl LongStatements {
 
 impl Transactions {
     /// Runs an auto-commit statement.
-    pub(crate) async fn query(self: &Arc<Self>, text: &str, parameters: Map) -> Result<Table, ClusterError> {
+    pub(crate) async fn query(
+        self: &Arc<Self>,
+        text: &str,
+        parameters: Map,
+        options: QueryOptions,
+    ) -> Result<Table, ClusterError> {
         let activity = self.activity(&self.application, None, Map::new());
         if !self.long_statements.contains(text)
-            && let Some(result) = attempt(pin!(self.table(&activity, text, parameters.clone()))).await
+            && let Some(result) =
+                attempt(pin!(self.table(&activity, text, parameters.clone(), options))).await
         {
             return result.map_err(to_cluster_error);
         }
         let (shell, owned, began) = (Arc::clone(self), text.to_owned(), Instant::now());
         let _cancel = Cancel(Some(Arc::clone(&activity)));
-        let result =
-            self.job(Box::pin(async move { shell.table(&activity, &owned, parameters).await })).await?;
+        let result = self
+            .job(Box::pin(async move { shell.table(&activity, &owned, parameters, options).await }))
+            .await?;
         self.long_statements.note(text, began);
         result.map_err(to_cluster_error)
     }
@@ -104,12 +110,14 @@ impl Transactions {
         activity: &Arc<Activity>,
         text: &str,
         parameters: Map,
+        options: QueryOptions,
     ) -> Result<Table, Error> {
-        let buffer = match self.run_on(activity, BeginOptions::default(), text, parameters).await?.0 {
+        let (rows, freshness) = self.run_on(activity, options.into(), text, parameters).await?;
+        let buffer = match rows {
             Rows::Buffered(buffer) => buffer,
             Rows::Streaming(stream) => activity.within(pin!(Buffer::fill(stream.cursor, activity))).await?.0,
         };
-        Ok(buffer.into_table())
+        Ok(Table { freshness, ..buffer.into_table() })
     }
 }
 

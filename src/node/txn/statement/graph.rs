@@ -8,7 +8,7 @@ use crate::{
     node::{
         probe::{self, Event},
         txn::{
-            Access, Scope, Transaction,
+            Access, Locality, Scope, Transaction,
             commit::{blocks::check_names, prepare::CommitError},
             read::requests::Blocks,
             supervision::reservation::{Cost, Purpose, Reservation},
@@ -84,9 +84,14 @@ impl Graph for Transaction {
 
     fn is_spread(&self) -> bool {
         let shell = &self.shell;
-        !self.is_shared_snapshot()
-            && shell.has_pushdown()
-            && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
+        match self.locality {
+            Locality::SharedSnapshot => false,
+            Locality::Closed => !shell.partitions().all(|partition| shell.holds(partition)),
+            Locality::Distributed => {
+                shell.has_pushdown()
+                    && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
+            }
+        }
     }
 
     async fn scan_through(

@@ -6,6 +6,7 @@ use crate::{
     node::txn::Transaction,
     query::{Counters, Failure, Statement},
     txn::Timestamp,
+    types::{Bookmark, Freshness, QueryOptions, ReadLevel},
 };
 
 /// The status code for a bookmark that this cluster has not issued.
@@ -20,13 +21,34 @@ pub(crate) struct BeginOptions {
     pub(crate) only_reads: bool,
     /// The transaction may terminate other transactions although it only reads: tools do so in the database `system`.
     pub(crate) is_administrative: bool,
-    /// The timestamp of an earlier transaction, from a bookmark.
+    /// The lowest snapshot that includes the client's earlier transactions, from a bookmark.
     pub(crate) after: Option<Timestamp>,
+    /// The snapshot of a read-only transaction.
+    pub(crate) level: ReadLevel,
+    pub(crate) max_staleness: Option<Duration>,
     /// The counters that the client got from an earlier run of the only statement. A rerun may commit only with the same counters.
     pub(crate) told: Option<Counters>,
 }
 
+impl From<QueryOptions> for BeginOptions {
+    fn from(QueryOptions { level, max_staleness, after }: QueryOptions) -> Self {
+        Self { level, max_staleness, after: Some(Timestamp(after.0)), ..Self::default() }
+    }
+}
+
 impl BeginOptions {
+    pub(crate) fn query_options(&self) -> QueryOptions {
+        let after = Bookmark(self.after.unwrap_or_default().0);
+        QueryOptions { level: self.level, max_staleness: self.max_staleness, after }
+    }
+
+    /// What the client is told of a transaction's snapshot. Drivers replace their bookmarks with the new one, so it includes them.
+    pub(crate) fn freshness_of(&self, transaction: &Transaction) -> Freshness {
+        let level = if transaction.is_read_only() { self.level } else { ReadLevel::Strong };
+        let bookmark = Bookmark(transaction.lowest_equal_timestamp().max(self.after.unwrap_or_default()).0);
+        Freshness { level, age: transaction.staleness, bookmark }
+    }
+
     /// Refuses a statement that may not run.
     pub(crate) fn allow(&self, statement: &Statement) -> Result<(), Failure> {
         if self.only_reads && (!statement.is_read_only() || statement.terminates() && !self.is_administrative)

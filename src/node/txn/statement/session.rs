@@ -21,7 +21,7 @@ use crate::{
         },
     },
     query::{Error, Failure, Kind, Map, Monitor as _, Share, Summary},
-    txn::Timestamp,
+    types::Freshness,
 };
 
 /// One client's statements. After an error it is to be [rolled back](Self::roll_back).
@@ -33,8 +33,8 @@ pub(crate) struct Session {
     open: Open,
     /// Why the transaction was aborted while its client was silent.
     failure: Option<Failure>,
-    /// The timestamp of the client's latest transaction.
-    pub(crate) timestamp: Option<Timestamp>,
+    /// Of the client's latest transaction.
+    pub(crate) freshness: Option<Freshness>,
 }
 
 /// What a rollback drops.
@@ -57,7 +57,7 @@ struct Open {
 impl Session {
     pub(crate) fn new(transactions: Arc<Transactions>, client: Client) -> Self {
         let (client, open) = (Arc::new(client), Open::default());
-        Self { transactions, client, is_in_transaction: false, open, failure: None, timestamp: None }
+        Self { transactions, client, is_in_transaction: false, open, failure: None, freshness: None }
     }
 
     pub(crate) fn is_in_transaction(&self) -> bool {
@@ -80,7 +80,7 @@ impl Session {
         let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
         let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
         transaction.expect_statements();
-        (self.is_in_transaction, self.timestamp) = (true, Some(transaction.timestamp));
+        (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
         self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
         Ok(())
     }
@@ -96,11 +96,11 @@ impl Session {
     ) -> Result<Vec<Arc<str>>, Error> {
         let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
         let work = self.transactions.drain.guard();
-        let (rows, timestamp) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+        let (rows, freshness) = self.transactions.run_on(&activity, terms, text, parameters).await?;
         self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
         // A statement that has committed can no longer be aborted.
         self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
-        self.timestamp = Some(timestamp);
+        self.freshness = Some(freshness);
         Ok(self.keep(result, rows))
     }
 
@@ -121,7 +121,7 @@ impl Session {
         self.open.has_statements = true;
         transaction.attach_projection(&statement).await?;
         let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
-        self.timestamp = Some(transaction.timestamp);
+        self.freshness = Some(self.open.terms.freshness_of(&transaction));
         if let Some(buffer) = buffer {
             self.end_statement(&buffer.summary, transaction);
             return Ok(self.keep(result, Rows::Buffered(buffer)));
@@ -181,23 +181,25 @@ impl Session {
         else {
             return Err(not_open(self.failure.as_ref()));
         };
-        let can_repeat = terms.told.is_some() && !transaction.write_set.is_empty();
-        let Some((text, parameters, memory)) = sole.filter(|_| can_repeat) else {
-            return Ok(transaction.commit().await?);
-        };
-        match transaction.commit().await.map_err(Error::from) {
-            Err(error) if error.code == CONFLICT => {}
-            done => return done,
+        let has_writes = !transaction.write_set.is_empty();
+        let committed = transaction.commit().await.map_err(Error::from);
+        match (committed, sole.filter(|_| has_writes && terms.told.is_some())) {
+            (Err(error), Some((text, parameters, memory))) if error.code == CONFLICT => {
+                drop(memory);
+                self.transactions.run_on(&activity, terms, &text, parameters).await?;
+            }
+            (committed, _) => committed?,
         }
-        drop(memory);
-        self.timestamp = Some(self.transactions.run_on(&activity, terms, &text, parameters).await?.1);
+        if has_writes {
+            self.freshness = Some(self.transactions.freshness_of_writes());
+        }
         Ok(())
     }
 
     /// Rolls back the transaction, and drops the open results.
     pub(crate) fn roll_back(&mut self) {
         self.release();
-        (self.is_in_transaction, self.failure, self.timestamp) = (false, None, None);
+        (self.is_in_transaction, self.failure, self.freshness) = (false, None, None);
     }
 
     /// Poll this while waiting for the client: it frees the transaction as soon as that is aborted. The client's next request

@@ -1,4 +1,4 @@
-//! A learner keeps the clocks of all partitions level.
+//! Below feature level 9, which has closing rounds, a learner keeps the clocks of all partitions level.
 //!
 //! A learner's data is one state of the cluster up to its lowest clock ([`crate::graph::cut::complete_below`]), and a
 //! partition without writes would keep that low for ever. No timestamp is allocated for this, so an idle cluster stays idle.
@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     graph::transaction::Entry,
+    level::FeatureLevel,
     node::{
         routing::Route,
         txn::{Transactions, commit::proposal::ANSWER},
@@ -32,6 +33,9 @@ pub(crate) async fn keep_level(transactions: Weak<Transactions>) {
         sleep(ROUND).await;
         let Some(transactions) = transactions.upgrade() else { return };
         let handle = &transactions.coordinator.handle;
+        if handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
+            return;
+        }
         if handle.meta().members.get(&handle.shared.peer).is_some_and(|own| own.duty == Duty::Learn) {
             transactions.level_clocks(&mut clocks).await;
         }

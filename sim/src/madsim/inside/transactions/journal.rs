@@ -15,7 +15,7 @@ use crate::{
     serial::{
         generator::Known,
         graph::Id,
-        history::{Action, Ending, History, Observation, Operation, Position, Step},
+        history::{Action, Ending, History, Observation, Operation, Position, Promise, Step},
         single::SingleWrite,
     },
 };
@@ -45,6 +45,7 @@ pub(super) enum Mode {
 #[derive(Debug)]
 pub(super) enum Request {
     Transaction(Mode, Vec<Step>, Ending),
+    WeakRead(Vec<Step>, Promise),
     /// A single write and its log entry. Without one it may or may not have taken effect during the call.
     Single(SingleWrite, Option<(PartitionId, Index)>),
 }
@@ -157,7 +158,9 @@ impl Call {
     fn operation(&self, position: Position, action: Action) -> Operation {
         let succeeded = matches!(
             self.request,
-            Request::Transaction(_, _, Ending::Committed) | Request::Single(_, Some(_))
+            Request::Transaction(_, _, Ending::Committed)
+                | Request::WeakRead(..)
+                | Request::Single(_, Some(_))
         );
         let Self { id, client, begun, ended, .. } = *self;
         Operation { id, client: succeeded.then_some(client), begun, ended, position, action }
@@ -173,6 +176,14 @@ impl Call {
                     .ok_or_else(|| violation(Check::Atomicity, "has a receipt, but did not commit"))?;
                 let action = Action::Single(write.clone(), (partition.0, index.0));
                 return Ok(vec![self.operation(Position::commit(commit_ts), action)]);
+            }
+            Request::WeakRead(steps, promise) => {
+                let execution = timestamps.of_transaction(self.id).last();
+                let start_ts =
+                    execution.ok_or_else(|| violation(Check::Assertion, "left no trace"))?.start_ts;
+                return Ok(vec![
+                    self.operation(Position::snapshot(start_ts), Action::WeakRead(steps.clone(), *promise)),
+                ]);
             }
             Request::Transaction(mode, steps, ending) => (*mode, steps, *ending),
         };

@@ -6,6 +6,7 @@ use std::{
 };
 
 use kotoba_db_cluster::{
+    Bookmark, QueryOptions,
     client::{Client, Statements},
     error::{ClusterError, ErrorCode},
     query::{Map, Value},
@@ -20,11 +21,11 @@ use super::{
 };
 use crate::{
     choice::Topic,
-    history::TrueTime,
+    history::{TrueTime, nanos},
     serial::{
         generator::{self, Known, Theme},
         graph::Id,
-        history::{Ending, Step},
+        history::{Ending, Promise, Step},
         statement::{OPERATION, Statement, Write},
     },
 };
@@ -146,6 +147,9 @@ impl Worker {
         if has_catalogue && turn.generator.one_in(if is_about_constraints { 3 } else { 7 }) {
             return singles::write(self, turn).await;
         }
+        if turn.id > 3 && turn.generator.one_in(8) {
+            return self.read_weakly(turn).await;
+        }
         let (read, write, unrelated) = (|| Planned::Read, || Planned::Write, Planned::UnrelatedWrite);
         let (mode, plan) = match turn.generator.below(40) {
             _ if turn.id <= 3 => {
@@ -196,6 +200,44 @@ impl Worker {
             known
                 .relationships
                 .retain(|id, _| turn.found.relationships.contains_key(id) || discovered[id] > turn.begun);
+        }
+    }
+
+    /// Runs a session or eventual transaction of one or several statements.
+    async fn read_weakly(&self, turn: &mut Turn) {
+        let (options, session) = match turn.generator.below(4) {
+            0 => (QueryOptions::eventual(None), None),
+            1 => (QueryOptions::eventual(Some(Duration::from_millis(turn.generator.below(400)))), None),
+            _ => (QueryOptions::session(Bookmark::default()), Some(self.number)),
+        };
+        let (parameters, statements) =
+            (Map::from([(OPERATION.into(), Value::Integer(turn.id))]), 1 + turn.generator.below(3));
+        let reading = async {
+            let mut node = self.client.statements_with(options).await?;
+            let asked = now();
+            if statements > 1 {
+                node.begin().await?;
+            }
+            turn.run(&mut node, &parameters, vec![Planned::Read; statements as usize]).await?;
+            Ok((asked, node.freshness().age))
+        };
+        match within(PATIENCE, reading).await {
+            Ok((asked, age)) => {
+                if options.max_staleness.is_some_and(|bound| age.is_none_or(|age| age > bound)) {
+                    self.journal().fail(
+                        Check::RealTime,
+                        format!("operation {} is {age:?} old, with {options:?}", turn.id),
+                    );
+                }
+                // A node's clock may run slow.
+                let complete_at = age.map_or(0, |age| asked.saturating_sub(nanos(age + age / 4)));
+                let steps = std::mem::take(&mut turn.steps);
+                self.journal().count("weak-reads-replayed");
+                self.record(turn, Request::WeakRead(steps, Promise { complete_at, session }));
+            }
+            Err(error) => {
+                _ = self.journal().ending_of(&format!("operation {} with {options:?}", turn.id), &error)
+            }
         }
     }
 
