@@ -39,12 +39,18 @@ impl<'b> BlockContents<'b> {
         }
     }
 
+    /// Skips the values whose names are not wanted.
     pub(crate) fn for_each_property(
         mut self,
+        is_wanted: impl Fn(&str) -> bool,
         mut visit: impl FnMut(Property<'b>),
     ) -> Result<(), DagCborError> {
         for _ in 0..self.reader.map()? {
             let name = self.reader.text()?;
+            if !is_wanted(name) {
+                self.reader.skip()?;
+                continue;
+            }
             let kind = self.types.binary_search_by_key(&(name.len(), name), |(name, _)| (name.len(), name));
             visit((name, self.reader.value()?, kind.ok().map(|place| self.types[place].1)));
         }
@@ -85,8 +91,8 @@ mod tests {
         for (block, labels) in blocks.map(Result::unwrap).iter().zip([&["A", "B"][..], &["A", "B"], &[]]) {
             let (contents, mut read) = (BlockContents::read(block).unwrap(), Vec::new());
             assert_eq!(contents.labels, labels);
-            contents.for_each_property(|property| read.push(property)).unwrap();
-            let expected = [("z", Some("date")), ("at", Some("time")), ("labels", None)];
+            contents.for_each_property(|name| name != "at", |property| read.push(property)).unwrap();
+            let expected = [("z", Some("date")), ("labels", None)];
             assert_eq!(read, expected.map(|(name, kind)| (name, name.into(), kind)));
             assert!(BlockContents::read(&block[..20]).is_err());
         }

@@ -10,7 +10,7 @@ use super::{
     meter::Meter,
     monitor::Monitor,
     parser,
-    plan::{Operator, Plan},
+    plan::{Operator, Plan, properties_read},
     pool::Pool,
     procedures::Procedures,
     stack,
@@ -26,6 +26,7 @@ pub struct Fragment {
     text: Arc<str>,
     plan: Arc<Plan>,
     columns: usize,
+    properties: Option<Arc<[Arc<str>]>>,
     width: usize,
     levels: usize,
     pub(crate) parameters: Map,
@@ -62,6 +63,7 @@ impl Fragment {
                     text: text.into(),
                     plan: Arc::new(plan.to_vec()),
                     columns: bound.columns.len(),
+                    properties: properties_read(plan, bound.columns.len()).map(Arc::from),
                     width: bound.width,
                     levels: bound.levels,
                     parameters,
@@ -85,6 +87,12 @@ impl Fragment {
     #[must_use]
     pub fn parameters(&self) -> &Map {
         &self.parameters
+    }
+
+    /// The properties that it reads, if it reads nothing else of a node. The nodes may then lack their labels and other properties.
+    #[must_use]
+    pub fn properties(&self) -> Option<&[Arc<str>]> {
+        self.properties.as_deref()
     }
 
     /// Whether the first nodes may be enough for the statement.

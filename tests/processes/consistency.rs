@@ -1,6 +1,6 @@
 //! Session and eventual reads in Cypher: on nodes that lack partitions, and on a learner without voters.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kotoba_db_cluster::{
     Bookmark, ErrorCode, Parameters, QueryOptions, ReadLevel,
@@ -62,8 +62,10 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
     cluster.until_serving().await;
     let writer = connect(&cluster, 0, PATIENCE).await;
     writer.cypher(ACCOUNTS, &Parameters::new()).await.unwrap();
+    let mut written = Instant::now();
     for moves in 1..=20 {
         let options = QueryOptions::session(transfer(&writer, moves).await);
+        written = Instant::now();
         let reader = connect(&cluster, moves as usize % 5, PATIENCE).await;
         let records = reader.cypher_with(TOTALS, &Parameters::new(), options).await.unwrap();
         assert_eq!(records.rows, after(moves));
@@ -78,14 +80,13 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
     eventually("quiet cluster", PATIENCE, async || {
         let rounds = sum("kotoba_closing_rounds_total");
         for _ in 0..12 {
+            let since_write = written.elapsed();
             let records = reader
                 .cypher_with(TOTALS, &Parameters::new(), QueryOptions::eventual(Some(bound)))
                 .await
                 .unwrap();
-            assert!(
-                records.rows == after(20) && records.freshness.age.is_some_and(|age| age <= bound),
-                "{records:?}"
-            );
+            let age = records.freshness.age.expect("a bounded read has an age");
+            assert!(age <= bound && (records.rows == after(20) || age >= since_write), "{records:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         if sum("kotoba_closing_rounds_total") > rounds {

@@ -274,7 +274,7 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
     let (filters, mut properties) = (Vec::from_iter(filters.iter().filter(has_labels)), BTreeMap::new());
     if !filters.is_empty() {
         let add = |(name, value, kind)| _ = properties.insert(name, (value, kind));
-        contents.for_each_property(add).map_err(damaged)?;
+        contents.for_each_property(|_| true, add).map_err(damaged)?;
     }
     // Hundreds of filters may ask for the same property.
     let mut briefs = BTreeMap::new();

@@ -37,7 +37,7 @@ pub(crate) use self::{
     names::Names,
     optimizer::{
         Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, narrow,
-        plan_for_projection, push_down,
+        plan_for_projection, properties_read, push_down,
     },
     pattern::{
         Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,

@@ -116,7 +116,7 @@ impl Transactions {
         let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
         let view = View { activity: &activity, timestamp, committing: None, admitted: &mut admitted };
         let (mut nodes, mut ends) = (Vec::new(), Vec::new());
-        for (part, page) in parts.iter().zip(self.pages(&scan, &parts, view, &mut memory).await?) {
+        for (part, page) in parts.iter().zip(self.pages(&scan, &parts, &fragment, view, &mut memory).await?) {
             nodes.extend(page.items);
             ends.push((admitted[&PartitionId(part.partition).group()], page.resume));
         }

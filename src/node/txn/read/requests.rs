@@ -114,7 +114,7 @@ impl Transactions {
         self.ask_for(requests, view, blocks).await
     }
 
-    async fn ask_for(
+    pub(super) async fn ask_for(
         &self,
         requests: &[PartitionRead],
         view: View<'_>,

@@ -109,13 +109,17 @@ pub(crate) fn resumed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClusterErr
 
 async fn pages_of(
     answers: Vec<ReadResponse>,
+    properties: Option<&[Arc<str>]>,
     memory: &mut Reservation,
 ) -> Result<Vec<NodePage>, ClusterError> {
     memory.add_answers(&answers)?;
     let mut pages = Vec::with_capacity(answers.len());
     for ReadResponse { found, resume, .. } in answers {
         pages.push(Page {
-            items: found.iter().map(|found| memory.node(found)).collect::<Result<_, _>>()?,
+            items: found
+                .iter()
+                .map(|found| memory.pruned_node(found, properties))
+                .collect::<Result<_, _>>()?,
             resume,
         });
         if found.len() >= bound!(FIRST_PAGE) as usize {
@@ -160,7 +164,7 @@ impl Transaction {
         let question = Arc::new(ReadOp::NodesLike(vec![asked]));
         parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
         let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
-        let (mut items, read) = together(parts, pages_of(answers, &mut memory).await?);
+        let (mut items, read) = together(parts, pages_of(answers, None, &mut memory).await?);
         // The partitions have already filtered by label.
         items.retain(|node| {
             !self.write_set.nodes.contains_key(&node.id.0)
@@ -209,7 +213,8 @@ impl Transaction {
             .map(|(peer, parts)| shell.apply_at(*peer, timestamp, &scan, parts.clone(), fragment));
         let view =
             View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
-        let (outcomes, pages) = join(join_all(there), shell.pages(&scan, &own, view, &mut memory)).await;
+        let (outcomes, pages) =
+            join(join_all(there), shell.pages(&scan, &own, fragment, view, &mut memory)).await;
         let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
         for (parts, outcome) in routes.into_values().zip(outcomes) {
             let parts = parts.into_iter().map(|(part, _)| part);
@@ -226,7 +231,7 @@ impl Transaction {
         }
         let view =
             View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
-        pages.extend(shell.pages(&scan, &own[pages.len()..], view, &mut memory).await?);
+        pages.extend(shell.pages(&scan, &own[pages.len()..], fragment, view, &mut memory).await?);
         let (nodes, mut read) = together(own, pages);
         read.extend(applied);
         self.record_pages(&scan, &read);
@@ -272,16 +277,18 @@ impl Transaction {
 }
 
 impl Transactions {
-    /// The next page of each part.
+    /// The next page of each part, with as much of the nodes as a fragment reads.
     pub(crate) async fn pages(
         &self,
         scan: &Scan,
         parts: &[Part],
+        fragment: &Fragment,
         view: View<'_>,
         memory: &mut Reservation,
     ) -> Result<Vec<NodePage>, ClusterError> {
         let question = scan.question();
         let requests: Vec<_> = parts.iter().map(|part| part.ask(&question)).collect();
-        pages_of(self.ask(&requests, view).await?, memory).await
+        let blocks = Blocks::unless(fragment.properties().is_some_and(<[_]>::is_empty));
+        pages_of(self.ask_for(&requests, view, blocks).await?, fragment.properties(), memory).await
     }
 }

@@ -57,12 +57,22 @@ pub(crate) fn node(found: &Found) -> Result<Arc<Node>, ClusterError> {
     node_of(found.identity, &found.block)
 }
 
+/// Decodes only some properties of a node, and no labels. For none, it needs no block.
+pub(crate) fn pruned_node(found: &Found, names: &[Arc<str>]) -> Result<Arc<Node>, ClusterError> {
+    if names.is_empty() {
+        return Ok(Node::bare(NodeId(found.identity)));
+    }
+    let contents = BlockContents::read(&found.block).map_err(|_| damaged())?;
+    let properties = properties_of(contents, |name| names.iter().any(|wanted| **wanted == *name))?;
+    Ok(Arc::new(Node { id: NodeId(found.identity), labels: BTreeSet::new(), properties }))
+}
+
 /// Decodes a node from its block.
 pub(crate) fn node_of(identity: [u8; 32], block: &[u8]) -> Result<Arc<Node>, ClusterError> {
     let contents = BlockContents::read(block).map_err(|_| damaged())?;
     let mut labels = BTreeSet::new();
     labels.extend(contents.labels.iter().map(|label| shared(label)));
-    Ok(Arc::new(Node { id: NodeId(identity), labels, properties: properties_of(contents)? }))
+    Ok(Arc::new(Node { id: NodeId(identity), labels, properties: properties_of(contents, |_| true)? }))
 }
 
 /// Decodes a relationship of a read response. Without a block it has no properties.
@@ -80,7 +90,7 @@ pub(crate) fn relationship_of(
 ) -> Result<Arc<Relationship>, ClusterError> {
     let properties = match block {
         [] => Map::new(),
-        _ => properties_of(BlockContents::read(block).map_err(|_| damaged())?)?,
+        _ => properties_of(BlockContents::read(block).map_err(|_| damaged())?, |_| true)?,
     };
     Ok(Arc::new(Relationship {
         id: RelationshipId(identity),
@@ -91,13 +101,13 @@ pub(crate) fn relationship_of(
     }))
 }
 
-fn properties_of(contents: BlockContents<'_>) -> Result<Map, ClusterError> {
+fn properties_of(contents: BlockContents<'_>, is_wanted: impl Fn(&str) -> bool) -> Result<Map, ClusterError> {
     let mut properties = Map::new();
     let add = |(name, value, kind)| match value_of(value, kind) {
         Value::Null => {}
         value => _ = properties.insert(shared(name), value),
     };
-    contents.for_each_property(add).map_err(|_| damaged())?;
+    contents.for_each_property(is_wanted, add).map_err(|_| damaged())?;
     Ok(properties)
 }
 

@@ -149,7 +149,16 @@ impl Reservation {
     }
 
     pub(crate) fn node(&mut self, found: &Found) -> Result<Arc<Node>, ClusterError> {
-        let node = values::node(found)?;
+        self.pruned_node(found, None)
+    }
+
+    /// Decodes just the named properties, if there is a list of them.
+    pub(crate) fn pruned_node(
+        &mut self,
+        found: &Found,
+        names: Option<&[Arc<str>]>,
+    ) -> Result<Arc<Node>, ClusterError> {
+        let node = names.map_or_else(|| values::node(found), |names| values::pruned_node(found, names))?;
         self.add(values::node_bytes(&node)).map(|()| node).map_err(cluster_error)
     }
 

@@ -1,6 +1,7 @@
 //! Rules that rewrite a plan, one to a file.
 
 mod access_path;
+mod column_pruning;
 mod count_rows;
 mod demand;
 pub(super) mod fragment_text;
@@ -14,6 +15,7 @@ mod unread;
 
 use self::{access_path::AccessPaths, demand::Demand};
 pub(crate) use self::{
+    column_pruning::properties_read,
     count_rows::count_rows,
     demand::Annotation,
     narrow::{Wanted, narrow},
