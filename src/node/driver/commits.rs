@@ -84,6 +84,7 @@ impl<V: Send + 'static> Driver<V> {
         for (group, commit) in commits.filter(|(group, _)| has_state(group)).collect::<Vec<_>>() {
             if let Some(state) = self.groups.get_mut(&group) {
                 state.committed = commit;
+                state.hint.set_replay_end(commit);
                 if !mutant!(M307) {
                     self.applier.send(Job::Resume { group, applied: state.applied });
                 }

@@ -247,6 +247,8 @@ pub(crate) struct GroupHint {
     leader: AtomicU64,
     term: AtomicU64,
     applied: AtomicU64,
+    /// The commit index that the replica started with.
+    replay_end: AtomicU64,
     role: AtomicU64,
     fault: OnceLock<GroupFault>,
     recency: Mutex<Recency>,
@@ -318,6 +320,15 @@ impl GroupHint {
     /// Others may compare the state here with theirs.
     pub(crate) fn set_digest_at(&self, marker: Index, digest: u128) {
         *self.compared.lock().expect("no holder of this lock panics") = (marker, digest);
+    }
+
+    pub(crate) fn set_replay_end(&self, index: Index) {
+        self.replay_end.store(index.0, Ordering::Release);
+    }
+
+    /// Whether entries that were committed before the restart are still to be applied.
+    pub(crate) fn is_replaying(&self) -> bool {
+        self.applied().0 < self.replay_end.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_applied(&self, index: Index) {

@@ -16,13 +16,15 @@ use crate::{
 };
 
 impl Transactions {
-    /// Whether this node has a replica that follows its log. One that is arriving or retired may be far behind.
+    /// Whether this node has a replica that follows its log. One that is arriving, retired or replaying may be far behind.
     pub(crate) fn holds(&self, partition: PartitionId) -> bool {
         let (group, routing) = (partition.group(), &self.coordinator.routing);
         let is_placed = routing.meta().map.group(group).is_some_and(|placed| {
             placed.replica_at(self.peer()).is_some_and(|replica| !placed.changing.contains(&replica))
         });
-        is_placed && routing.keeps_up(group)
+        is_placed
+            && routing.keeps_up(group)
+            && self.coordinator.handle.hint(group).is_some_and(|hint| !hint.is_replaying())
     }
 
     /// This node if it holds the partition, else the nearest replica. Further attempts go through the others.

@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::{join, join_all};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -51,7 +51,7 @@ pub(super) async fn run(weak: Weak<Transactions>, wanted: Arc<Notify>) {
     let (mut rounds, mut due) = (Rounds::default(), Instant::now() + TICK);
     loop {
         // Either ends the pause.
-        let _ = timeout_at(due, wanted.notified()).await;
+        let _ = timeout(left(due), wanted.notified()).await;
         let Some(shell) = weak.upgrade() else { return };
         let is_in_demand = shell.closing.state.borrow().is_in_demand();
         if shell.has_closed_timestamps() && (is_in_demand || rounds.is_overdue(&shell)) {

@@ -20,6 +20,7 @@ use super::{
     lock, schema, singles,
 };
 use crate::{
+    check::Check,
     choice::Topic,
     history::{TrueTime, nanos},
     serial::{
