@@ -36,6 +36,8 @@ const ROUND_WAIT: Duration = Duration::from_secs(2);
 const TIMESTAMP_WAIT: Duration = Duration::from_secs(1);
 /// How long after the last weak read the rounds go on.
 const DEMAND: Duration = Duration::from_secs(5);
+/// The age up to which a projection behind the safe timestamp is preferred to it.
+const PROJECTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// How often readers look at the local replicas, at most.
 const REFRESH: Duration = Duration::from_millis(10);
 
@@ -54,6 +56,10 @@ struct State {
     /// The node had no replica of some partition then.
     is_partial: bool,
     last_reader: Option<Instant>,
+    /// The lowest maximum staleness since weak reads came into demand.
+    tightest_bound: Option<Duration>,
+    /// The highest snapshot that a reader has had.
+    served: Timestamp,
     /// Counts the rounds that have begun and ended, and names the last that a reader waits for.
     begun: u64,
     ended: u64,
@@ -82,7 +88,7 @@ impl ClosingService {
 
 /// The best snapshot that the node has.
 struct Candidate {
-    /// The safe timestamp, unless the projection has a later state.
+    /// The safe timestamp, or the projection's.
     timestamp: Timestamp,
     is_closed: bool,
     projection: Option<Arc<Snapshot>>,
@@ -107,6 +113,7 @@ impl Transactions {
             let strong = timeout(wait, Box::pin(self.begin_strong(activity, terms, None))).await;
             return strong.unwrap_or_else(|_| Err(too_stale(&options)));
         };
+        self.closing.update(|state| state.served = state.served.max(timestamp));
         self.coordinator.handle.shared.metrics.weak_reads.inc();
         let mut reader =
             Transaction { access: Access::ReadOnly, staleness: age, ..self.at(activity, timestamp, None) };
@@ -139,6 +146,8 @@ impl Transactions {
         let (was_in_demand, is_partial) = closing.update(|state| {
             let was_in_demand = state.is_in_demand();
             state.last_reader = Some(Instant::now());
+            state.tightest_bound =
+                state.tightest_bound.filter(|_| was_in_demand).into_iter().chain(options.max_staleness).min();
             (was_in_demand, state.is_partial)
         });
         if !was_in_demand {
@@ -175,28 +184,35 @@ impl Transactions {
     fn candidate(&self, options: &QueryOptions) -> Option<Candidate> {
         let (projection, is_isolated) = (self.projection.latest(), self.is_isolated());
         let state = self.closing.state.borrow();
-        let safe = state.safe.get();
-        // What a projection beyond the safe timestamp lacks, only the leaders can serve.
-        let is_usable = |snapshot: &Arc<Snapshot>| {
-            snapshot.through >= safe
-                && (snapshot.from <= safe
-                    || !(is_isolated || state.has_failed)
-                    || snapshot.projection.is_complete())
+        let (safe, is_cut_off) = (state.safe.get(), is_isolated || state.has_failed);
+        let of = |projection: Option<Arc<Snapshot>>| {
+            let (from, through) =
+                projection.as_ref().map_or((safe, safe), |snapshot| (snapshot.from, snapshot.through));
+            let age = state.safe.complete_at(through).map(|at| clock::now().saturating_duration_since(at));
+            let is_covered = options.level != ReadLevel::Session
+                || Timestamp(options.after.0) <= state.safe.coverage(through);
+            let is_recent = options.max_staleness.is_none_or(|bound| age.is_some_and(|age| age <= bound));
+            let (is_closed, timestamp) =
+                if from <= safe { (true, through.min(safe)) } else { (false, through) };
+            (timestamp > Timestamp::ZERO && is_covered && is_recent).then_some(Candidate {
+                timestamp,
+                is_closed,
+                projection,
+                age,
+            })
         };
-        let projection = projection.filter(is_usable);
-        let (from, through) =
-            projection.as_ref().map_or((safe, safe), |snapshot| (snapshot.from, snapshot.through));
-        let age = state.safe.complete_at(through).map(|at| clock::now().saturating_duration_since(at));
-        let is_covered =
-            options.level != ReadLevel::Session || Timestamp(options.after.0) <= state.safe.coverage(through);
-        let is_recent = options.max_staleness.is_none_or(|bound| age.is_some_and(|age| age <= bound));
-        let (is_closed, timestamp) = if from <= safe { (true, safe) } else { (false, through) };
-        (timestamp > Timestamp::ZERO && is_covered && is_recent).then_some(Candidate {
-            timestamp,
-            is_closed,
-            projection,
-            age,
-        })
+        let is_usable = |candidate: &Candidate| match &candidate.projection {
+            // A round is bringing it further, and a reader that waited for that would wait for the leaders.
+            Some(snapshot) if snapshot.through < safe => {
+                !is_cut_off
+                    && snapshot.through >= state.served
+                    && candidate.age.is_some_and(|age| age < PROJECTION_AGE_MAX)
+            }
+            // What a projection beyond the safe timestamp lacks, only the leaders can serve.
+            Some(snapshot) => candidate.is_closed || !is_cut_off || snapshot.projection.is_complete(),
+            None => true,
+        };
+        of(projection).filter(is_usable).or_else(|| of(None))
     }
 
     /// Takes in what the local replicas have applied.

@@ -27,6 +27,8 @@ use crate::{
 
 /// The pause between rounds while weak reads are in demand.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The same where the last round found no write, and this node has seen none since.
+const QUIET_INTERVAL: Duration = Duration::from_millis(750);
 /// How long a version stays above the closed timestamps otherwise. It doubles after each failed round.
 const DELAY: Duration = Duration::from_millis(750);
 const DOUBLINGS_MAX: u32 = 5;
@@ -44,6 +46,8 @@ struct Rounds {
     versions: Option<u64>,
     /// Such a version's timestamp, and when it was noticed.
     unclosed: Option<(Timestamp, Instant)>,
+    /// When the last round began and the node's count of versions then, if it found no write.
+    quiet: Option<(Instant, u64)>,
 }
 
 /// Runs rounds, as long as the node runs.
@@ -54,7 +58,9 @@ pub(super) async fn run(weak: Weak<Transactions>, wanted: Arc<Notify>) {
         let _ = timeout(left(due), wanted.notified()).await;
         let Some(shell) = weak.upgrade() else { return };
         let is_in_demand = shell.closing.state.borrow().is_in_demand();
-        if shell.has_closed_timestamps() && (is_in_demand || rounds.is_overdue(&shell)) {
+        if shell.has_closed_timestamps()
+            && if is_in_demand { !rounds.can_skip(&shell) } else { rounds.is_overdue(&shell) }
+        {
             // A stopped node must not be kept alive by retries.
             tokio::select! {
                 biased;
@@ -92,6 +98,16 @@ impl Rounds {
         self.unclosed.take_if(|(_, since)| since.elapsed() >= delay).is_some()
     }
 
+    /// Whether a round would only renew an age that is low enough for all readers.
+    fn can_skip(&self, shell: &Transactions) -> bool {
+        let state = shell.closing.state.borrow();
+        let pause = state.tightest_bound.map_or(QUIET_INTERVAL, |bound| QUIET_INTERVAL.min(bound / 4));
+        let is_quiet = |(began, versions): (Instant, u64)| {
+            began.elapsed() < pause && versions == shell.coordinator.reads.versions_written()
+        };
+        state.awaited <= state.begun && self.quiet.is_some_and(is_quiet)
+    }
+
     async fn run_one(&mut self, shell: &Transactions, is_in_demand: bool) {
         let closing = &shell.closing;
         closing.update(|state| state.begun += 1);
@@ -106,9 +122,12 @@ impl Rounds {
 
     async fn close(&mut self, shell: &Transactions, is_in_demand: bool) -> Result<(), ClusterError> {
         let (closing, until, began) = (&shell.closing, Instant::now() + ROUND_MAX, clock::now());
+        let quiet = (Instant::now(), shell.coordinator.reads.versions_written());
+        self.quiet = None;
         let timestamp = shell.allocate_timestamp(until).await?;
         closing.update(|state| state.safe.on_round(timestamp, began));
         if is_in_demand && self.is_unchanged(shell, timestamp).await {
+            self.quiet = Some(quiet);
             return Ok(());
         }
         shell.coordinator.handle.shared.metrics.closing_rounds.inc();
