@@ -24,6 +24,8 @@ LOOKUP = "MATCH (n:Person {id: $id}) RETURN n.age"
 SCAN = "MATCH (n:Person) WHERE n.age * n.id > $id RETURN count(n)"
 WRITERS, WRITES_PER_SECOND = 4, 200
 TURNS, READS_PER_TURN = 10, 1000
+# Seconds until compactions and closing rounds have ended, and for measuring the idle cluster.
+SETTLING, IDLE = 10, 4
 
 
 @contextlib.contextmanager
@@ -46,19 +48,24 @@ def load(server: Server) -> Server:
     return server
 
 
-def cpu_seconds(statement: str, trials: list[tuple[Server, Server]]) -> list[float]:
-    """For each pair of a server that is asked and one that is measured, the CPU time of a read. The pairs take turns."""
-    used: list[list[float]] = [[] for _ in trials]
-    time.sleep(10)
+def cpu_seconds(statement: str, trials: list[tuple[Server, Server]]) -> list[tuple[float, float]]:
+    """For each pair of a server that is asked and one that is measured, the CPU time of a read: with what the idle cluster uses
+    meanwhile, and without. The pairs take turns."""
+    time.sleep(SETTLING)
+    before = [measured.processor_seconds() for _, measured in trials]
+    time.sleep(IDLE)
+    idle = [(measured.processor_seconds() - then) / IDLE for (_, measured), then in zip(trials, before, strict=True)]
+    used: list[list[tuple[float, float]]] = [[] for _ in trials]
     for _ in range(1 + TURNS):
-        for (asked, measured), turns in zip(trials, used, strict=True):
+        for (asked, measured), rate, turns in zip(trials, idle, used, strict=True):
             with reader(asked) as session:
-                before = measured.processor_seconds()
+                then, began = measured.processor_seconds(), time.monotonic()
                 for _ in range(READS_PER_TURN):
                     read(session, statement)
-                turns.append(measured.processor_seconds() - before)
+                total = measured.processor_seconds() - then
+                turns.append((total / READS_PER_TURN, (total - rate * (time.monotonic() - began)) / READS_PER_TURN))
     # The first turn builds the projection.
-    return [statistics.median(turns[1:]) / READS_PER_TURN for turns in used]
+    return [(statistics.median(total for total, _ in turns[1:]), statistics.median(net for _, net in turns[1:])) for turns in used]
 
 
 def write(server: Server, stop: threading.Event) -> int:
@@ -106,14 +113,14 @@ def figures(program: str, port: int, seconds: float) -> Iterator[tuple[str, floa
         load(voters)
         for name, statement in ("lookups", LOOKUP), ("scans", SCAN):
             at_voter, at_learner = cpu_seconds(statement, [(voters, voters), (learner, voters)])
-            print(f"{name}: {1e6 * at_voter:.0f} and {1e6 * at_learner:.0f} µs of the voters", file=sys.stderr)
-            yield f"voters' CPU for {name} at a learner, against the same at a voter", at_learner / at_voter, 0.1
+            print(f"{name} at a learner against a voter, with the voters' idle time: {at_learner[0] / at_voter[0]:.2f}", file=sys.stderr)
+            yield f"voters' CPU for {name} at a learner, against the same at a voter", at_learner[1] / at_voter[1], 0.1
         for name, asked in ("voter", voters), ("learner", learner):
             yield f"age at a {name} beside writers, 99th percentile, s", age_beside_writers(voters, asked, seconds), 1
     with servers.kotoba(program, 1, port) as one, servers.kotoba(program, 5, port + 2) as five:
-        on_one, on_five = cpu_seconds(LOOKUP, [(load(one), one), (load(five), five)])
+        (on_one, _), (on_five, _) = cpu_seconds(LOOKUP, [(load(one), one), (load(five), five)])
         print(f"a lookup: {1e6 * on_one:.0f} and {1e6 * on_five:.0f} µs", file=sys.stderr)
-        yield "all servers' CPU for a lookup, five nodes against one", on_five / on_one, 1.3
+        yield "all servers' CPU for a lookup, five nodes against one, idle time included", on_five / on_one, 1.3
 
 
 def main() -> None:

@@ -18,7 +18,7 @@ async fn assert_rows(client: &Client, expected: i64) {
     assert_eq!(counted.rows, [[Value::Integer(expected)]]);
 }
 
-async fn bolt_address(cluster: &Cluster, node: usize) -> String {
+pub(crate) async fn bolt_address(cluster: &Cluster, node: usize) -> String {
     let status = cluster.status().await.expect("it serves");
     status.nodes.into_iter().find(|row| row.id == cluster.nodes[node].id).expect("a member").bolt
 }
@@ -105,6 +105,8 @@ async fn routing_tables_lose_a_paused_node_until_it_resumes() {
         "drivers would file the table under a name that they did not ask for"
     );
 
+    // The feature level rises only while all members answer.
+    assert_rows(&client, 0).await;
     for is_listed in [false, true] {
         if is_listed {
             cluster.resume(0);

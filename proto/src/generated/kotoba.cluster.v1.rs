@@ -199,6 +199,11 @@ pub struct ClientResponse {
     #[prost(uint64, tag = "15")]
     pub number: u64,
 }
+/// The metadata of a stream may choose a weaker snapshot for its read-only statements, and makes its transactions read-only:
+/// kotoba-consistency: strong, session or eventual
+/// kotoba-max-staleness-ms: the greatest age
+/// kotoba-after: for session, the highest `number` that the client has seen
+/// The summary of such a read has its age in the counter "age-ms", or -1 if that is unknown.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactRequest {
     #[prost(oneof = "transact_request::What", tags = "1, 2, 3, 4")]

@@ -28,8 +28,8 @@ use crate::{
 pub type Identity = [u8; 32];
 
 /// The admission index of a reader that no leader has admitted. Only a replica that is [closed](crate::txn::closed_timestamp) at its
-/// timestamp serves it, and no intent concerns it.
-pub const CLOSED: Index = Index(u64::MAX);
+/// timestamp serves it, and no intent concerns it. It is above all real indexes. Callers use the highest one for "any state".
+pub const CLOSED: Index = Index(u64::MAX - 1);
 
 /// A read operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

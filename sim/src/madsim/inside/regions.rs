@@ -292,11 +292,25 @@ impl Stage<'_> {
             self.figure(&format!("Cypher, eventual in {from:?}"), local, 0..5)?;
             self.figure("  its age", oldest, way..8 * way + 300)?;
             self.figure("  strong, six hops, after a write", hops, way..3 * way + SLACK)?;
-            for _ in 0..8 {
-                sleep(Duration::from_millis(400)).await;
-                hops = self.cypher(from, HOPS, strong).await?.0;
+            sleep(Duration::from_secs(2)).await;
+            let mut quiet = [Duration::ZERO; 21];
+            for took in &mut quiet {
+                sleep(Duration::from_millis(200)).await;
+                *took = self.cypher(from, HOPS, strong).await?.0;
             }
-            self.figure("  strong, six hops, quiet graph", hops, way..way + SLACK)?;
+            // One round trip while a fence stands, and two without.
+            quiet.sort_unstable();
+            self.figure(
+                "  strong, six hops, quiet graph: median",
+                quiet[quiet.len() / 2],
+                way..2 * way + SLACK,
+            )?;
+            self.write_cypher(TRANSFER).await?;
+            self.figure(
+                "  strong, six hops, after its first write",
+                self.cypher(from, HOPS, strong).await?.0,
+                way..3 * way + SLACK,
+            )?;
         }
         Ok(())
     }

@@ -131,10 +131,7 @@ impl Builder {
         let (status, began) = (&shell.projection.status, Instant::now());
         // Nobody has to be woken for this.
         status.send_if_modified(|status| status.busy_since.replace(began).is_some());
-        let interruption = match self.advance(shell, timestamp).await {
-            Ok(()) => self.add_indexes(shell).await.err(),
-            Err(interruption) => Some(interruption),
-        };
+        let interruption = self.catch_up(shell, timestamp).await.err();
         if interruption.is_some() {
             // The next try waits for a statement. Those that are waiting ask again.
             shell.projection.demand.send_if_modified(|demand| {
@@ -187,6 +184,20 @@ impl Builder {
         pause
     }
 
+    /// The readers that wait come first: a fence takes a timestamp and a round of its own.
+    async fn catch_up(
+        &mut self,
+        shell: &Arc<Transactions>,
+        timestamp: Timestamp,
+    ) -> Result<(), Interruption> {
+        self.advance(shell, timestamp, None).await?;
+        self.add_indexes(shell).await?;
+        match self.prepare_fence(shell).await {
+            Some((fence, fresh)) => self.advance(shell, fresh, Some(fence)).await,
+            None => Ok(()),
+        }
+    }
+
     fn discard(&mut self, shell: &Transactions) {
         shell.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
         shell.scheduler.discard((self.feed.take(), self.latest.take()));
@@ -194,14 +205,15 @@ impl Builder {
     }
 
     /// Brings the projection to a timestamp, and gives open transactions their snapshots on the way.
-    async fn advance(&mut self, shell: &Arc<Transactions>, timestamp: Timestamp) -> Result<(), Interruption> {
+    async fn advance(
+        &mut self,
+        shell: &Arc<Transactions>,
+        timestamp: Timestamp,
+        fence: Option<StandingFence>,
+    ) -> Result<(), Interruption> {
         if shell.projection.status.borrow().veto.is_some() {
             return Err(Interruption::Vetoed);
         }
-        let (fence, timestamp) = match self.prepare_fence(shell).await {
-            Some((fence, fresh)) => (Some(fence), fresh.max(timestamp)),
-            None => (None, timestamp),
-        };
         let feed = self.feed.get_or_insert_with(|| Box::new(Feed::new(ProjectionSink::default())));
         let (since, lowest) = (feed.through(), feed.target());
         let timestamp = timestamp.max(lowest);
@@ -251,7 +263,7 @@ impl Builder {
         Ok(())
     }
 
-    /// A fence for the next round, if readers want one and the graph is quiet, and a timestamp that was requested after it.
+    /// A fence for another round, if readers want one and the graph is quiet, and a timestamp that was requested after it.
     async fn prepare_fence(&mut self, shell: &Transactions) -> Option<(StandingFence, Timestamp)> {
         let (latest, service) = (self.latest.as_ref()?, &shell.projection);
         let is_due = latest.through.0 - latest.from.0 >= bound!(QUIET_MICROS, 10_000)

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -31,6 +31,8 @@ use crate::{
 
 /// How long a reader waits for the voters, beside its messages. Then it takes a timestamp.
 const QUORUM_WAIT: Duration = Duration::from_millis(100);
+/// The round trip from which a reader takes a timestamp beside its check of the fence, in case that has fallen.
+const FAR: Duration = Duration::from_millis(15);
 
 /// A fence that the leaders of all partitions have accepted.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub(super) struct StandingFence {
 
 impl Transactions {
     /// Begins a read-only transaction at the projection's timestamp, if nothing was written since. `after` is from a bookmark.
+    /// A far node may begin one at a fresh timestamp instead.
     pub(crate) async fn begin_fenced(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
@@ -54,8 +57,21 @@ impl Transactions {
         }
         // The latest state covers every bookmark that was issued. Only the oracle can refuse another.
         let reserved = Timestamp(self.coordinator.handle.shared.reserved.load(Relaxed));
-        if after > Some(reserved) || !Box::pin(service.quorum_reads.share(self.check_fence())).await {
+        if after > Some(reserved) {
             return None;
+        }
+        let (check, round_trip) =
+            (service.quorum_reads.share(self.check_fence()), service.status.borrow().round_trip);
+        let spare = async {
+            if round_trip < FAR {
+                None
+            } else {
+                Box::pin(self.allocate_timestamp(Instant::now() + 2 * round_trip)).await.ok()
+            }
+        };
+        if let (false, spare) = Box::pin(join(check, spare)).await {
+            let timestamp = spare.filter(|spare| after <= Some(*spare))?;
+            return Some(Transaction { access: Access::ReadOnly, ..self.at(activity, timestamp, None) });
         }
         let snapshot = service.latest()?;
         let mut reader =
