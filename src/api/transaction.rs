@@ -10,9 +10,9 @@ use crate::{
     error::{ClusterError, ErrorCode},
     node::txn,
     query::{
-        Counted, Expansion, Failure, Fragment, Graph, Hop, Map, Monitor, Node, NodeFilter, NodeId, Page,
-        Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, TemporaryFiles, Termination,
-        TransactionInfo,
+        Counted, Expansion, Failure, Fragment, Graph, Hop, Index, Map, Monitor, Node, NodeFilter, NodeId,
+        Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles,
+        Termination, TransactionInfo,
     },
     types::{Bookmark, QueryOptions, Table},
 };
@@ -167,6 +167,22 @@ impl Graph for Transaction {
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         self.0.change_schema(change).await
+    }
+
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        self.0.relationship_indexes()
+    }
+
+    async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.0.change_relationship_schema(change).await
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        self.0.search_indexes()
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        self.0.create_search_index(index, if_missing).await
     }
 }
 

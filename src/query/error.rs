@@ -50,6 +50,7 @@ impl Error {
     pub(crate) const MEMORY: &'static str = "Neo.ClientError.General.TransactionOutOfMemoryError";
     pub(crate) const PARAMETER: &'static str = "Neo.ClientError.Statement.ParameterMissing";
     pub(crate) const PROCEDURE: &'static str = "Neo.ClientError.Procedure.ProcedureNotFound";
+    pub(crate) const PROCEDURE_FAILED: &'static str = "Neo.ClientError.Procedure.ProcedureCallFailed";
     pub(crate) const SEMANTIC: &'static str = "Neo.ClientError.Statement.SemanticError";
     pub(crate) const SYNTAX: &'static str = "Neo.ClientError.Statement.SyntaxError";
     pub(crate) const TYPE: &'static str = "Neo.ClientError.Statement.TypeError";
@@ -83,6 +84,11 @@ impl Error {
     /// An argument of a type that an operator or function does not take.
     pub(crate) fn type_mismatch(message: impl Into<String>) -> Self {
         Self::run(Self::TYPE, "InvalidArgumentValue", message)
+    }
+
+    /// An argument of the right type that a function or procedure does not take.
+    pub(crate) fn argument(message: impl Into<String>) -> Self {
+        Self::run(Self::ARGUMENT, "InvalidArgumentValue", message)
     }
 
     /// Counts lines and columns, and tells them in the message.

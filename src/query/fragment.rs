@@ -52,7 +52,7 @@ impl Fragment {
     pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
         let tree = parser::parse(&format!("UNWIND $nodes AS n {text}"))?;
         stack::with_levels(tree.levels, move || {
-            Self::new(text, &bind(&tree, &Procedures::default())?, parameters)
+            Self::new(text, &bind(&tree, Procedures::built_in())?, parameters)
         })
     }
 

@@ -8,6 +8,7 @@ use super::{
     monitor::Monitor,
     pool::Pool,
     projection::{IndexKey, Projection},
+    search::SearchIndex,
     temporary::TemporaryFiles,
     transactions::{Termination, TransactionInfo},
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
@@ -108,10 +109,21 @@ pub trait Graph: Send {
     /// A statement begins that may write.
     fn expect_changes(&mut self) {}
 
+    /// Such a statement has made all its changes. It fails if this does.
+    fn end_changes(&mut self) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Ok(()) }
+    }
+
     /// Commits what was changed, and goes on as a new transaction. Returns false where another transaction was in the way: then
     /// the changes are gone, and can be made again.
     fn commit_batch(&mut self) -> impl Future<Output = Result<bool, Failure>> + Send {
         async { Err(Failure::no_batches()) }
+    }
+
+    /// Discards what was changed since [`Graph::commit_batch`], whether that has succeeded or not, and goes on as a new transaction.
+    fn roll_back_batch(&mut self) -> impl Future<Output = Result<(), Failure>> + Send {
+        let message = "This graph cannot roll a batch back: leave out ON ERROR".to_owned();
+        async { Err(Failure { code: Error::SEMANTIC, message }) }
     }
 
     /// Whether the first [`Graph::commit_batch`] sets the statement's snapshot aside, so that its input can be read on between
@@ -259,6 +271,29 @@ pub trait Graph: Send {
         let message = "This graph has no indexes or constraints on relationships".to_owned();
         async { Err(Failure { code: Error::SEMANTIC, message }) }
     }
+
+    /// The full-text, vector, text and point indexes.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Adds one of those, and tells whether that made a difference. They share the names of other indexes, and are dropped like them.
+    fn create_search_index(
+        &mut self,
+        index: SearchIndex,
+        _if_missing: bool,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        let message = format!("This graph has no {} indexes", index.kind.name());
+        async { Err(Failure { code: Error::SEMANTIC, message }) }
+    }
+
+    /// The user who runs the statement, if there is one.
+    fn username(&self) -> Option<String> {
+        None
+    }
 }
 
 impl<G: Graph> Graph for &mut G {
@@ -344,6 +379,26 @@ impl<G: Graph> Graph for &mut G {
 
     async fn commit_batch(&mut self) -> Result<bool, Failure> {
         (**self).commit_batch().await
+    }
+
+    async fn end_changes(&mut self) -> Result<(), Failure> {
+        (**self).end_changes().await
+    }
+
+    async fn roll_back_batch(&mut self) -> Result<(), Failure> {
+        (**self).roll_back_batch().await
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        (**self).search_indexes()
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        (**self).create_search_index(index, if_missing).await
+    }
+
+    fn username(&self) -> Option<String> {
+        (**self).username()
     }
 
     fn keeps_input_snapshot(&self) -> bool {
@@ -676,8 +731,8 @@ pub struct Failure {
 impl Failure {
     /// A transaction is not that of one statement, and cannot be committed by it.
     pub(crate) fn no_batches() -> Self {
-        let message =
-            "CALL { } IN TRANSACTIONS commits by itself: run it outside of a transaction".to_owned();
+        // Libraries look for the words "tried to execute in an explicit transaction", and then repeat the statement by itself.
+        let message = "CALL { } IN TRANSACTIONS commits by itself, but you tried to execute in an explicit transaction: run it outside of a transaction".to_owned();
         Self { code: Error::SEMANTIC, message }
     }
 }

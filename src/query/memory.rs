@@ -9,6 +9,7 @@ use std::{
 use super::{
     eval::equal,
     graph::{Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Schema, SchemaChange},
+    search::SearchIndex,
     value::{Map, Node, NodeId, Relationship, RelationshipId},
 };
 
@@ -23,6 +24,7 @@ pub struct MemoryGraph {
     /// The relationships of each node.
     ends: BTreeMap<NodeId, BTreeSet<RelationshipId>>,
     indexes: Vec<Index>,
+    search_indexes: Vec<SearchIndex>,
     created: u64,
 }
 
@@ -64,7 +66,7 @@ impl MemoryGraph {
                 .filter(|other| other.id != node.id && other.labels.contains(&index.label));
             if others.any(|other| is_same(other)) {
                 let message = format!(
-                    "Another node with label {} has the same {}: constraint {}",
+                    "A node already exists with label {} and the same {}: constraint {}",
                     index.label,
                     index.properties.join(", "),
                     index.name
@@ -236,8 +238,19 @@ impl Graph for MemoryGraph {
         })
     }
 
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        Ok(self.search_indexes.clone())
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        let is_needed = index.is_needed(if_missing, &self.search_indexes, &self.indexes)?;
+        self.search_indexes.extend(is_needed.then_some(index));
+        Ok(is_needed)
+    }
+
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        if !change.is_needed(&self.indexes)? {
+        let names = self.search_indexes.iter().map(SearchIndex::as_name);
+        if !change.is_needed(&Vec::from_iter(self.indexes.iter().cloned().chain(names)))? {
             return Ok(false);
         }
         match change {
@@ -252,6 +265,7 @@ impl Graph for MemoryGraph {
             }
             SchemaChange::Drop { name, .. } => {
                 self.indexes.retain(|index| index.name != name);
+                self.search_indexes.retain(|index| index.name != name);
                 Ok(true)
             }
         }

@@ -11,6 +11,8 @@
 //! | `executor` | runs operators on batches |
 //! | `projection` | a graph in memory, laid out for traversals and scans |
 //! | `eval` | evaluates expressions |
+//! | `procedures` | the registry of what `CALL` finds |
+//! | `search` | full-text and vector search |
 //! | `meter` | accounting of work and memory |
 //! | `temporal` | dates, times and durations |
 //! | [`tck`] | runs the language's own test suite |
@@ -32,6 +34,8 @@ mod planned;
 mod pool;
 mod procedures;
 mod projection;
+mod schema_command;
+mod search;
 mod stack;
 mod statement;
 mod summary;
@@ -64,6 +68,7 @@ pub use self::{
     pool::Pool,
     procedures::{Procedure, Procedures},
     projection::{EntityKind, IndexKey, Projection, ProjectionBytes, ProjectionEditor},
+    search::{Analyzer, SearchIndex, SearchKind, Similarity},
     statement::{Cursor, Statement},
     summary::{Counters, Kind, Summary},
     temporary::{TemporaryFile, TemporaryFiles},

@@ -3,6 +3,8 @@
 //! Parsing, planning and evaluation recurse over a statement's tree. Where the thread's stack may be too small for that, they
 //! continue on a temporary one.
 
+use std::{future::poll_fn, pin::Pin};
+
 /// Stack bytes for one level of nesting, in the phase that needs most.
 const LEVEL_BYTES: usize = if cfg!(debug_assertions) { 24 << 10 } else { 6 << 10 };
 /// Stack bytes for what is called at the deepest level: the graph, the monitor, a regular expression.
@@ -26,4 +28,10 @@ pub(super) fn with_levels<T>(levels: usize, work: impl FnOnce() -> T) -> T {
 /// Runs level `depth` of a recursion whose end is not known.
 pub(super) fn at_depth<T>(depth: usize, work: impl FnOnce() -> T) -> T {
     if depth <= SHALLOW_LEVELS { work() } else { stacker::maybe_grow(BASE_BYTES, 4 * BASE_BYTES, work) }
+}
+
+/// Polls one plan of a statement. Its frames depend on the graph's futures, so they are measured and not counted in levels.
+pub(super) fn with_room<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    const ROOM_BYTES: usize = if cfg!(debug_assertions) { 3 * BASE_BYTES / 2 } else { BASE_BYTES / 2 };
+    poll_fn(move |context| stacker::maybe_grow(ROOM_BYTES, 4 * BASE_BYTES, || future.as_mut().poll(context)))
 }

@@ -38,7 +38,7 @@ impl Statement {
     ///
     /// Where it is no Cypher, or cannot work whatever the graph holds.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        Self::parse_with(text, &Procedures::default())
+        Self::parse_with(text, Procedures::built_in())
     }
 
     /// Reads a statement that can call these procedures.
@@ -277,7 +277,7 @@ impl<G: Graph> Cursor<G> {
                 Ok(Some(rows)) => self.enqueue(rows),
                 Ok(None) => {
                     self.is_complete = true;
-                    self.session.settle_deletes().await
+                    self.end().await
                 }
                 Err(error) => Err(error),
             };
@@ -287,6 +287,14 @@ impl<G: Graph> Cursor<G> {
             self.pipeline.close(&self.session.run.meter);
         }
         outcome.map_err(|error| self.session.run.after_batches(error))
+    }
+
+    async fn end(&mut self) -> Result<(), Error> {
+        self.session.settle_deletes().await?;
+        if self.bound.writes {
+            self.session.graph.end_changes().await?;
+        }
+        Ok(())
     }
 
     fn enqueue(&mut self, mut rows: Vec<Row>) -> Result<(), Error> {

@@ -107,7 +107,7 @@ fn mistakes_have_codes_and_places() {
         ("MATCH (a:City) DELETE a", "ConstraintValidationFailed", "DeleteConnectedNode", Phase::Run),
         ("MATCH (a:City) DETACH DELETE a RETURN a.name", "EntityNotFound", "DeletedEntityAccess", Phase::Run),
         ("OPTIONAL MATCH (a:None) CREATE (a)-[:R]->()", "EntityNotFound", "MissingNode", Phase::Run),
-        ("DROP INDEX none", "SchemaRuleNotFound", "", Phase::Run),
+        ("DROP INDEX none", "IndexDropFailed", "", Phase::Run),
     ] {
         let error = run(&mut people(), text).expect_err(text);
         let found = (error.code.rsplit('.').next().unwrap(), error.detail, error.phase);

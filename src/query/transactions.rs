@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     error::Error,
-    eval::Kind,
     graph::Graph,
     temporal,
     value::{self, DateTime, Map, Value, Zone},
@@ -16,25 +15,6 @@ pub(super) const TERMINATE: &str = "dbms.transactions.terminate";
 
 /// `SHOW TRANSACTIONS` without `YIELD` returns this many of its columns.
 pub(super) const DEFAULT_COLUMNS: usize = 10;
-pub(super) const SHOW_COLUMNS: [(&str, Kind); 15] = [
-    ("database", Kind::STRING),
-    ("transactionId", Kind::STRING),
-    ("currentQueryId", Kind::STRING),
-    ("connectionId", Kind::STRING),
-    ("clientAddress", Kind::STRING),
-    ("username", Kind::STRING),
-    ("currentQuery", Kind::STRING),
-    ("startTime", Kind::STRING),
-    ("status", Kind::STRING),
-    ("elapsedTime", Kind::OTHER),
-    ("protocol", Kind::STRING),
-    ("metaData", Kind::MAP),
-    ("currentQueryElapsedTime", Kind::OTHER),
-    ("estimatedUsedHeapMemory", Kind::INTEGER),
-    ("node", Kind::STRING),
-];
-pub(super) const TERMINATE_COLUMNS: [(&str, Kind); 3] =
-    [("transactionId", Kind::STRING), ("username", Kind::STRING), ("message", Kind::STRING)];
 
 /// An open transaction, as [`Graph::transactions`] reports it.
 #[derive(Clone, Debug, Default, PartialEq)]

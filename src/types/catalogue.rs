@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::guard::Guard,
-    query::{EntityKind, Index, IndexKey, SchemaChange},
+    query::{EntityKind, Index, IndexKey, SchemaChange, SearchIndex},
 };
 
 /// All of them.
@@ -16,6 +16,9 @@ pub(crate) struct Catalogue {
     /// Every partition knows this version, or a later one.
     pub(crate) spread: u64,
     pub(crate) rules: Vec<Rule>,
+    /// From feature level 9.
+    #[serde(skip)]
+    pub(crate) search_indexes: Vec<SearchIndex>,
 }
 
 /// An index or a constraint.
@@ -81,26 +84,43 @@ impl Catalogue {
             |_| ClusterError::new(ErrorCode::Internal, "the catalogue of indexes cannot be read");
         let (mut catalogue, rest) = postcard::take_from_bytes::<Self>(bytes).map_err(unreadable)?;
         if !rest.is_empty() {
-            let rules: Vec<Rule> = postcard::from_bytes(rest).map_err(unreadable)?;
+            let (rules, rest) = postcard::take_from_bytes::<Vec<Rule>>(rest).map_err(unreadable)?;
             catalogue.rules.extend(rules.into_iter().map(|rule| Rule { is_of_relationships: true, ..rule }));
+            if !rest.is_empty() {
+                catalogue.search_indexes = postcard::from_bytes(rest).map_err(unreadable)?;
+            }
         }
         Ok(catalogue)
     }
 
-    /// The rules of relationships follow the rest, where a released program that restores a backup does not look.
+    /// The rules of relationships and the search indexes follow the rest, where a released program that restores a backup does not look.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (of_relationships, rules): (Vec<_>, _) =
             self.rules.iter().cloned().partition(|rule| rule.is_of_relationships);
-        let of_nodes = Self { rules, ..*self };
-        let bytes = match of_relationships.is_empty() {
-            true => postcard::to_allocvec(&of_nodes),
-            false => postcard::to_allocvec(&(of_nodes, of_relationships)),
+        let of_nodes = Self { rules, search_indexes: Vec::new(), ..*self };
+        let bytes = match (of_relationships.is_empty(), self.search_indexes.is_empty()) {
+            (true, true) => postcard::to_allocvec(&of_nodes),
+            (false, true) => postcard::to_allocvec(&(of_nodes, of_relationships)),
+            (_, false) => postcard::to_allocvec(&(of_nodes, of_relationships, &self.search_indexes)),
         };
         bytes.expect("plain data always encodes")
     }
 
     pub(crate) fn indexes(&self, kind: EntityKind) -> Vec<Index> {
         self.rules.iter().filter(|rule| rule.kind() == kind).map(Rule::index).collect()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rules.is_empty() && self.search_indexes.is_empty()
+    }
+
+    /// All that a change for one kind of entities can clash with.
+    pub(crate) fn compared_for(&self, kind: EntityKind) -> Vec<Index> {
+        self.rules
+            .iter()
+            .map(|rule| rule.compared_for(kind))
+            .chain(self.search_indexes.iter().map(SearchIndex::as_name))
+            .collect()
     }
 
     pub(crate) fn constraints(&self) -> impl Iterator<Item = &Rule> {
@@ -139,7 +159,10 @@ impl Catalogue {
                     is_of_relationships: kind == EntityKind::Relationship,
                 });
             }
-            SchemaChange::Drop { name, .. } => self.remove(|rule| rule.name == **name),
+            SchemaChange::Drop { name, .. } => {
+                self.remove(|rule| rule.name == **name);
+                self.search_indexes.retain(|index| index.name != *name);
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use kotoba_db_cluster::{
     ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, Transaction,
-    query::{Failure, Graph, Value, tck::Scene},
+    query::{Failure, Value, tck::Scene},
 };
 
 use crate::{features, memory::CONSTRAINT_FAILED, random};
@@ -29,10 +29,11 @@ impl Cluster {
 
     async fn emptied(&self) -> &Self {
         self.query("MATCH (n) DETACH DELETE n").await;
-        let schema = self.next_node().begin().await.unwrap().schema().await.unwrap();
-        for index in schema.indexes {
-            let kind = if index.is_constraint() { "CONSTRAINT" } else { "INDEX" };
-            self.query(&format!("DROP {kind} `{}` IF EXISTS", index.name)).await;
+        for (kind, list) in [("CONSTRAINT", "CONSTRAINTS"), ("INDEX", "INDEXES")] {
+            for row in self.query(&format!("SHOW {list} YIELD name")).await {
+                let Value::String(name) = &row[0] else { panic!("{row:?}") };
+                self.query(&format!("DROP {kind} `{name}` IF EXISTS")).await;
+            }
         }
         self
     }
@@ -122,4 +123,22 @@ fn later_clauses_see_all_batches() {
             assert_eq!(cluster.query(statement).await, [[Value::Integer(3), Value::Integer(3)]]);
         });
     }
+}
+
+/// A duplicate fails a batch only at its commit.
+#[test]
+fn on_error_goes_on_after_a_failed_statement_and_a_refused_commit() {
+    with_cluster(3, async |cluster| {
+        cluster.query("CREATE CONSTRAINT FOR (q:Q) REQUIRE q.v IS UNIQUE").await;
+        let statement = "UNWIND [1, 0, 1, 2] AS i CALL (i) { CREATE (q:Q {v: i}) SET q.w = 1 / i }
+                         IN TRANSACTIONS OF 1 ROW ON ERROR CONTINUE REPORT STATUS AS s RETURN s.committed";
+        assert_eq!(
+            cluster.query(statement).await,
+            [true, false, false, true].map(|truth| [Value::Boolean(truth)])
+        );
+        assert_eq!(
+            cluster.query("MATCH (q:Q) RETURN count(q), sum(q.v)").await,
+            [[2, 3].map(Value::Integer)]
+        );
+    });
 }

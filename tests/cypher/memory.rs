@@ -10,7 +10,7 @@ use std::{
 use kotoba_db_cluster::query::{
     Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, Hop, IndexKey, Map, MemoryGraph, Node,
     NodeFilter, NodeId, Page, Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema,
-    SchemaChange, tck::Scene,
+    SchemaChange, SearchIndex, tck::Scene,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -162,6 +162,7 @@ impl Scene for Database {
         let snapshot = scan_all(&mut self.graph).await?;
         Ok(Transaction {
             graph: self.graph.clone(),
+            before_batch: None,
             conditions: self.conditions,
             snapshot,
             pending_deletes: BTreeSet::new(),
@@ -177,6 +178,7 @@ impl Scene for Database {
 
 pub(crate) struct Transaction {
     graph: MemoryGraph,
+    before_batch: Option<MemoryGraph>,
     conditions: Conditions,
     snapshot: (Vec<Arc<Node>>, Vec<Arc<Relationship>>),
     pending_deletes: BTreeSet<NodeId>,
@@ -250,7 +252,23 @@ impl Graph for Transaction {
 
     /// Lets `IN TRANSACTIONS` run. Unlike a cluster, this keeps no batch of a statement that fails.
     async fn commit_batch(&mut self) -> Result<bool, Failure> {
-        self.check_deletes().map(|()| true)
+        self.check_deletes()?;
+        self.before_batch = Some(self.graph.clone());
+        Ok(true)
+    }
+
+    async fn roll_back_batch(&mut self) -> Result<(), Failure> {
+        self.graph = self.before_batch.clone().unwrap();
+        self.pending_deletes.clear();
+        Ok(())
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        self.graph.search_indexes()
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        self.graph.create_search_index(index, if_missing).await
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {

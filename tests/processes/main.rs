@@ -8,6 +8,7 @@
 
 mod all_killed;
 mod altered_state;
+mod applications;
 mod backup;
 mod backup_formats;
 mod bad_luck;

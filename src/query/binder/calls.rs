@@ -1,18 +1,12 @@
-//! CALL: procedures and subqueries.
+//! Calls of procedures.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use super::{
-    super::{
-        error::Error,
-        parser::ast::{Batches, ClauseKind, Imports, Name, ProcedureCall, Query, Yields},
-        plan::{self, Expr, Operator, RowOrder, live_slots},
-        procedures::Procedure,
-        value::Value,
-    },
-    Binder, Type,
-    patterns::already_bound,
-    scope::Scope,
+use super::{Binder, Type, scope::Scope};
+use crate::query::{
+    Error, Procedure,
+    parser::ast::{Name, ProcedureCall, Query, Yields},
+    plan::{Expr, Operator, Slot},
 };
 
 impl Binder<'_> {
@@ -25,12 +19,16 @@ impl Binder<'_> {
         let procedure = self.named(call, at)?;
         let arguments = match &call.arguments {
             Some(_) => self.arguments(call, &procedure, at)?,
-            None => procedure.arguments.iter().map(|(name, _)| Expr::Parameter(Arc::clone(name))).collect(),
+            None => {
+                let required = &procedure.arguments[..procedure.required()];
+                procedure.with_defaults(
+                    required.iter().map(|(name, _)| Expr::Parameter(Arc::clone(name))).collect(),
+                )
+            }
         };
         if matches!(call.yields, Yields::These(_)) || self.scope.width > 0 {
             let columns = self.yielded(call, &procedure, arguments)?;
-            let items = columns.iter().map(|name| Expr::Slot(self.scope.names[name].slot)).collect();
-            self.project(0, items, &columns);
+            self.keep_columns(&columns);
             return Ok(columns);
         }
         let names: Vec<_> = procedure.columns.iter().map(|(name, _)| Arc::clone(name)).collect();
@@ -38,18 +36,14 @@ impl Binder<'_> {
         for (place, (name, kind)) in procedure.columns.iter().enumerate() {
             columns.push((place, self.scope.define(name, Type::of(*kind))));
         }
-        let is_void = procedure.columns.is_empty();
-        self.plan.push(Operator::Procedure { procedure, arguments, columns, is_void });
-        if let Some(condition) = &call.condition {
-            self.filter(condition)?;
-        }
+        self.invoke(call, &procedure, arguments, columns)?;
         Ok(names)
     }
 
     /// A call among other clauses.
     pub(super) fn procedure(&mut self, call: &ProcedureCall, at: usize) -> Result<(), Error> {
         let procedure = self.named(call, at)?;
-        if call.arguments.is_none() {
+        if call.arguments.is_none() && procedure.required() > 0 {
             let message = format!("Among other clauses {}() needs its arguments in parentheses", call.name);
             return Err(Error::syntax("InvalidArgumentPassingMode", at, message));
         }
@@ -58,10 +52,15 @@ impl Binder<'_> {
     }
 
     fn named(&self, call: &ProcedureCall, at: usize) -> Result<Arc<Procedure>, Error> {
-        self.procedures.named(&call.name).cloned().ok_or_else(|| {
-            let message = format!("There is no procedure {}", call.name);
-            Error::compile(Error::PROCEDURE, "ProcedureNotFound", at, message)
-        })
+        let Some(procedure) = self.procedures.named(&call.name) else {
+            let message = format!("There is no procedure {}: SHOW PROCEDURES lists them", call.name);
+            return Err(Error::compile(Error::PROCEDURE, "ProcedureNotFound", at, message));
+        };
+        if procedure.writes && self.only_reads {
+            let message = format!("A subquery in an expression only reads, and {} writes", call.name);
+            return Err(Error::syntax("InvalidClauseComposition", at, message));
+        }
+        Ok(Arc::clone(procedure))
     }
 
     fn arguments(
@@ -71,9 +70,13 @@ impl Binder<'_> {
         at: usize,
     ) -> Result<Vec<Expr>, Error> {
         let given = call.arguments.as_deref().unwrap_or_default();
-        if given.len() != procedure.arguments.len() {
-            let message =
-                format!("{} takes {} arguments, not {}", call.name, procedure.arguments.len(), given.len());
+        if !(procedure.required()..=procedure.arguments.len()).contains(&given.len()) {
+            let message = format!(
+                "{} does not take {} arguments: it is {}",
+                call.name,
+                given.len(),
+                procedure.signature
+            );
             return Err(Error::syntax("InvalidNumberOfArguments", at, message));
         }
         let mut bound = Vec::new();
@@ -85,7 +88,7 @@ impl Binder<'_> {
             }
             bound.push(expr);
         }
-        Ok(bound)
+        Ok(procedure.with_defaults(bound))
     }
 
     fn yielded(
@@ -110,88 +113,69 @@ impl Binder<'_> {
                 let message = format!("{} has no column {}", call.name, column.text);
                 return Err(Error::syntax("UndefinedVariable", column.at, message));
             };
-            if self.scope.names.contains_key(&alias.text) {
-                return Err(already_bound(alias));
-            }
-            columns.push((place, self.scope.define(&alias.text, Type::of(procedure.columns[place].1))));
+            columns.push((place, self.define_new(alias, Type::of(procedure.columns[place].1))?));
         }
-        let is_void = procedure.columns.is_empty();
-        self.plan.push(Operator::Procedure { procedure: Arc::clone(procedure), arguments, columns, is_void });
-        if let Some(condition) = &call.condition {
-            self.filter(condition)?;
-        }
+        self.invoke(call, procedure, arguments, columns)?;
         Ok(wanted.iter().map(|(_, alias)| Arc::clone(&alias.text)).collect())
     }
 
-    /// `CALL { .. }`
-    pub(super) fn call_subquery(&mut self, query: &Query, imports: Option<&Imports>) -> Result<(), Error> {
-        let returns = query
-            .parts
-            .iter()
-            .all(|part| part.last().is_some_and(|clause| matches!(clause.kind, ClauseKind::Return(_))));
-        let mut inner = self.inner(self.imported(imports)?);
-        inner.imports_by_with = imports.is_none();
-        let names = inner.first_names.clone();
-        let columns = inner.query(query)?;
-        if !returns {
-            self.plan.push(Operator::Perform { plan: inner.plan, list: None, names });
+    /// Runs a procedure, and puts its columns at some places into slots.
+    fn invoke(
+        &mut self,
+        call: &ProcedureCall,
+        procedure: &Arc<Procedure>,
+        arguments: Vec<Expr>,
+        columns: Vec<(usize, Slot)>,
+    ) -> Result<(), Error> {
+        if let Some(query) = procedure.query() {
+            self.inline(procedure, query, arguments, columns)?;
+        } else {
+            let is_void = procedure.columns.is_empty();
+            self.plan.push(Operator::Procedure {
+                procedure: Arc::clone(procedure),
+                arguments,
+                columns,
+                is_void,
+            });
+        }
+        call.condition.as_ref().map_or(Ok(()), |condition| self.filter(condition))
+    }
+
+    /// A procedure that is written in Cypher is a subquery, which imports the arguments.
+    fn inline(
+        &mut self,
+        procedure: &Procedure,
+        query: &Query,
+        arguments: Vec<Expr>,
+        columns: Vec<(usize, Slot)>,
+    ) -> Result<(), Error> {
+        let mut inner = self.inner(Scope { width: self.scope.width, ..Scope::default() });
+        let values = procedure.arguments.iter().zip(arguments);
+        let values =
+            Vec::from_iter(values.map(|((name, _), value)| (inner.scope.define(name, Type::ANY), value)));
+        inner.plan.extend((!values.is_empty()).then_some(Operator::Extend(values)));
+        // An aggregation over no rows keeps the values that its plan began with, so the body is a plan of its own.
+        let mut body = inner.inner(inner.scope.inner());
+        let returned = body.query(query)?;
+        let own = Vec::from_iter(returned.iter().map(|_| inner.scope.slot()));
+        inner.plan.push(body.into_call(own.clone()));
+        if procedure.columns.is_empty() {
+            self.plan.push(inner.into_call(Vec::new()));
             return Ok(());
         }
-        let mut slots = Vec::new();
-        for column in &columns {
-            if self.scope.names.contains_key(column) {
-                let message =
-                    format!("{column} is defined outside of this subquery: return it AS something else");
-                return Err(Error::syntax("VariableAlreadyBound", query.at, message));
-            }
-            let kind = inner.scope.names.get(column).map_or(Type::ANY, |variable| variable.kind.clone());
-            slots.push(self.scope.define(column, kind));
-        }
-        let writes = inner.plan.iter().any(Operator::writes);
-        self.plan.push(Operator::Call {
-            plan: inner.plan,
-            columns: slots,
-            writes,
-            order: RowOrder::Any,
-            names,
-        });
-        Ok(())
-    }
-
-    /// The subquery that was just bound runs `IN TRANSACTIONS`, on rows of this width.
-    pub(super) fn in_batches(&mut self, batches: &Batches, width: usize) -> Result<(), Error> {
-        let plan = Vec::from_iter(self.plan.pop());
-        let imports = live_slots(&plan, width, 0).into_iter().collect();
-        let rows = self.count(batches.rows.as_deref(), "OF .. ROWS")?;
-        let rows = rows.unwrap_or(Expr::Constant(Value::Integer(1000)));
-        self.plan.push(Operator::Batches(plan::Batches {
-            plan,
-            rows,
-            imports,
-            exports: Vec::new(),
-            consumer: plan::Consumer::Graph,
-        }));
-        Ok(())
-    }
-
-    /// The names that a subquery sees.
-    fn imported(&self, imports: Option<&Imports>) -> Result<Scope, Error> {
-        let names = match imports {
-            Some(Imports::All) => self.scope.names.clone(),
-            Some(Imports::These(names)) => {
-                let mut imported = BTreeMap::new();
-                for name in names {
-                    imported.insert(Arc::clone(&name.text), self.variable(&name.text, name.at)?.clone());
-                }
-                imported
-            }
-            // An old form: a WITH at the beginning takes names along, and nothing else can.
-            None => {
-                let names = self.scope.names.clone();
-                return Ok(Scope { names, width: self.scope.width, ..Scope::default() });
-            }
+        let slot_of = |place: usize| {
+            returned.iter().position(|name| *name == procedure.columns[place].0).map(|place| own[place])
         };
-        let Scope { width, .. } = self.scope;
-        Ok(Scope { outer: names.clone(), names, width, keep: width, ..Scope::default() })
+        let mut items =
+            Vec::from_iter(columns.iter().map(|(place, _)| slot_of(*place).map_or(Expr::NULL, Expr::Slot)));
+        let mut slots = Vec::from_iter(columns.into_iter().map(|(_, slot)| slot));
+        if slots.is_empty() {
+            items.push(Expr::NULL);
+            slots.push(self.scope.slot());
+        }
+        inner.check_budget(0)?;
+        inner.project(0, items, &[]);
+        self.plan.push(inner.into_call(slots));
+        Ok(())
     }
 }

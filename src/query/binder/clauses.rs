@@ -7,11 +7,11 @@ use super::{
         error::Error,
         eval::Kind,
         parser::ast::{self, Clause, ClauseKind, Expression, ExpressionKind, Name, Projection, RemoveItem},
-        plan::{Assignment, Expr, Names, Operator, RowOrder, SetItem},
+        plan::{Assignment, Expr, Names, Operator, RowOrder, SetItem, Slot},
         value::Value,
     },
     Binder, Type,
-    patterns::{NewNames, type_conflict},
+    patterns::{NewNames, already_bound, type_conflict},
     scope::Variable,
 };
 
@@ -23,8 +23,8 @@ impl Binder<'_> {
             self.scope.names.clear();
         }
         for clause in rest {
-            if let ClauseKind::Return(_) = clause.kind {
-                let message = "RETURN ends a query: use WITH to go on, or UNION for another query";
+            if let ClauseKind::Return(_) | ClauseKind::Finish = clause.kind {
+                let message = "RETURN and FINISH end a query: use WITH to go on, or UNION for another query";
                 return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
             }
             self.clause(clause)?;
@@ -37,8 +37,19 @@ impl Binder<'_> {
                 }
                 self.projection(projection, last.at, 0)
             }
-            ClauseKind::Call(call) if rest.is_empty() => self.standalone_call(call, last.at),
-            ClauseKind::Match { .. } | ClauseKind::Unwind { .. } | ClauseKind::With(_)
+            ClauseKind::Call(call) if rest.iter().all(|clause| matches!(clause.kind, ClauseKind::Use(_))) => {
+                self.standalone_call(call, last.at)
+            }
+            ClauseKind::Nested { query, follows_next } => {
+                let columns = self.nested(query, *follows_next)?;
+                self.keep_columns(&columns);
+                Ok(columns)
+            }
+            ClauseKind::Match { .. }
+            | ClauseKind::Unwind { .. }
+            | ClauseKind::With(_)
+            | ClauseKind::Let(_)
+            | ClauseKind::Filter(_)
                 if !self.only_reads =>
             {
                 let message = "A query cannot end here: add RETURN, or a clause that writes";
@@ -48,18 +59,9 @@ impl Binder<'_> {
         }
     }
 
-    fn clause(&mut self, clause: &Clause) -> Result<(), Error> {
+    pub(super) fn clause(&mut self, clause: &Clause) -> Result<(), Error> {
         self.check_budget(clause.at)?;
-        let writes = matches!(
-            clause.kind,
-            ClauseKind::Create(_)
-                | ClauseKind::Merge { .. }
-                | ClauseKind::Set(_)
-                | ClauseKind::Remove(_)
-                | ClauseKind::Delete { .. }
-                | ClauseKind::Foreach { .. }
-        );
-        if writes && self.only_reads {
+        if is_write(clause) && self.only_reads {
             let message = "A subquery in an expression only reads: write in CALL { }, or behind it";
             return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
         }
@@ -88,10 +90,19 @@ impl Binder<'_> {
             ClauseKind::Delete { detaches, entities } => self.delete(entities, *detaches),
             ClauseKind::Foreach { variable, list, body } => self.foreach(variable, list, body),
             ClauseKind::Call(call) => self.procedure(call, clause.at),
-            ClauseKind::Subquery { query, imports, batches } => {
-                let width = self.scope.width;
-                self.call_subquery(query, imports.as_ref())?;
-                batches.as_ref().map_or(Ok(()), |batches| self.in_batches(batches, width))
+            ClauseKind::Subquery { .. } | ClauseKind::Optional(_) => self.call_clause(clause),
+            ClauseKind::Nested { query, follows_next } => self.nested(query, *follows_next).map(drop),
+            ClauseKind::Let(values) => self.define_values(values),
+            ClauseKind::Filter(condition) => self.filter(condition),
+            ClauseKind::Finish => Ok(()),
+            ClauseKind::Use(name)
+                if ["neo4j", "system"].iter().any(|known| name.text.eq_ignore_ascii_case(known)) =>
+            {
+                Ok(())
+            }
+            ClauseKind::Use(name) => {
+                let message = format!("There is no database {}: the only one is neo4j", name.text);
+                Err(Error::compile("Neo.ClientError.Database.DatabaseNotFound", "", name.at, message))
             }
         }
     }
@@ -107,13 +118,29 @@ impl Binder<'_> {
         self.projection(projection, at, self.scope.keep).map(|_| ())
     }
 
+    /// `LET`. Its values do not see one another.
+    fn define_values(&mut self, values: &[(Name, Expression)]) -> Result<(), Error> {
+        let bound = values.iter().map(|(_, value)| self.expression(value)).collect::<Result<Vec<_>, _>>()?;
+        let slots = values
+            .iter()
+            .zip(bound)
+            .map(|((name, _), (value, kind))| Ok((self.define_new(name, kind)?, value)));
+        let slots = slots.collect::<Result<_, Error>>()?;
+        self.plan.push(Operator::Extend(slots));
+        Ok(())
+    }
+
+    pub(super) fn define_new(&mut self, name: &Name, kind: Type) -> Result<Slot, Error> {
+        if self.scope.names.contains_key(&name.text) {
+            return Err(already_bound(name));
+        }
+        Ok(self.scope.define(&name.text, kind))
+    }
+
     fn unwind(&mut self, list: &Expression, variable: &Name) -> Result<(), Error> {
         let (list, kind) = self.expression(list)?;
-        if self.scope.names.contains_key(&variable.text) {
-            return Err(super::patterns::already_bound(variable));
-        }
         let item = if kind.kind == Kind::LIST { kind.item() } else { Type::ANY };
-        let slot = self.scope.define(&variable.text, item);
+        let slot = self.define_new(variable, item)?;
         self.plan.push(Operator::Unwind { list, slot });
         Ok(())
     }
@@ -182,8 +209,9 @@ impl Binder<'_> {
                         replaces: matches!(item, ast::SetItem::Replace { .. }),
                     }),
                 ast::SetItem::Labels { entity, labels } => {
-                    let entity = self.entity(entity, Kind::NODE)?.slot;
-                    bound.push(SetItem::Labels { entity, labels: labels.clone(), removes: false });
+                    let (entity, labels) =
+                        (self.entity(entity, Kind::NODE)?.slot, self.new_labels(Some(labels), entity.at)?);
+                    bound.push(SetItem::Labels { entity, labels, removes: false });
                 }
             }
         }
@@ -199,8 +227,9 @@ impl Binder<'_> {
                 RemoveItem::Property { entity, name } => (self.owner(entity)?, text(name)),
                 RemoveItem::Dynamic { entity, name } => (self.owner(entity)?, self.expression(name)?.0),
                 RemoveItem::Labels { entity, labels } => {
-                    let entity = self.entity(entity, Kind::NODE)?.slot;
-                    bound.push(SetItem::Labels { entity, labels: labels.clone(), removes: true });
+                    let (entity, labels) =
+                        (self.entity(entity, Kind::NODE)?.slot, self.new_labels(Some(labels), entity.at)?);
+                    bound.push(SetItem::Labels { entity, labels, removes: true });
                     continue;
                 }
             };
@@ -240,16 +269,7 @@ impl Binder<'_> {
         let slot = scope.define(&variable.text, kind.item());
         let mut inner = self.inner(scope);
         for clause in body {
-            let only_writes = !matches!(
-                clause.kind,
-                ClauseKind::Match { .. }
-                    | ClauseKind::Unwind { .. }
-                    | ClauseKind::With(_)
-                    | ClauseKind::Return(_)
-                    | ClauseKind::Call(_)
-                    | ClauseKind::Subquery { .. }
-            );
-            if !only_writes {
+            if !is_write(clause) {
                 let message = "FOREACH only writes: use UNWIND to read for each item";
                 return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
             }
@@ -262,6 +282,18 @@ impl Binder<'_> {
         });
         Ok(())
     }
+}
+
+fn is_write(clause: &Clause) -> bool {
+    matches!(
+        clause.kind,
+        ClauseKind::Create(_)
+            | ClauseKind::Merge { .. }
+            | ClauseKind::Set(_)
+            | ClauseKind::Remove(_)
+            | ClauseKind::Delete { .. }
+            | ClauseKind::Foreach { .. }
+    )
 }
 
 /// Whether the values of a SET may read, outside of subqueries, something that it writes.

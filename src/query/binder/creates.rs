@@ -1,16 +1,14 @@
 //! Patterns that are created.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use super::{
     super::{
         error::Error,
         eval::Kind,
         graph::Direction,
-        parser::ast::{
-            Expression, ExpressionKind, LabelExpression, NodePattern, Pattern, RelationshipPattern,
-        },
-        plan::{Creation, Expr, Operator, PatternPath, Segment, Slot, live_slots},
+        parser::ast::{Expression, ExpressionKind, Labels, NodePattern, Pattern, RelationshipPattern},
+        plan::{Creation, Expr, NewLabels, Operator, PatternPath, Plan, Segment, Slot, live_slots},
     },
     Binder, Type,
     budget::VARIABLE_UNITS,
@@ -50,8 +48,8 @@ impl Binder<'_> {
         pattern: &Pattern,
         purpose: Purpose,
     ) -> Result<(), Error> {
-        if pattern.shortest.is_some() {
-            let message = "A shortest path can be found, but not created";
+        if pattern.shortest.is_some() || pattern.selector.is_some() || pattern.condition.is_some() {
+            let message = "A shortest path, or one with WHERE, can be found but not created";
             return Err(Error::syntax("UnexpectedSyntax", pattern.at, message));
         }
         if let (Some(name), []) = (&pattern.start.variable, &pattern.steps[..])
@@ -70,7 +68,13 @@ impl Binder<'_> {
                 if relationship.direction == Direction::In { (right, left) } else { (left, right) };
             let properties =
                 self.created_properties(create, relationship.properties.as_ref(), purpose, Some(slot))?;
-            let kind = Arc::clone(&relationship.kinds[0]);
+            let kind = self.created_labels(
+                create,
+                relationship.kinds.as_ref(),
+                relationship.at,
+                purpose,
+                Some(slot),
+            )?;
             create.push(Creation::Relationship { slot, kind, start, end, properties });
             segments.push(Segment::Step(slot, right));
             left = right;
@@ -107,11 +111,11 @@ impl Binder<'_> {
             return Ok(slot);
         }
         let properties = self.created_properties(create, node.properties.as_ref(), purpose, relationship)?;
+        let labels = self.created_labels(create, node.labels.as_ref(), node.at, purpose, relationship)?;
         let slot = match &node.variable {
             Some(name) => self.scope.define(&name.text, Type::of(Kind::NODE)),
             None => self.scope.slot(),
         };
-        let labels = node.labels.as_ref().map_or(Ok(Vec::new()), |labels| created_labels(labels, node.at))?;
         create.push(Creation::Node { slot, labels, properties });
         Ok(slot)
     }
@@ -130,7 +134,7 @@ impl Binder<'_> {
         if relationship.length.is_some() {
             return wrong("CreatingVarLength", "A relationship is created one at a time: leave out the *");
         }
-        if relationship.kinds.len() != 1 {
+        if !matches!(relationship.kinds, Some(Labels::Label(_) | Labels::Dynamic(_))) {
             return wrong(
                 "NoSingleRelationshipType",
                 "A new relationship needs exactly one type: write -[:TYPE]->",
@@ -151,7 +155,28 @@ impl Binder<'_> {
         })
     }
 
-    /// `relationship` has its name already, but is created after these properties are evaluated.
+    fn created_labels(
+        &mut self,
+        create: &mut Vec<Creation>,
+        labels: Option<&Labels>,
+        at: usize,
+        purpose: Purpose,
+        relationship: Option<Slot>,
+    ) -> Result<NewLabels, Error> {
+        let width = self.scope.width;
+        let (plan, labels) = self.capture(|binder| binder.new_labels(labels, at))?;
+        if !labels.dynamic.is_empty() {
+            self.before_creation(
+                create,
+                (plan, &Expr::List(labels.dynamic.clone())),
+                (width, at),
+                purpose,
+                relationship,
+            )?;
+        }
+        Ok(labels)
+    }
+
     fn created_properties(
         &mut self,
         create: &mut Vec<Creation>,
@@ -166,7 +191,21 @@ impl Binder<'_> {
         }
         let width = self.scope.width;
         let (plan, bound) = self.operand(map)?;
-        let reads = slots_read(&plan, &bound, width);
+        self.before_creation(create, (plan, &bound), (width, map.at), purpose, relationship)?;
+        Ok(Some(bound))
+    }
+
+    /// Adds the operators that a value of a new entity needs. `relationship` has its name already, but is created after the value is
+    /// evaluated.
+    fn before_creation(
+        &mut self,
+        create: &mut Vec<Creation>,
+        (plan, bound): (Plan, &Expr),
+        (width, at): (usize, usize),
+        purpose: Purpose,
+        relationship: Option<Slot>,
+    ) -> Result<(), Error> {
+        let reads = slots_read(&plan, bound, width);
         let reads_pending = |reads: &BTreeSet<Slot>| {
             self.budget.spend(create.len() * VARIABLE_UNITS);
             create.iter().any(|creation| reads.contains(&creation.slot()))
@@ -175,29 +214,12 @@ impl Binder<'_> {
             || purpose == Purpose::Merge && reads_pending(&reads)
         {
             let message = "These properties read a part of their own pattern that does not exist yet: SET them afterwards";
-            return Err(Error::syntax("UndefinedVariable", map.at, message));
+            return Err(Error::syntax("UndefinedVariable", at, message));
         }
         if !plan.is_empty() && reads_pending(&live_slots(&plan, width, 0)) {
             self.push_create(std::mem::take(create));
         }
         self.plan.extend(plan);
-        Ok(Some(bound))
-    }
-}
-
-fn created_labels(labels: &LabelExpression, at: usize) -> Result<Vec<Arc<str>>, Error> {
-    match labels {
-        LabelExpression::Label(label) => Ok(vec![Arc::clone(label)]),
-        LabelExpression::And(items) => {
-            let mut labels = Vec::new();
-            for item in items {
-                labels.extend(created_labels(item, at)?);
-            }
-            Ok(labels)
-        }
-        _ => {
-            let message = "A new node has all of its labels: write (:A:B)";
-            Err(Error::syntax("InvalidLabelExpression", at, message))
-        }
+        Ok(())
     }
 }

@@ -32,6 +32,10 @@ impl Binder<'_> {
         match &expression.kind {
             ExpressionKind::Literal(value) => Ok((Expr::Constant(value.clone()), Type::of_value(value))),
             ExpressionKind::Variable(name) => {
+                // A variable can have the name of a constant.
+                if let Some(number) = float_constant(name).filter(|_| !self.scope.names.contains_key(name)) {
+                    return Ok((Expr::Constant(Value::Float(number)), Type::of(Kind::FLOAT)));
+                }
                 let variable = self.variable(name, expression.at)?;
                 Ok((Expr::Slot(variable.slot), variable.kind.clone()))
             }
@@ -302,6 +306,11 @@ impl Binder<'_> {
         let message = "An aggregation can only be in WITH and RETURN: name it in a WITH before";
         Error::syntax("InvalidAggregation", expression.at, message)
     }
+}
+
+fn float_constant(name: &str) -> Option<f64> {
+    let constants = [("NaN", f64::NAN), ("Inf", f64::INFINITY), ("Infinity", f64::INFINITY)];
+    constants.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, number)| number)
 }
 
 /// Whether it is a function over many rows.

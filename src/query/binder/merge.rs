@@ -19,6 +19,7 @@ use super::{
     },
     Binder,
     creates::Purpose,
+    labels::seek_by_dynamic_label,
 };
 
 impl Binder<'_> {
@@ -28,13 +29,13 @@ impl Binder<'_> {
         on_create: &[Vec<ast::SetItem>],
         on_match: &[Vec<ast::SetItem>],
     ) -> Result<(), Error> {
-        let mut create = Vec::new();
+        let (first, mut create) = (self.scope.width, Vec::new());
         let (subqueries, ()) = self.capture(|binder| binder.created(&mut create, pattern, Purpose::Merge))?;
         let (stores, ()) = self.capture(|binder| {
             binder.store_volatile_values(&mut create);
             Ok(())
         })?;
-        let sought = sought(pattern, &create);
+        let mut sought = sought(pattern, &create);
         self.spend_on_pattern(&sought, pattern.at)?;
         let (mut creating, mut matching) = (self.actions(on_create)?, self.actions(on_match)?);
         let mut merge = Merge {
@@ -55,6 +56,7 @@ impl Binder<'_> {
             };
             (merge.on_create, merge.on_match) = (items(&mut creating), items(&mut matching));
         }
+        merge.plan.extend(seek_by_dynamic_label(&mut sought, first));
         merge.plan.push(Operator::Match(sought));
         // The ends of a relationship never change, whatever the earlier rows write.
         let is_batched =
@@ -112,6 +114,7 @@ impl Binder<'_> {
             plan,
             columns,
             writes: true,
+            repetition: None,
             order: RowOrder::Any,
             names: Names::default(),
         });
@@ -125,6 +128,11 @@ fn sought(written: &ast::Pattern, create: &[Creation]) -> Pattern {
     for creation in create {
         let equal: Properties =
             if let Some(Expr::Map(entries)) = creation.properties() { entries.clone() } else { Vec::new() };
+        pattern.conditions.extend(creation.dynamic_labels().iter().map(|names| Expr::DynamicLabels {
+            entity: Expr::Slot(creation.slot()).into(),
+            names: names.clone().into(),
+            is_any: false,
+        }));
         let mut place = |node: PatternNode| {
             *places.entry(node.slot).or_insert_with(|| {
                 pattern.nodes.push(node);
@@ -133,7 +141,7 @@ fn sought(written: &ast::Pattern, create: &[Creation]) -> Pattern {
         };
         match creation {
             Creation::Node { slot, labels, .. } => {
-                place(PatternNode { slot: *slot, is_bound: false, labels: labels.clone(), equal });
+                place(PatternNode { slot: *slot, is_bound: false, labels: labels.names.clone(), equal });
             }
             Creation::Relationship { slot, kind, start, end, .. } => {
                 let direction = directions.next().unwrap_or(Direction::Out);
@@ -147,11 +155,12 @@ fn sought(written: &ast::Pattern, create: &[Creation]) -> Pattern {
                     left,
                     right,
                     direction,
-                    kinds: vec![Arc::clone(kind)],
+                    kinds: kind.names.clone(),
                     properties: equal,
                     length: None,
                     route: None,
                     shortest: None,
+                    allows_cycles: false,
                     clause: 0,
                 });
             }
@@ -163,8 +172,11 @@ fn sought(written: &ast::Pattern, create: &[Creation]) -> Pattern {
 
 /// The key under which rows mean the same pattern, so that none has to look for what was created for another.
 ///
-/// There is one for a node, and for a relationship whose direction is given or whose ends are bound.
+/// There is one for a node, and for a relationship whose direction is given or whose ends are bound, unless a label is dynamic.
 fn identity(sought: &Pattern) -> Option<Vec<Expr>> {
+    if !sought.conditions.is_empty() {
+        return None;
+    }
     let ends: Vec<Expr> =
         sought.nodes.iter().filter(|node| node.is_bound).map(|node| Expr::Slot(node.slot)).collect();
     let ends = match &sought.relationships[..] {

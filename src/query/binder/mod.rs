@@ -5,13 +5,16 @@
 
 mod branches;
 mod budget;
+mod call_subqueries;
 mod calls;
 mod clauses;
 mod creates;
 mod expressions;
 mod grouping;
+mod labels;
 mod merge;
 mod operators;
+mod paths;
 mod patterns;
 mod projection;
 mod scope;
@@ -29,10 +32,10 @@ use self::{
 };
 use super::{
     error::Error,
-    graph::{Index, SchemaChange},
-    parser::ast::{Body, ClauseKind, Query, SchemaCommand, Statement},
+    parser::ast::{Body, Expression, Query, Statement},
     plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots},
     procedures::Procedures,
+    schema_command::SchemaCommand,
 };
 use crate::limits::SUBQUERY_NESTING_MAX;
 
@@ -106,19 +109,15 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
             })
         }
         Body::Schema(command) => {
-            let is_constraint = matches!(
-                command,
-                SchemaCommand::CreateConstraint { .. } | SchemaCommand::Drop { is_constraint: true, .. }
-            );
-            let change = schema_change(command);
-            let kind = match command {
-                SchemaCommand::CreateIndex { kind, .. } | SchemaCommand::CreateConstraint { kind, .. } => {
-                    *kind
-                }
-                SchemaCommand::Drop { .. } => super::EntityKind::Node,
-            };
-            let plan = vec![Operator::ChangeSchema { change, kind, is_constraint }];
-            Ok(BoundStatement { plan, parameters, writes: true, ..BoundStatement::default() })
+            let budget = Budget::default();
+            let plan = vec![Binder::new(procedures, &budget, Scope::default()).schema_command(command)?];
+            Ok(BoundStatement {
+                plan,
+                parameters,
+                writes: true,
+                levels: statement.levels,
+                ..BoundStatement::default()
+            })
         }
     }
 }
@@ -220,6 +219,28 @@ impl<'a> Binder<'a> {
         Expr::Slot(slot)
     }
 
+    fn schema_command(&mut self, command: &SchemaCommand<Expression>) -> Result<Operator, Error> {
+        let mut bind = |written: &Option<Expression>| {
+            let bound = written.as_ref().map(|written| match self.operand(written)? {
+                (plan, value) if plan.is_empty() => Ok(value),
+                _ => Err(Error::syntax(
+                    "UnexpectedSyntax",
+                    written.at,
+                    "Options cannot read the graph: pass them as a parameter",
+                )),
+            });
+            bound.transpose()
+        };
+        let (name, options) = (bind(&command.name)?, bind(&command.options)?);
+        let command = SchemaCommand {
+            action: command.action.clone(),
+            name,
+            options,
+            is_conditional: command.is_conditional,
+        };
+        Ok(Operator::ChangeSchema(command.into()))
+    }
+
     /// Binds a query, whose rows are its columns. Without RETURN there are none.
     fn query(&mut self, query: &Query) -> Result<Vec<Arc<str>>, Error> {
         let [part] = &query.parts[..] else { return self.union(query) };
@@ -235,20 +256,13 @@ impl<'a> Binder<'a> {
 
             let columns = binder.clauses(part)?;
             let at = part.last().map_or(query.at, |clause| clause.at);
-            if !matches!(part.last().map(|clause| &clause.kind), Some(ClauseKind::Return(_))) {
-                return Err(Error::syntax(
-                    "InvalidClauseComposition",
-                    at,
-                    "Each part of a UNION ends with RETURN",
-                ));
-            }
             let wanted = first.get_or_insert_with(|| columns.clone());
             let by_name: BTreeMap<_, Slot> = columns.iter().zip(0..).collect();
             let places = wanted.iter().map(|name| by_name.get(name).copied());
             let Some(places) = places.collect::<Option<Vec<_>>>().filter(|_| columns.len() == wanted.len())
             else {
-                let message =
-                    format!("All parts of a UNION return the same columns, here {}", wanted.join(", "));
+                let wanted = if wanted.is_empty() { "none".to_owned() } else { wanted.join(", ") };
+                let message = format!("All parts of a UNION return the same columns, here {wanted}");
                 return Err(Error::syntax("DifferentColumnsInUnion", at, message));
             };
             if !places.iter().copied().eq(0..places.len()) {
@@ -259,7 +273,7 @@ impl<'a> Binder<'a> {
         }
         let columns = first.unwrap_or_default();
         self.plan.push(Operator::Union(plans));
-        if !query.keeps_duplicates {
+        if !query.keeps_duplicates && !columns.is_empty() {
             self.plan.push(Operator::Distinct((0..columns.len()).collect()));
         }
         Ok(columns)
@@ -271,46 +285,4 @@ fn slots_read(plan: &Plan, value: &Expr, width: usize) -> BTreeSet<Slot> {
     let mut slots = live_slots(plan, width, 0);
     slots.extend(value.slots().range(..width));
     slots
-}
-
-fn schema_change(command: &SchemaCommand) -> SchemaChange {
-    let create = |name: &Option<Arc<str>>,
-                  label: &Arc<str>,
-                  properties: &[Arc<str>],
-                  (is_unique, is_required),
-                  if_missing| {
-        let kind = match (is_unique, is_required) {
-            (false, false) => "index",
-            (true, false) => "constraint",
-            (false, true) => "required",
-            (true, true) => "key",
-        };
-        let name = name.clone().unwrap_or_else(|| format!("{kind}_{label}_{}", properties.join("_")).into());
-        let index = Index {
-            name,
-            label: Arc::clone(label),
-            properties: properties.to_vec(),
-            is_unique,
-            is_required,
-            progress: 0.0,
-        };
-        SchemaChange::Create { index, if_missing }
-    };
-    match command {
-        SchemaCommand::CreateIndex { name, label, properties, if_missing, .. } => {
-            create(name, label, properties, (false, false), *if_missing)
-        }
-        SchemaCommand::CreateConstraint {
-            name,
-            label,
-            properties,
-            is_unique,
-            is_required,
-            if_missing,
-            ..
-        } => create(name, label, properties, (*is_unique, *is_required), *if_missing),
-        SchemaCommand::Drop { name, if_there, .. } => {
-            SchemaChange::Drop { name: Arc::clone(name), if_there: *if_there }
-        }
-    }
 }

@@ -56,7 +56,10 @@ impl Binder<'_> {
                     let message = format!("Nodes have labels, {} has none", kind.name());
                     return Err(Error::syntax("InvalidArgumentType", inner.at, message));
                 }
-                (Expr::Labels(bound.into(), labels.clone()), BOOLEAN)
+                (self.label_test(&bound, labels)?, BOOLEAN)
+            }
+            ExpressionKind::IsType(inner, types) => {
+                (Expr::IsType(self.expression(inner)?.0.into(), types.clone()), BOOLEAN)
             }
             ExpressionKind::Property(inner, name) => self.property(inner, name)?,
             ExpressionKind::Index(list, index) => self.index(list, index)?,

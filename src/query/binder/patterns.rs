@@ -9,7 +9,7 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
-        parser::ast::{self, Comparison, Expression, ExpressionKind, LabelExpression, Name, Quantifier},
+        parser::ast::{self, Comparison, Expression, ExpressionKind, Labels, Name, Quantifier},
         plan::{
             Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot,
             StepSubquery, SubqueryCondition,
@@ -18,6 +18,7 @@ use super::{
     Binder, Type,
     branches::Operand,
     budget::{RANK_UNITS, VARIABLE_UNITS},
+    labels::seek_by_dynamic_label,
     slots_read,
 };
 
@@ -41,6 +42,8 @@ struct Builder<'p> {
     nodes: Vec<(usize, &'p Expression)>,
     edges: Vec<(usize, &'p Expression)>,
     conditions: Vec<&'p Expression>,
+    /// Label expressions that no operator filters by: for a slot, and whether that holds a list.
+    labels: Vec<(Slot, bool, &'p Labels)>,
 }
 
 impl Binder<'_> {
@@ -51,12 +54,47 @@ impl Binder<'_> {
         condition: Option<&Expression>,
         names: NewNames,
     ) -> Result<(), Error> {
+        let mut conditions = Vec::new();
+        condition.into_iter().for_each(|condition| conjuncts(condition, &mut conditions));
+        match patterns.iter().find(|pattern| pattern.selector.is_some()) {
+            Some(pattern) if patterns.len() > 1 => {
+                let message = "A pattern with SHORTEST or ANY is the only one of its MATCH: put the others into another";
+                Err(Error::syntax("UnexpectedSyntax", pattern.at, message))
+            }
+            Some(pattern) => self.find_selected(pattern, conditions),
+            None if patterns.iter().any(ast::Pattern::is_quantified) => {
+                self.find_quantified(patterns, conditions)
+            }
+            None => self.find_plain(patterns, conditions, names),
+        }
+    }
+
+    /// Finds patterns that the planner can order as it likes.
+    pub(super) fn find_plain(
+        &mut self,
+        patterns: &[ast::Pattern],
+        outer: Vec<&Expression>,
+        names: NewNames,
+    ) -> Result<(), Error> {
         let (first, mut builder) = (self.scope.width, Builder::default());
         for pattern in patterns {
             self.pattern(&mut builder, pattern, names)?;
         }
-        let Builder { mut pattern, nodes, edges, mut conditions, .. } = builder;
+        let Builder { mut pattern, nodes, edges, mut conditions, labels, .. } = builder;
         let width = self.scope.width;
+        for (slot, is_list, labels) in labels {
+            let item = if is_list { self.scope.slot() } else { slot };
+            let (plan, mut test) = self.capture(|binder| binder.label_test(&Expr::Slot(item), labels))?;
+            if is_list {
+                test = Expr::Quantifier {
+                    kind: Quantifier::All,
+                    slot: item,
+                    list: Expr::Slot(slot).into(),
+                    condition: test.into(),
+                };
+            }
+            add_condition(&mut pattern, (plan, test), width, None);
+        }
         // Such a value is not known before the search, so its equality is a condition on the match.
         let reads_pattern = |(plan, value): &Operand| slots_read(plan, value, width).last() >= Some(&first);
         for (node, map) in nodes {
@@ -83,7 +121,7 @@ impl Binder<'_> {
                 }
             }
         }
-        condition.into_iter().for_each(|condition| conjuncts(condition, &mut conditions));
+        conditions.extend(outer);
         let has_shortest = patterns.iter().any(|pattern| pattern.shortest.is_some());
         for condition in conditions {
             let operand = self.capture(|binder| binder.condition(condition))?;
@@ -95,6 +133,7 @@ impl Binder<'_> {
             add_condition(&mut pattern, operand, width, step);
         }
         self.spend_on_pattern(&pattern, patterns.first().map_or(0, |pattern| pattern.at))?;
+        self.plan.extend(seek_by_dynamic_label(&mut pattern, first));
         self.plan.push(Operator::Match(pattern));
         Ok(())
     }
@@ -163,13 +202,22 @@ impl Binder<'_> {
         pattern: &'p ast::Pattern,
         names: NewNames,
     ) -> Result<(), Error> {
+        pattern.condition.iter().for_each(|condition| conjuncts(condition, &mut builder.conditions));
         let mut left = self.node(builder, &pattern.start, names)?;
         let start = builder.pattern.nodes[left].slot;
         let mut segments = Vec::new();
         for (relationship, node) in &pattern.steps {
             let edge = self.relationship(builder, relationship, names)?;
             let right = self.node(builder, node, names)?;
-            let mut edge = PatternRelationship { left, right, shortest: pattern.shortest, ..edge };
+            let clause = if pattern.is_repeatable { builder.pattern.relationships.len() } else { 0 };
+            let mut edge = PatternRelationship {
+                left,
+                right,
+                shortest: pattern.shortest,
+                allows_cycles: pattern.selector.is_some(),
+                clause,
+                ..edge
+            };
             if edge.length.is_some() && pattern.variable.is_some() {
                 edge.route = Some(self.scope.slot());
             }
@@ -209,13 +257,10 @@ impl Binder<'_> {
             builder.pattern.nodes.push(PatternNode { slot, is_bound, labels: Vec::new(), equal: Vec::new() });
             builder.pattern.nodes.len() - 1
         });
-        if let Some(labels) = &node.labels {
-            match plain_labels(labels) {
-                Some(labels) => builder.pattern.nodes[place].labels.extend(labels),
-                None => {
-                    let condition = Expr::Labels(Expr::Slot(slot).into(), labels.clone());
-                    builder.pattern.conditions.push(condition);
-                }
+        for term in node.labels.iter().flat_map(Labels::conjuncts) {
+            match term {
+                Labels::Label(label) => builder.pattern.nodes[place].labels.push(Arc::clone(label)),
+                term => builder.labels.push((slot, false, term)),
             }
         }
         builder.nodes.extend(node.properties.iter().map(|properties| (place, properties)));
@@ -264,9 +309,13 @@ impl Binder<'_> {
         };
         let edge = builder.pattern.relationships.len();
         builder.edges.extend(relationship.properties.iter().map(|properties| (edge, properties)));
-        if let (Some(condition), Some(_)) = (&relationship.condition, relationship.length) {
-            let message = "WHERE looks at one relationship: write all(r IN .. WHERE ..) behind the pattern";
-            return Err(Error::syntax("UnexpectedSyntax", condition.at, message));
+        let kinds = relationship.kinds.as_ref().and_then(Labels::alternatives);
+        if let (Some(written), None) = (&relationship.kinds, &kinds) {
+            if written.conjuncts().iter().all(|term| matches!(term, Labels::Label(_))) {
+                let message = "A relationship has one type: write :A|B for either";
+                return Err(Error::syntax("InvalidRelationshipPattern", relationship.at, message));
+            }
+            builder.labels.push((slot, relationship.length.is_some(), written));
         }
         builder.conditions.extend(&relationship.condition);
         Ok(PatternRelationship {
@@ -275,11 +324,12 @@ impl Binder<'_> {
             left: 0,
             right: 0,
             direction: relationship.direction,
-            kinds: relationship.kinds.clone(),
+            kinds: kinds.unwrap_or_default(),
             properties: Vec::new(),
             length: relationship.length,
             route: None,
             shortest: None,
+            allows_cycles: false,
             clause: 0,
         })
     }
@@ -309,20 +359,8 @@ fn add_condition(
     pattern.subqueries.push(SubqueryCondition { plan, reads, step });
 }
 
-/// The labels, if all of them are wanted and nothing else.
-fn plain_labels(labels: &LabelExpression) -> Option<Vec<Arc<str>>> {
-    match labels {
-        LabelExpression::Label(label) => Some(vec![Arc::clone(label)]),
-        LabelExpression::And(items) => {
-            let items = items.iter().map(plain_labels).collect::<Option<Vec<_>>>()?;
-            Some(items.into_iter().flatten().collect())
-        }
-        _ => None,
-    }
-}
-
 /// What must all hold for a condition to hold.
-fn conjuncts<'p>(condition: &'p Expression, found: &mut Vec<&'p Expression>) {
+pub(super) fn conjuncts<'p>(condition: &'p Expression, found: &mut Vec<&'p Expression>) {
     match &condition.kind {
         ExpressionKind::And(items) => items.iter().for_each(|item| conjuncts(item, found)),
         _ => found.push(condition),

@@ -12,7 +12,7 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
-        parser::ast::{Arithmetic, Comparison, Expression, ExpressionKind, Projection, SortItem},
+        parser::ast::{Arithmetic, Comparison, Expression, ExpressionKind, Name, Projection, SortItem},
         plan::{Expr, Names, Operator, SortKey},
         value::Value,
     },
@@ -75,7 +75,10 @@ impl Binder<'_> {
     fn items<'p>(&self, projection: &'p Projection, at: usize) -> Result<Vec<Item<'p>>, Error> {
         let mut items = Vec::new();
         if projection.has_star {
-            let names = self.scope.names.keys().filter(|name| !self.scope.outer.contains_key(*name));
+            let names =
+                self.scope.names.keys().filter(|name| {
+                    !self.scope.outer.contains_key(*name) && !name.starts_with(Name::GENERATED)
+                });
             items.extend(names.map(|name| Item { name: Arc::clone(name), expression: None }));
         }
         items.extend(

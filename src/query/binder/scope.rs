@@ -50,19 +50,7 @@ impl Type {
     }
 
     pub(crate) fn of_value(value: &Value) -> Self {
-        match value {
-            Value::Null => Self::ANY,
-            Value::Boolean(_) => Self::of(Kind::BOOLEAN),
-            Value::Integer(_) => Self::of(Kind::INTEGER),
-            Value::Float(_) => Self::of(Kind::FLOAT),
-            Value::String(_) => Self::of(Kind::STRING),
-            Value::List(_) => Self::of(Kind::LIST),
-            Value::Map(_) => Self::of(Kind::MAP),
-            Value::Node(_) => Self::of(Kind::NODE),
-            Value::Relationship(_) => Self::of(Kind::RELATIONSHIP),
-            Value::Path(_) => Self::of(Kind::PATH),
-            _ => Self::of(Kind::OTHER),
-        }
+        Self::of(Kind::of_value(value))
     }
 
     /// Its kind in words, for messages.

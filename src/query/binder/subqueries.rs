@@ -53,10 +53,9 @@ impl Binder<'_> {
             return Ok((self.rollup(inner, Rollup::Exists), Type::of(Kind::BOOLEAN)));
         }
         let mut named = pattern.clone();
-        // No written name has a space before it.
-        named.variable = Some(Name { text: " path".into(), at: pattern.at });
+        let name = named.variable.insert(Name::generated("path", pattern.at)).text.clone();
         inner.find(&[named], None, NewNames::Allowed)?;
-        let path = inner.scope.names.get(" path").map_or(0, |variable| variable.slot);
+        let path = inner.scope.names.get(&name).map_or(0, |variable| variable.slot);
         let paths = self.rollup(inner, Rollup::Collect(Expr::Slot(path)));
         if pattern.shortest == Some(Shortest::All) {
             return Ok((paths, Type::list(Type::of(Kind::PATH))));

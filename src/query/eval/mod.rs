@@ -7,6 +7,7 @@ mod compare;
 mod environment;
 pub(super) mod functions;
 mod items;
+mod labels;
 mod list_builder;
 mod lists;
 mod membership;
@@ -15,6 +16,7 @@ mod overlay;
 mod reference_tests;
 mod regex;
 mod text;
+mod type_set;
 mod value_type;
 
 use std::sync::Arc;
@@ -27,14 +29,16 @@ pub(crate) use self::{
     environment::{Environment, Memo},
     functions::{Function, Kind, function},
     items::Items,
+    labels::{label_names, matches_labels},
     list_builder::ListBuilder,
     overlay::Overlay,
     text::{kind_name, show, test as test_text, truncate},
+    type_set::{TypeName, TypeSet},
 };
 use super::{
     error::Error,
     excerpt::excerpt,
-    parser::ast::{Comparison, LabelExpression},
+    parser::ast::Comparison,
     plan::{Expr, ProjectedEntry, Slot},
     temporal,
     value::{Map, Value},
@@ -85,7 +89,11 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
             lists::index(&list, &evaluate(index, row, env)?, env)
         }
         Expr::Slice(list, from, to) => slice(list, from.as_deref(), to.as_deref(), row, env),
-        Expr::Labels(inner, labels) => has_labels(&evaluate(inner, row, env)?, labels, env),
+        Expr::Labels(inner, labels) => labels::has_labels(&evaluate(inner, row, env)?, labels, env),
+        Expr::DynamicLabels { entity, names, is_any } => {
+            labels::has_dynamic_labels(entity, names, *is_any, row, env)
+        }
+        Expr::IsType(inner, types) => types.test(&evaluate(inner, row, env)?, env.meter),
         Expr::Text(test, left, right) => {
             let left = evaluate(left, row, env)?;
             let right = evaluate(right, row, env)?;
@@ -270,42 +278,6 @@ fn is_node(value: &Value, env: &Environment<'_>) -> Result<Value, Error> {
         Value::Null => Ok(Value::Boolean(false)),
         Value::Node(_) => Ok(Value::Boolean(!env.overlay.is_deleted(value))),
         other => Err(Error::type_mismatch(format!("A pattern matches nodes, not {}", kind_name(other)))),
-    }
-}
-
-fn has_labels(value: &Value, labels: &LabelExpression, env: &Environment<'_>) -> Result<Value, Error> {
-    env.meter.tick(labels.size())?;
-    match value {
-        Value::Null => Ok(Value::Null),
-        Value::Node(_) if env.overlay.is_deleted(value) => {
-            Ok(Value::Boolean(matches_labels(labels, &|_| false, false)))
-        }
-        Value::Node(node) => {
-            let node = env.overlay.node(node);
-            Ok(Value::Boolean(matches_labels(
-                labels,
-                &|label| node.labels.contains(label),
-                !node.labels.is_empty(),
-            )))
-        }
-        Value::Relationship(relationship) => {
-            Ok(Value::Boolean(matches_labels(labels, &|label| *relationship.kind == *label, true)))
-        }
-        other => Err(Error::type_mismatch(format!("Nodes have labels, {} has none", kind_name(other)))),
-    }
-}
-
-pub(crate) fn matches_labels(
-    expression: &LabelExpression,
-    has: &dyn Fn(&str) -> bool,
-    has_any: bool,
-) -> bool {
-    match expression {
-        LabelExpression::Label(label) => has(label),
-        LabelExpression::Any => has_any,
-        LabelExpression::Not(inner) => !matches_labels(inner, has, has_any),
-        LabelExpression::And(items) => items.iter().all(|item| matches_labels(item, has, has_any)),
-        LabelExpression::Or(items) => items.iter().any(|item| matches_labels(item, has, has_any)),
     }
 }
 

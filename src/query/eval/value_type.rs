@@ -11,6 +11,14 @@ pub(super) fn name(value: &Value) -> String {
     Union::of(std::slice::from_ref(value)).to_string()
 }
 
+/// The type of a value that is neither null nor a list.
+pub(super) fn simple_name(value: &Value) -> Option<&'static str> {
+    if matches!(value, Value::List(_)) {
+        return None;
+    }
+    Some(if let Type::Simple(_, name) = Type::of(value)? { name } else { "PATH" })
+}
+
 /// A type without null. The variants are in Cypher's order of types.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Type {

@@ -42,13 +42,13 @@ pub(super) enum Join<'a> {
 }
 
 impl Inner {
-    fn new(plan: &Plan, place: usize, rows: Vec<Row>) -> Self {
+    pub(super) fn new(plan: &Plan, place: usize, rows: Vec<Row>) -> Self {
         let pipeline = Pipeline::new(plan, place, arguments(&rows));
         Self { is_met: vec![false; rows.len()], rows, pipeline, part: 0, place }
     }
 
     /// The next output rows, whose origins are places in `self.rows`.
-    async fn next<G: Graph>(
+    pub(super) async fn next<G: Graph>(
         &mut self,
         plan: &Plan,
         join: Join<'_>,
@@ -73,8 +73,13 @@ impl Inner {
         Ok(Some(Vec::from_iter(unmet)).filter(|rows| !rows.is_empty()))
     }
 
-    fn output(&self, mut rows: Vec<Row>) -> Output {
+    /// Gives output rows the origins of their input rows.
+    pub(super) fn restore_origins(&self, rows: &mut [Row]) {
         rows.iter_mut().for_each(|row| row.origin = self.rows[row.origin].origin);
+    }
+
+    fn output(&self, mut rows: Vec<Row>) -> Output {
+        self.restore_origins(&mut rows);
         Output::Rows(rows)
     }
 }

@@ -10,6 +10,7 @@ use super::{
         eval::{Overlay, put},
         graph::Graph,
         meter::{Holding, Meter, node_bytes, relationship_bytes},
+        parser::ast::OnError,
         plan::{Batches, Consumer, Slot},
         value::Value,
     },
@@ -31,6 +32,8 @@ pub(super) struct Batching {
     /// Rows that later clauses get after the last batch.
     withheld: Vec<Row>,
     has_begun: bool,
+    /// A batch has failed under `ON ERROR BREAK`.
+    is_broken: bool,
 }
 
 impl Stage {
@@ -69,9 +72,8 @@ impl Stage {
         while state.input.len() >= size || is_last && !state.input.is_empty() {
             let waiting = state.input.len();
             let batch: Vec<_> = state.input.drain(..size.min(waiting)).collect();
-            results.extend(self.batch(batches, &batch, session).await?);
+            results.extend(self.batch_with_status(batches, &batch, &mut state.is_broken, session).await?);
             state.input_memory.release_part(batch.len(), waiting, &session.run.meter);
-            session.run.committed_rows += batch.len();
         }
         if is_last {
             state.withheld.append(&mut results);
@@ -90,6 +92,59 @@ impl Stage {
         Ok(Output::Rows(results))
     }
 
+    /// The rows of a batch that fails or is skipped stay, with null in the subquery's columns.
+    async fn batch_with_status<G: Graph>(
+        &mut self,
+        batches: &Batches,
+        rows: &[Row],
+        is_broken: &mut bool,
+        session: &mut Session<G>,
+    ) -> Result<Vec<Row>, Error> {
+        let (counters, held, is_started) = (session.run.counters, self.held.bytes(), !*is_broken);
+        let outcome = if is_started { Some(self.batch(batches, rows, session).await) } else { None };
+        let (mut results, message) = match outcome {
+            Some(Ok(results)) => {
+                session.run.committed_rows += rows.len();
+                (Some(results), Value::Null)
+            }
+            Some(Err(error)) if batches.on_error == OnError::Fail || !is_caused_by_data(&error) => {
+                return Err(error);
+            }
+            Some(Err(error)) => {
+                session.graph.roll_back_batch().await?;
+                session.forget_deletes();
+                (session.run.counters, *is_broken) = (counters, batches.on_error == OnError::Break);
+                self.held.release_bytes(self.held.bytes() - held, &session.run.meter);
+                (None, Value::String(error.message.into()))
+            }
+            None => (None, Value::Null),
+        };
+        let status = [
+            ("started", Value::Boolean(is_started)),
+            ("committed", Value::Boolean(results.is_some())),
+            ("transactionId", Value::Null),
+            ("errorMessage", message),
+        ];
+        if results.is_none() {
+            let kept = rows.iter().map(|row| self.exported(row, &batches.exports, &session.run.meter));
+            results = Some(kept.collect::<Result<_, _>>()?);
+        }
+        let mut results = results.unwrap_or_default();
+        if let Some(slot) = batches.status {
+            let status = Value::Map(Arc::new(status.map(|(name, value)| (name.into(), value)).into()));
+            results.iter_mut().for_each(|row| put(&mut row.values, slot, status.clone()));
+        }
+        Ok(results)
+    }
+
+    fn exported(&mut self, row: &Row, exports: &[Slot], meter: &Meter) -> Result<Row, Error> {
+        let mut result = Row::default();
+        for slot in exports.iter().filter(|slot| **slot < row.values.len()) {
+            put(&mut result.values, *slot, row.values[*slot].clone());
+        }
+        result.retain(&mut self.held, NAME, meter).map(|()| result)
+    }
+
     async fn batch<G: Graph>(
         &mut self,
         batches: &Batches,
@@ -104,12 +159,7 @@ impl Stage {
                 (Pipeline::new(plan, self.place + 1, arguments(rows)), Vec::new());
             while let Some(found) = pipeline.next(plan, session).await? {
                 for row in found {
-                    let mut result = Row::default();
-                    for slot in exports.iter().filter(|slot| **slot < row.values.len()) {
-                        put(&mut result.values, *slot, row.values[*slot].clone());
-                    }
-                    result.retain(&mut self.held, NAME, &session.run.meter)?;
-                    results.push(result);
+                    results.push(self.exported(&row, exports, &session.run.meter)?);
                 }
             }
             session.settle_deletes().await?;
@@ -125,6 +175,13 @@ impl Stage {
             format!("A batch met other transactions {ATTEMPTS} times: take fewer rows"),
         ))
     }
+}
+
+/// Whether `ON ERROR` applies. It does not to a statement that is stopped, or to a commit whose outcome is unknown.
+fn is_caused_by_data(error: &Error) -> bool {
+    ["Statement", "Schema", "Procedure"]
+        .iter()
+        .any(|class| error.code.strip_prefix("Neo.ClientError.").is_some_and(|rest| rest.starts_with(class)))
 }
 
 /// Whether later clauses make the same of these rows now as after the last batch.

@@ -42,16 +42,22 @@ impl<G: Graph> Session<G> {
             self.run.counters.properties_set += properties.len() as u64;
             match creation {
                 Creation::Node { slot, labels, .. } => {
-                    let labels: BTreeSet<_> = labels.iter().cloned().collect();
+                    let labels = BTreeSet::from_iter(self.run.new_labels(labels, row)?);
                     self.run.counters.nodes_created += 1;
                     self.run.counters.labels_added += labels.len() as u64;
                     put(row, *slot, Value::Node(self.graph.create_node(labels, properties).await?));
                 }
                 Creation::Relationship { slot, kind, start, end, .. } => {
                     let (start, end) = (self.end(row.get(*start))?.id, self.end(row.get(*end))?.id);
+                    let Ok([kind]) = <[_; 1]>::try_from(self.run.new_labels(kind, row)?) else {
+                        return Err(Error::run(
+                            Error::SEMANTIC,
+                            "NoSingleRelationshipType",
+                            "A new relationship needs exactly one type",
+                        ));
+                    };
                     self.run.counters.relationships_created += 1;
-                    let created =
-                        self.graph.create_relationship(Arc::clone(kind), start, end, properties).await?;
+                    let created = self.graph.create_relationship(kind, start, end, properties).await?;
                     put(row, *slot, Value::Relationship(created));
                 }
                 Creation::Path(path) => bind_path(path, row),

@@ -89,6 +89,12 @@ impl<G: Graph> Session<G> {
         }
     }
 
+    /// The transaction that had the pending deletes is rolled back.
+    pub(super) fn forget_deletes(&mut self) {
+        self.run.pending =
+            PendingDeletes { is_allowed: self.run.pending.is_allowed, ..PendingDeletes::default() };
+    }
+
     /// Deletes the pending nodes whose relationships are gone, at the end of a statement or batch.
     pub(crate) async fn settle_deletes(&mut self) -> Result<(), Error> {
         let touched = take(&mut self.run.pending.touched);

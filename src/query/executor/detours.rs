@@ -1,13 +1,17 @@
 //! The shortest paths that meet conditions which the shortest of all do not: every path is tried, one length after the other.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     super::{
         error::Error,
-        graph::{Expansion, Graph, NodeFilter},
+        graph::{Direction, Expansion, Graph, NodeFilter},
+        parser::ast::Shortest,
         plan::ShortestPath,
-        value::{NodeId, Value},
+        value::{NodeId, RelationshipId, Value},
     },
     BATCH, ROW_WORK, Row, STEP_WORK, Session, Stage,
     expand::Matcher,
@@ -33,9 +37,14 @@ impl Stage {
         let (mut ways, mut length) = (Ways::from([(from.id, vec![Vec::new()])]), 0);
         // The paths of this row count as long as it is searched.
         let mut memory = Self { place: self.place, ..Self::default() };
+        let is_plain_cycle = from.id == to.id && sought.path_filter.is_empty() && sought.length.min <= 1;
+        let mut seen = BTreeSet::new();
         while found.is_empty() && !ways.is_empty() && sought.length.max.is_none_or(|max| length < max) {
             length += 1;
             ways = memory.lengthen(ways, sought, &mut row, session).await?;
+            if is_plain_cycle {
+                keep_first_arrivals(&mut ways, &mut seen, sought);
+            }
             if let Some(arrived) = ways.get(&to.id).filter(|_| length >= sought.length.min) {
                 let mut paths = std::iter::repeat(Arc::clone(&from)).zip(arrived.iter().cloned());
                 self.offer(sought, &row, &mut paths, &mut found, session).await?;
@@ -95,4 +104,22 @@ impl Stage {
         }
         Ok(longer)
     }
+}
+
+/// A shortest cycle reaches each of its nodes by a shortest path. Without a direction that holds for each first relationship apart,
+/// since the cycle cannot return by that one.
+fn keep_first_arrivals(
+    ways: &mut Ways,
+    seen: &mut BTreeSet<(NodeId, Option<RelationshipId>)>,
+    sought: &ShortestPath,
+) {
+    let mut arrived = BTreeSet::new();
+    ways.retain(|node, ways| {
+        ways.retain(|way| {
+            let key = (*node, (sought.expand.direction == Direction::Both).then(|| way[0].0.id));
+            !seen.contains(&key) && (arrived.insert(key) || sought.kind == Shortest::All)
+        });
+        !ways.is_empty()
+    });
+    seen.append(&mut arrived);
 }

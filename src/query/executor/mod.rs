@@ -31,8 +31,10 @@ mod ordering;
 mod pipeline;
 mod procedure;
 mod projected;
+mod repeat;
 mod rows;
 mod scan;
+mod schema;
 mod seek;
 mod session;
 mod set;
@@ -143,6 +145,8 @@ enum State {
     Buffering(Vec<Row>),
     Batches(Box<batches::Batching>),
     Inner(apply::Inner),
+    /// For each iteration of a quantified path pattern, the rows that it extends.
+    Repeat(Vec<repeat::Iteration>),
     /// Rows that are ready, and where they are all that comes.
     Ready(VecDeque<Row>),
 }
@@ -258,6 +262,9 @@ impl Stage {
                 self.apply(plan, Join::Outer(slots), *order, session).await
             }
             Operator::Ordered { plan, order } => self.apply(plan, Join::Inner, *order, session).await,
+            Operator::Call { plan, columns, repetition: Some(length), order, .. } => {
+                Box::pin(self.repeat(plan, columns, *length, *order, session)).await
+            }
             Operator::Call { plan, columns, writes: false, order, .. } => {
                 self.apply(plan, Join::Columns(columns), *order, session).await
             }
@@ -276,9 +283,7 @@ impl Stage {
             Operator::Merge(merge) => self.merge(merge, session).await,
             Operator::Set(items) => self.set(items, session).await,
             Operator::Delete { entities, detaches } => self.delete(entities, *detaches, session).await,
-            Operator::ChangeSchema { change, kind, is_constraint } => {
-                self.change_schema(change, *kind, *is_constraint, session).await
-            }
+            Operator::ChangeSchema(command) => Box::pin(self.change_schema(command, session)).await,
             _ => self.pass(operator, &session.run),
         }
     }

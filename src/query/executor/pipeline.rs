@@ -1,6 +1,10 @@
 //! The loop that moves rows through the stages of one plan.
 
-use std::{future::Future, mem::take, pin::Pin};
+use std::{
+    future::Future,
+    mem::take,
+    pin::{Pin, pin},
+};
 
 use super::{
     Halt, Output, ROW_WORK, Row, STEP_WORK, Satisfied, Session, Stage, State, batch::Batch, inbox::Inbox,
@@ -12,6 +16,7 @@ use crate::query::{
     graph::Graph,
     meter::Meter,
     plan::{Operator, Plan},
+    stack,
 };
 
 #[derive(Debug, Default)]
@@ -72,7 +77,8 @@ impl Pipeline {
         Box::pin(async move {
             loop {
                 if self.output.batches.is_empty() {
-                    match self.run(plan, session).await? {
+                    let output = stack::with_room(pin!(self.run(plan, session))).await?;
+                    match output {
                         Output::Rows(rows) => return Ok(Some(rows)),
                         Output::Batch(batch) => self.output.deliver_batch(batch, &session.run.meter)?,
                         Output::Hungry | Output::Finished => return Ok(None),
@@ -97,7 +103,7 @@ impl Pipeline {
         session: &'a mut Session<G>,
     ) -> Next<'a, Batch> {
         Box::pin(async move {
-            Ok(match self.run(plan, session).await? {
+            Ok(match stack::with_room(pin!(self.run(plan, session))).await? {
                 Output::Rows(rows) => Some(Batch::of_rows(rows)),
                 Output::Batch(batch) => Some(batch),
                 Output::Hungry | Output::Finished => None,

@@ -144,7 +144,7 @@ impl<G: Graph> Session<G> {
     }
 
     /// Counts work, and yields to the runtime after each time slice: a statement can run for minutes without waiting.
-    pub(super) async fn checkpoint(&mut self, units: usize) -> Result<(), Error> {
+    pub(crate) async fn checkpoint(&mut self, units: usize) -> Result<(), Error> {
         self.run.meter.tick(units)?;
         let mut is_due = self.run.meter.is_slice_over(self.run.yielded);
         if is_due {

@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     super::{
         error::Error,
-        eval::{Values, evaluate, kind_name},
+        eval::{Values, evaluate, kind_name, label_names},
         excerpt::excerpt,
         graph::Graph,
         meter::{BYTES_PER_UNIT, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
-        plan::{Assignment, SetItem},
+        plan::{Assignment, NewLabels, SetItem},
         value::{Map, Node, Value},
     },
     Output, ROW_WORK, Run, Session, Stage,
@@ -72,10 +72,11 @@ impl Run {
                             .try_for_each(|(name, value)| self.put_property(entity, &name, value))?;
                     }
                 }
-                SetItem::Labels { entity, labels, removes } => match row.get(*entity) {
+                SetItem::Labels { entity, labels, removes } => match &row.get(*entity).cloned() {
                     Some(entity @ Value::Node(node)) => {
+                        let labels = self.new_labels(labels, row)?;
                         self.begin_change(entity, changed)?;
-                        self.set_labels(node, labels, *removes)?;
+                        self.set_labels(node, &labels, *removes)?;
                     }
                     Some(Value::Null) | None => {}
                     Some(other) => {
@@ -88,6 +89,14 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn new_labels(&self, labels: &NewLabels, row: &mut Values) -> Result<Vec<Arc<str>>, Error> {
+        let mut names = labels.names.clone();
+        for dynamic in &labels.dynamic {
+            names.extend(label_names(&evaluate(dynamic, row, &self.env())?)?);
+        }
+        Ok(names)
     }
 
     fn evaluate(&self, assignment: &Assignment, row: &mut Values) -> Result<(Value, Arc<str>, Value), Error> {

@@ -78,7 +78,7 @@ impl Stage {
         for row in rows {
             if let (Some(Value::Node(from)), Some(Value::Node(to))) =
                 (row.values.get(expand.from), row.values.get(expand.to))
-                && (from.id != to.id || length.min == 0)
+                && (from.id != to.id || length.min == 0 || sought.allows_cycles)
             {
                 let met = if from.id == to.id { vec![to.id] } else { Vec::new() };
                 searches.push(Search { sides: [from, to].map(Side::new), row, kind, met });

@@ -1,15 +1,29 @@
 //! The tree of a statement, as it was written.
 
-use crate::query::EntityKind;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
-use super::super::{graph::Direction, value::Value};
+use crate::query::{Direction, Value, eval::TypeSet, schema_command::SchemaCommand};
 
 /// A name, and where it stands.
 #[derive(Clone, Debug)]
 pub(crate) struct Name {
     pub(crate) text: Arc<str>,
     pub(crate) at: usize,
+}
+
+impl Name {
+    /// Begins the names that the parser and the binder generate. `*` leaves them out.
+    pub(crate) const GENERATED: char = '\0';
+
+    /// A name for something that has none. Its role and place make it unique.
+    pub(crate) fn generated(role: &str, at: usize) -> Self {
+        Self { text: format!("{}{role}{at}", Self::GENERATED).into(), at }
+    }
+
+    /// The variable of this name.
+    pub(crate) fn variable(&self) -> Expression {
+        Expression { at: self.at, height: 1, kind: ExpressionKind::Variable(Arc::clone(&self.text)) }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -35,32 +49,7 @@ pub(crate) enum Mode {
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
     Query(Query),
-    Schema(SchemaCommand),
-}
-
-#[derive(Clone, Debug)]
-pub(crate) enum SchemaCommand {
-    CreateIndex {
-        name: Option<Arc<str>>,
-        kind: EntityKind,
-        label: Arc<str>,
-        properties: Vec<Arc<str>>,
-        if_missing: bool,
-    },
-    CreateConstraint {
-        name: Option<Arc<str>>,
-        kind: EntityKind,
-        label: Arc<str>,
-        properties: Vec<Arc<str>>,
-        is_unique: bool,
-        is_required: bool,
-        if_missing: bool,
-    },
-    Drop {
-        name: Arc<str>,
-        is_constraint: bool,
-        if_there: bool,
-    },
+    Schema(Box<SchemaCommand<Expression>>),
 }
 
 /// Single queries that are joined by UNION.
@@ -80,24 +69,70 @@ pub(crate) struct Clause {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ClauseKind {
-    Match { is_optional: bool, patterns: Vec<Pattern>, condition: Option<Expression> },
-    Unwind { list: Expression, variable: Name },
+    Match {
+        is_optional: bool,
+        patterns: Vec<Pattern>,
+        condition: Option<Expression>,
+    },
+    Unwind {
+        list: Expression,
+        variable: Name,
+    },
     With(Projection),
     Return(Projection),
     Create(Vec<Pattern>),
-    Merge { pattern: Pattern, on_create: Vec<Vec<SetItem>>, on_match: Vec<Vec<SetItem>> },
+    Merge {
+        pattern: Pattern,
+        on_create: Vec<Vec<SetItem>>,
+        on_match: Vec<Vec<SetItem>>,
+    },
     Set(Vec<SetItem>),
     Remove(Vec<RemoveItem>),
-    Delete { detaches: bool, entities: Vec<Expression> },
-    Foreach { variable: Name, list: Expression, body: Vec<Clause> },
+    Delete {
+        detaches: bool,
+        entities: Vec<Expression>,
+    },
+    Foreach {
+        variable: Name,
+        list: Expression,
+        body: Vec<Clause>,
+    },
     Call(ProcedureCall),
-    Subquery { query: Query, imports: Option<Imports>, batches: Option<Batches> },
+    Subquery {
+        query: Query,
+        imports: Option<Imports>,
+        batches: Option<Batches>,
+    },
+    /// `OPTIONAL CALL`
+    Optional(Box<Clause>),
+    Let(Vec<(Name, Expression)>),
+    Filter(Expression),
+    Finish,
+    /// `USE name`
+    Use(Name),
+    /// A query in braces, or beside `NEXT`. It sees all variables, and only its columns remain.
+    Nested {
+        query: Query,
+        follows_next: bool,
+    },
 }
 
 /// `IN TRANSACTIONS OF 100 ROWS`
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Batches {
     pub(crate) rows: Option<Box<Expression>>,
+    pub(crate) on_error: OnError,
+    /// `REPORT STATUS AS name`
+    pub(crate) status: Option<Name>,
+}
+
+/// What follows a batch that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnError {
+    Fail,
+    Continue,
+    /// The remaining batches are skipped, and the statement goes on.
+    Break,
 }
 
 /// `CALL (a, b) { .. }` or `CALL (*) { .. }`.
@@ -161,14 +196,14 @@ pub(crate) enum SetItem {
     /// `a += {..}`
     Merge { entity: Name, value: Expression },
     /// `a:B:C`
-    Labels { entity: Name, labels: Vec<Arc<str>> },
+    Labels { entity: Name, labels: Labels },
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RemoveItem {
     Property { entity: Expression, name: Arc<str> },
     Dynamic { entity: Expression, name: Expression },
-    Labels { entity: Name, labels: Vec<Arc<str>> },
+    Labels { entity: Name, labels: Labels },
 }
 
 /// Nodes that relationships connect, one behind the other.
@@ -179,6 +214,43 @@ pub(crate) struct Pattern {
     pub(crate) start: NodePattern,
     pub(crate) steps: Vec<(RelationshipPattern, NodePattern)>,
     pub(crate) shortest: Option<Shortest>,
+    pub(crate) selector: Option<Selector>,
+    /// The `WHERE` within its parentheses.
+    pub(crate) condition: Option<Box<Expression>>,
+    /// `REPEATABLE ELEMENTS`: a relationship may be matched more than once.
+    pub(crate) is_repeatable: bool,
+}
+
+impl Pattern {
+    pub(crate) fn new(start: NodePattern, steps: Vec<(RelationshipPattern, NodePattern)>) -> Self {
+        Self {
+            at: start.at,
+            variable: None,
+            start,
+            steps,
+            shortest: None,
+            selector: None,
+            condition: None,
+            is_repeatable: false,
+        }
+    }
+
+    pub(crate) fn end(&self) -> &NodePattern {
+        self.steps.last().map_or(&self.start, |(_, node)| node)
+    }
+
+    /// Whether a step is a quantified path pattern.
+    pub(crate) fn is_quantified(&self) -> bool {
+        self.steps.iter().any(|(step, _)| step.repeated.is_some())
+    }
+}
+
+/// `SHORTEST 2` or `SHORTEST 2 GROUPS`: the paths to keep between each two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Selector {
+    pub(crate) count: i64,
+    /// Paths of the same length count as one.
+    pub(crate) is_grouped: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,11 +259,11 @@ pub(crate) enum Shortest {
     All,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct NodePattern {
     pub(crate) at: usize,
     pub(crate) variable: Option<Name>,
-    pub(crate) labels: Option<LabelExpression>,
+    pub(crate) labels: Option<Labels>,
     pub(crate) properties: Option<Expression>,
     pub(crate) condition: Option<Expression>,
 }
@@ -200,11 +272,29 @@ pub(crate) struct NodePattern {
 pub(crate) struct RelationshipPattern {
     pub(crate) at: usize,
     pub(crate) variable: Option<Name>,
-    pub(crate) kinds: Vec<Arc<str>>,
+    pub(crate) kinds: Option<Labels>,
     pub(crate) direction: Direction,
     pub(crate) length: Option<Length>,
     pub(crate) properties: Option<Expression>,
     pub(crate) condition: Option<Expression>,
+    /// The step is a quantified path pattern: this one, `length` times.
+    pub(crate) repeated: Option<Box<Pattern>>,
+}
+
+impl RelationshipPattern {
+    /// `--`
+    pub(crate) const fn any(at: usize) -> Self {
+        Self {
+            at,
+            variable: None,
+            kinds: None,
+            direction: Direction::Both,
+            length: None,
+            properties: None,
+            condition: None,
+            repeated: None,
+        }
+    }
 }
 
 /// How many relationships: `*2..5`.
@@ -214,15 +304,26 @@ pub(crate) struct Length {
     pub(crate) max: Option<u64>,
 }
 
-/// Which labels a node has.
+/// Which labels a node has, or which type a relationship has. In a plan it has no dynamic terms.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum LabelExpression {
+pub(crate) enum LabelExpression<D = Infallible> {
     Label(Arc<str>),
     /// `%`: any.
     Any,
-    Not(Box<LabelExpression>),
-    And(Vec<LabelExpression>),
-    Or(Vec<LabelExpression>),
+    Not(Box<Self>),
+    And(Vec<Self>),
+    Or(Vec<Self>),
+    Dynamic(D),
+}
+
+/// A label expression as it was written.
+pub(crate) type Labels = LabelExpression<Box<DynamicLabels>>;
+
+/// `$(names)`, `$all(names)` or `$any(names)`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct DynamicLabels {
+    pub(crate) names: Expression,
+    pub(crate) is_any: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -248,7 +349,9 @@ pub(crate) enum ExpressionKind {
     Property(Box<Expression>, Arc<str>),
     Index(Box<Expression>, Box<Expression>),
     Slice(Box<Expression>, Option<Box<Expression>>, Option<Box<Expression>>),
-    Labels(Box<Expression>, LabelExpression),
+    Labels(Box<Expression>, Labels),
+    /// `IS :: INTEGER`
+    IsType(Box<Expression>, TypeSet),
     Or(Vec<Expression>),
     Xor(Vec<Expression>),
     And(Vec<Expression>),
@@ -388,19 +491,77 @@ macro_rules! equal_by {
 equal_by!(Name: text);
 equal_by!(Query: parts, keeps_duplicates);
 equal_by!(Clause: kind);
-equal_by!(Pattern: variable, start, steps, shortest);
+equal_by!(Pattern: variable, start, steps, shortest, selector, condition, is_repeatable);
 equal_by!(NodePattern: variable, labels, properties, condition);
-equal_by!(RelationshipPattern: variable, kinds, direction, length, properties, condition);
+equal_by!(RelationshipPattern: variable, kinds, direction, length, properties, condition, repeated);
 equal_by!(Expression: kind);
 
-impl LabelExpression {
+impl<D> LabelExpression<D> {
     /// The number of its terms.
     pub(crate) fn size(&self) -> usize {
         match self {
-            Self::Label(_) | Self::Any => 1,
+            Self::Label(_) | Self::Any | Self::Dynamic(_) => 1,
             Self::Not(inner) => 1 + inner.size(),
             Self::And(items) | Self::Or(items) => items.iter().map(Self::size).sum(),
         }
+    }
+}
+
+impl Labels {
+    /// The same expression, unless it has a dynamic term.
+    pub(crate) fn to_static(&self) -> Option<LabelExpression> {
+        let all = |items: &[Self]| items.iter().map(Self::to_static).collect::<Option<_>>();
+        Some(match self {
+            Self::Label(label) => LabelExpression::Label(Arc::clone(label)),
+            Self::Any => LabelExpression::Any,
+            Self::Not(inner) => LabelExpression::Not(inner.to_static()?.into()),
+            Self::And(items) => LabelExpression::And(all(items)?),
+            Self::Or(items) => LabelExpression::Or(all(items)?),
+            Self::Dynamic(_) => return None,
+        })
+    }
+
+    /// The terms that must all hold.
+    pub(crate) fn conjuncts(&self) -> Vec<&Self> {
+        match self {
+            Self::And(items) => items.iter().flat_map(Self::conjuncts).collect(),
+            term => vec![term],
+        }
+    }
+
+    /// The names, if any one of them will do.
+    pub(crate) fn alternatives(&self) -> Option<Vec<Arc<str>>> {
+        match self {
+            Self::Label(label) => Some(vec![Arc::clone(label)]),
+            Self::Or(items) => {
+                Some(items.iter().map(Self::alternatives).collect::<Option<Vec<_>>>()?.concat())
+            }
+            _ => None,
+        }
+    }
+
+    fn each_dynamic(&self, visit: &mut dyn FnMut(&Expression)) {
+        match self {
+            Self::Label(_) | Self::Any => {}
+            Self::Not(inner) => inner.each_dynamic(visit),
+            Self::And(items) | Self::Or(items) => items.iter().for_each(|item| item.each_dynamic(visit)),
+            Self::Dynamic(dynamic) => visit(&dynamic.names),
+        }
+    }
+}
+
+impl Query {
+    /// A query without `UNION`.
+    pub(crate) fn of(at: usize, clauses: Vec<Clause>) -> Self {
+        Self { parts: vec![clauses], keeps_duplicates: false, at }
+    }
+
+    /// Whether it ends with `RETURN`.
+    pub(crate) fn returns(&self) -> bool {
+        self.parts.iter().all(|part| match part.last().map(|clause| &clause.kind) {
+            Some(ClauseKind::Nested { query, .. }) => query.returns(),
+            last => matches!(last, Some(ClauseKind::Return(_))),
+        })
     }
 }
 
@@ -430,8 +591,12 @@ impl ExpressionKind {
                     }
                 }
             }
+            Self::Labels(inner, labels) => {
+                visit(inner);
+                labels.each_dynamic(visit);
+            }
             Self::Property(inner, _)
-            | Self::Labels(inner, _)
+            | Self::IsType(inner, _)
             | Self::Not(inner)
             | Self::Negate(inner)
             | Self::Plus(inner)

@@ -1,42 +1,32 @@
-//! Clauses, and how they make a query.
+//! Clauses.
 
 use std::sync::Arc;
 
 use super::{
     super::error::Error,
     ast::{
-        Batches, Clause, ClauseKind, Expression, ExpressionKind, Imports, Pattern, ProcedureCall, Projection,
-        ProjectionItem, Query, RemoveItem, SetItem, SortItem, SubqueryKind, Yields,
+        Batches, Clause, ClauseKind, Expression, ExpressionKind, Imports, Labels, Name, OnError, Pattern,
+        ProcedureCall, Projection, ProjectionItem, Query, RemoveItem, SetItem, SortItem, SubqueryKind,
+        Yields,
     },
     cursor::Cursor,
     lexer::Token,
 };
 
-impl Cursor<'_> {
-    pub(super) fn query(&mut self) -> Result<Query, Error> {
-        let at = self.offset();
-        let mut parts = vec![self.clauses()?];
-        let mut keeps_duplicates = None;
-        while self.is_word("UNION") {
-            let at = self.offset();
-            self.at += 1;
-            let keeps = self.eat_word("ALL");
-            if !keeps {
-                self.eat_word("DISTINCT");
-            }
-            if keeps_duplicates.is_some_and(|before| before != keeps) {
-                let message = "UNION and UNION ALL cannot be mixed: put one of them into CALL { }";
-                return Err(Error::syntax("InvalidClauseComposition", at, message));
-            }
-            keeps_duplicates = Some(keeps);
-            parts.push(self.clauses()?);
-        }
-        Ok(Query { parts, keeps_duplicates: keeps_duplicates.unwrap_or_default(), at })
-    }
+/// The keywords that can follow a variable in a projection.
+const AFTER_AN_ITEM: [&str; 37] = [
+    "AND", "AS", "CALL", "CONTAINS", "CREATE", "DELETE", "DETACH", "ELSE", "ENDS", "FILTER", "FINISH",
+    "FOREACH", "IN", "INSERT", "IS", "LET", "LIMIT", "LOAD", "MATCH", "MERGE", "NEXT", "NODETACH", "OFFSET",
+    "OPTIONAL", "OR", "ORDER", "REMOVE", "RETURN", "SET", "SKIP", "STARTS", "UNION", "UNWIND", "WHEN",
+    "WHERE", "WITH", "XOR",
+];
 
-    fn clauses(&mut self) -> Result<Vec<Clause>, Error> {
+impl Cursor<'_> {
+    pub(super) fn clauses(&mut self) -> Result<Vec<Clause>, Error> {
         let mut clauses = vec![self.clause()?];
-        while !self.is_word("UNION") && !matches!(self.peek(), Token::End | Token::Symbol("}" | ";" | ")")) {
+        while !self.is_any_at(0, &["UNION", "NEXT", "WHEN", "ELSE"])
+            && !matches!(self.peek(), Token::End | Token::Symbol("}" | ";" | ")"))
+        {
             clauses.push(self.clause()?);
         }
         Ok(clauses)
@@ -46,6 +36,9 @@ impl Cursor<'_> {
         let at = self.offset();
         let kind = match () {
             () if self.eat_words(&["OPTIONAL", "MATCH"]) => self.match_clause(true)?,
+            () if self.eat_words(&["OPTIONAL", "CALL"]) => {
+                ClauseKind::Optional(Clause { at, kind: self.call()? }.into())
+            }
             () if self.eat_word("MATCH") => self.match_clause(false)?,
             () if self.eat_word("UNWIND") => {
                 let list = self.expression()?;
@@ -58,7 +51,7 @@ impl Cursor<'_> {
                 ClauseKind::With(projection)
             }
             () if self.eat_word("RETURN") => ClauseKind::Return(self.projection()?),
-            () if self.eat_word("CREATE") => ClauseKind::Create(self.list(Self::named_pattern)?),
+            () if self.eat_any(&["CREATE", "INSERT"]) => ClauseKind::Create(self.list(Self::named_pattern)?),
             () if self.eat_word("MERGE") => self.merge()?,
             () if self.eat_word("SET") => ClauseKind::Set(self.list(Self::set_item)?),
             () if self.eat_word("REMOVE") => ClauseKind::Remove(self.list(Self::remove_item)?),
@@ -70,6 +63,22 @@ impl Cursor<'_> {
             }
             () if self.eat_word("FOREACH") => self.foreach()?,
             () if self.eat_word("CALL") => self.call()?,
+            () if self.eat_word("FINISH") => ClauseKind::Finish,
+            () if self.eat_word("USE") => ClauseKind::Use(self.name("a database")?),
+            () if self.eat_word("FILTER") => {
+                self.eat_word("WHERE");
+                ClauseKind::Filter(self.expression()?)
+            }
+            () if self.eat_word("LET") => ClauseKind::Let(self.list(|cursor| {
+                let variable = cursor.name("a variable")?;
+                cursor.expect("=")?;
+                Ok((variable, cursor.expression()?))
+            })?),
+            () if self.is_any_at(0, &["SKIP", "OFFSET", "LIMIT"])
+                || self.is_word("ORDER") && self.is_word_at(1, "BY") =>
+            {
+                ClauseKind::With(self.order_and_page(Projection { has_star: true, ..Projection::default() })?)
+            }
             () if self.is_word("LOAD") => {
                 let message = "LOAD CSV is not supported: send the rows as a parameter, and UNWIND it";
                 return Err(Error::syntax("UnexpectedSyntax", at, message));
@@ -80,7 +89,7 @@ impl Cursor<'_> {
     }
 
     fn match_clause(&mut self, is_optional: bool) -> Result<ClauseKind, Error> {
-        let patterns = self.list(Self::named_pattern)?;
+        let patterns = self.graph_pattern()?;
         while self.eat_word("USING") {
             self.hint()?;
         }
@@ -114,11 +123,30 @@ impl Cursor<'_> {
     }
 
     pub(super) fn projection(&mut self) -> Result<Projection, Error> {
+        self.at += usize::from(self.is_keyword_all());
         let mut projection = Projection { is_distinct: self.eat_word("DISTINCT"), ..Projection::default() };
         projection.has_star = self.eat("*");
         if !projection.has_star || self.eat(",") {
             projection.items = self.list(Self::projection_item)?;
         }
+        self.order_and_page(projection)
+    }
+
+    /// Whether `ALL` is the opposite of `DISTINCT` here. It can be a variable too.
+    fn is_keyword_all(&self) -> bool {
+        self.is_word("ALL")
+            && match self.peek_at(1) {
+                Token::Integer(_)
+                | Token::Float(_)
+                | Token::Text(_)
+                | Token::Parameter(_)
+                | Token::Quoted(_) => true,
+                Token::Word(_) => !self.is_any_at(1, &AFTER_AN_ITEM),
+                _ => false,
+            }
+    }
+
+    fn order_and_page(&mut self, mut projection: Projection) -> Result<Projection, Error> {
         if self.eat_words(&["ORDER", "BY"]) {
             projection.order = self.list(Self::sort_item)?;
         }
@@ -181,11 +209,11 @@ impl Cursor<'_> {
                     self.at += 1;
                     return Ok(SetItem::Merge { entity, value: self.expression()? });
                 }
-                Token::Symbol(":") => {
-                    return Ok(SetItem::Labels { entity: self.name("a variable")?, labels: self.labels()? });
-                }
                 _ => {}
             }
+        }
+        if let Some((entity, labels)) = self.labelled()? {
+            return Ok(SetItem::Labels { entity, labels });
         }
         let target = self.postfix()?;
         match target.kind {
@@ -202,9 +230,8 @@ impl Cursor<'_> {
     }
 
     fn remove_item(&mut self) -> Result<RemoveItem, Error> {
-        if matches!(self.peek(), Token::Word(_) | Token::Quoted(_)) && *self.peek_at(1) == Token::Symbol(":")
-        {
-            return Ok(RemoveItem::Labels { entity: self.name("a variable")?, labels: self.labels()? });
+        if let Some((entity, labels)) = self.labelled()? {
+            return Ok(RemoveItem::Labels { entity, labels });
         }
         match self.postfix()?.kind {
             ExpressionKind::Property(entity, name) => Ok(RemoveItem::Property { entity: *entity, name }),
@@ -213,12 +240,14 @@ impl Cursor<'_> {
         }
     }
 
-    fn labels(&mut self) -> Result<Vec<Arc<str>>, Error> {
-        let mut labels = Vec::new();
-        while self.eat(":") || (!labels.is_empty() && self.eat("&")) {
-            labels.push(self.name("a label")?.text);
+    /// `n:A:B` or `n IS A`, if that comes next.
+    fn labelled(&mut self) -> Result<Option<(Name, Labels)>, Error> {
+        if *self.peek_at(1) != Token::Symbol(":") && !self.is_label_test_at(1) {
+            return Ok(None);
         }
-        Ok(labels)
+        let entity = self.name("a variable")?;
+        self.at += 1;
+        Ok(Some((entity, self.label_expression()?)))
     }
 
     fn foreach(&mut self) -> Result<ClauseKind, Error> {
@@ -259,7 +288,7 @@ impl Cursor<'_> {
         Ok(ClauseKind::Call(ProcedureCall { name: name.into(), arguments, yields, condition }))
     }
 
-    pub(super) fn yields(&mut self) -> Result<Yields, Error> {
+    fn yields(&mut self) -> Result<Yields, Error> {
         if self.eat("*") {
             return Ok(Yields::All);
         }
@@ -295,12 +324,38 @@ impl Cursor<'_> {
     }
 
     fn batches(&mut self) -> Result<Batches, Error> {
+        // Concurrent batches have the results of some serial order, and here they run in one.
+        if !self.is_any_at(0, &["TRANSACTIONS", "CONCURRENT"]) {
+            self.expression()?;
+            self.expect_word("CONCURRENT")?;
+        }
+        self.eat_word("CONCURRENT");
         self.expect_word("TRANSACTIONS")?;
         let rows = self.eat_word("OF").then(|| self.expression().map(Box::new)).transpose()?;
         if rows.is_some() && !self.eat_word("ROW") {
             self.expect_word("ROWS")?;
         }
-        Ok(Batches { rows })
+        let (mut on_error, mut status) = (None, None);
+        loop {
+            if on_error.is_none() && self.eat_words(&["ON", "ERROR"]) {
+                let choices =
+                    [("CONTINUE", OnError::Continue), ("BREAK", OnError::Break), ("FAIL", OnError::Fail)];
+                let choice = choices.into_iter().find(|(word, _)| self.eat_word(word));
+                on_error = Some(choice.ok_or_else(|| self.unexpected("CONTINUE, BREAK or FAIL"))?.1);
+            } else if status.is_none() && self.eat_words(&["REPORT", "STATUS", "AS"]) {
+                status = Some(self.name("a variable")?);
+            } else {
+                break;
+            }
+        }
+        match (on_error.unwrap_or(OnError::Fail), status) {
+            (OnError::Fail, Some(status)) => Err(Error::syntax(
+                "UnexpectedSyntax",
+                status.at,
+                "REPORT STATUS needs ON ERROR CONTINUE or ON ERROR BREAK",
+            )),
+            (on_error, status) => Ok(Batches { rows, on_error, status }),
+        }
     }
 
     /// `EXISTS { .. }`, which may hold a query, or just patterns and a condition.
@@ -316,12 +371,13 @@ impl Cursor<'_> {
 
     fn patterns_or_query(&mut self) -> Result<Query, Error> {
         let at = self.offset();
-        let is_pattern =
-            self.is("(") || *self.peek_at(1) == Token::Symbol("=") || self.is_word_at(0, "shortestPath");
+        let is_pattern = self.is("(")
+            || *self.peek_at(1) == Token::Symbol("=")
+            || self.is_any_at(0, &["shortestPath", "SHORTEST", "ANY", "ALL"]);
         if !is_pattern {
             return self.query();
         }
         let kind = self.match_clause(false)?;
-        Ok(Query { parts: vec![vec![Clause { at, kind }]], keeps_duplicates: false, at })
+        Ok(Query::of(at, vec![Clause { at, kind }]))
     }
 }

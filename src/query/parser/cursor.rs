@@ -62,9 +62,8 @@ impl Cursor<'_> {
             () => Mode::Run,
         };
         let body = match self.schema_command()? {
-            Some(command) => Body::Schema(command),
-            None if self.is_transaction_command() => Body::Query(self.transaction_commands()?),
-            None if self.is_word("SHOW") => Body::Query(self.show()?),
+            Some(command) => Body::Schema(command.into()),
+            None if self.is_command() => Body::Query(self.commands()?),
             None => Body::Query(self.query()?),
         };
         while self.eat(";") {}
@@ -82,8 +81,14 @@ impl Cursor<'_> {
     }
 
     fn parameters(&self) -> BTreeSet<Arc<str>> {
-        let names = self.tokens.iter().filter_map(|(token, ..)| match token {
-            Token::Parameter(name) => Some(Arc::clone(name)),
+        let names = self.tokens.windows(2).filter_map(|two| match (&two[0].0, &two[1].0) {
+            // `$any(..)` is a dynamic label.
+            (Token::Parameter(name), Token::Symbol("("))
+                if ["any", "all"].iter().any(|word| name.eq_ignore_ascii_case(word)) =>
+            {
+                None
+            }
+            (Token::Parameter(name), _) => Some(Arc::clone(name)),
             _ => None,
         });
         names.collect()
@@ -163,6 +168,15 @@ impl Cursor<'_> {
 
     pub(super) fn eat_word(&mut self, keyword: &str) -> bool {
         self.eat_words(&[keyword])
+    }
+
+    /// Takes any one of these keywords.
+    pub(super) fn eat_any(&mut self, keywords: &[&str]) -> bool {
+        keywords.iter().any(|keyword| self.eat_word(keyword))
+    }
+
+    pub(super) fn is_any_at(&self, ahead: usize, keywords: &[&str]) -> bool {
+        keywords.iter().any(|keyword| self.is_word_at(ahead, keyword))
     }
 
     pub(super) fn expect_word(&mut self, keyword: &str) -> Result<(), Error> {

@@ -30,6 +30,8 @@ enum Operator {
     In,
     IsNull,
     IsNotNull,
+    /// What `Cursor::test` reads.
+    Is,
     Arithmetic(Arithmetic),
 }
 
@@ -58,6 +60,11 @@ impl Cursor<'_> {
             let kind = match operator {
                 Operator::IsNull => ExpressionKind::IsNull(left.into()),
                 Operator::IsNotNull => ExpressionKind::IsNotNull(left.into()),
+                Operator::Is => {
+                    left = self.test(left)?;
+                    joined = Some(rank);
+                    continue;
+                }
                 _ => {
                     let right = self.nested(|cursor| cursor.operators(rank + 1))?;
                     below = below.max(right.height);
@@ -68,6 +75,17 @@ impl Cursor<'_> {
             joined = Some(rank);
         }
         Ok(left)
+    }
+
+    /// One alternative after the `WHEN` of a `CASE` with a subject: a value, or the rest of a comparison such as `> 3`.
+    pub(super) fn case_operand(&mut self, subject: &Expression) -> Result<(Expression, bool), Error> {
+        // A variable can be named like an operator.
+        let is_variable = matches!(self.peek(), Token::Word(_))
+            && (self.is_word_at(1, "THEN") || matches!(self.peek_at(1), Token::Symbol("." | ",")));
+        match self.operator().filter(|(_, rank, _)| matches!(*rank, COMPARISON | TEST) && !is_variable) {
+            Some(_) => Ok((self.joined(self.offset(), subject.clone(), COMPARISON)?, true)),
+            None => Ok((self.expression()?, false)),
+        }
     }
 
     fn operand(&mut self, lowest: Rank) -> Result<Expression, Error> {
@@ -115,6 +133,7 @@ impl Cursor<'_> {
                 "<=" => symbol(Operator::Comparison(Comparison::LessOrEqual), COMPARISON),
                 ">" => symbol(Operator::Comparison(Comparison::Greater), COMPARISON),
                 ">=" => symbol(Operator::Comparison(Comparison::GreaterOrEqual), COMPARISON),
+                ":" if *self.peek_at(1) == Token::Symbol(":") => Some((Operator::Is, TEST, 0)),
                 "=~" => symbol(Operator::Text(TextTest::Matches), TEST),
                 "||" => symbol(Operator::Arithmetic(Arithmetic::Concatenate), SUM),
                 "+" => symbol(Operator::Arithmetic(Arithmetic::Add), SUM),
@@ -126,7 +145,7 @@ impl Cursor<'_> {
                 _ => None,
             },
             Token::Word(_) => {
-                let words: [(&[&str], Operator, Rank); 9] = [
+                let words: [(&[&str], Operator, Rank); 10] = [
                     (&["OR"], Operator::Or, OR),
                     (&["XOR"], Operator::Xor, XOR),
                     (&["AND"], Operator::And, AND),
@@ -136,12 +155,13 @@ impl Cursor<'_> {
                     (&["IN"], Operator::In, TEST),
                     (&["IS", "NULL"], Operator::IsNull, TEST),
                     (&["IS", "NOT", "NULL"], Operator::IsNotNull, TEST),
+                    (&["IS"], Operator::Is, TEST),
                 ];
                 let is_next = |words: &[&str]| {
                     words.iter().enumerate().all(|(ahead, word)| self.is_word_at(ahead, word))
                 };
                 let (words, operator, rank) = words.into_iter().find(|(words, ..)| is_next(words))?;
-                Some((operator, rank, words.len()))
+                Some((operator, rank, if matches!(operator, Operator::Is) { 0 } else { words.len() }))
             }
             _ => None,
         }
@@ -188,6 +208,7 @@ fn join(operator: Operator, left: Expression, right: Expression, joins: bool) ->
                 Operator::In => ExpressionKind::In(left.into(), right.into()),
                 Operator::IsNull => ExpressionKind::IsNull(left.into()),
                 Operator::IsNotNull => ExpressionKind::IsNotNull(left.into()),
+                Operator::Is => unreachable!("a test has no right operand"),
             }
         }
     }

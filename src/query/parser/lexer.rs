@@ -151,18 +151,23 @@ impl<'a> Lexer<'a> {
         for (prefixes, radix) in [(["0x", "0X"], 16), (["0o", "0O"], 8)] {
             if prefixes.iter().any(|prefix| self.rest().starts_with(prefix)) {
                 self.at += 2;
-                let digits = self.take_while(is_word);
-                if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
+                let written = self.take_while(is_word);
+                let digits = &written.replace('_', "");
+                if digits.is_empty()
+                    || written.ends_with('_')
+                    || written.contains("__")
+                    || !digits.chars().all(|c| c.is_digit(radix))
+                {
                     return Ok(Token::BadNumber);
                 }
                 return self.integer(u64::from_str_radix(digits, radix).ok(), start);
             }
         }
-        self.take_while(|c| c.is_ascii_digit());
+        self.skip_digits();
         let mut is_float = false;
         if self.rest().starts_with('.') && self.rest()[1..].starts_with(|c: char| c.is_ascii_digit()) {
             self.at += 1;
-            self.take_while(|c| c.is_ascii_digit());
+            self.skip_digits();
             is_float = true;
         }
         if self.rest().starts_with(['e', 'E']) {
@@ -170,11 +175,11 @@ impl<'a> Lexer<'a> {
             let sign = self.rest().len() - 1 - exponent.len();
             if sign <= 1 && exponent.starts_with(|c: char| c.is_ascii_digit()) {
                 self.at += 1 + sign;
-                self.take_while(|c| c.is_ascii_digit());
+                self.skip_digits();
                 is_float = true;
             }
         }
-        let digits = &self.text[start..self.at];
+        let digits = self.text[start..self.at].replace('_', "");
         if !self.take_while(is_word).is_empty() {
             return Ok(Token::BadNumber);
         }
@@ -188,6 +193,18 @@ impl<'a> Lexer<'a> {
                 start,
                 format!("{digits} is too large for a float"),
             )),
+        }
+    }
+
+    /// Single underscores may separate the digits.
+    fn skip_digits(&mut self) {
+        while !self.take_while(|c| c.is_ascii_digit()).is_empty()
+            && self
+                .rest()
+                .strip_prefix('_')
+                .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+        {
+            self.at += 1;
         }
     }
 
@@ -254,9 +271,10 @@ impl<'a> Lexer<'a> {
             Some(c @ ('\\' | '\'' | '"' | '`' | '/')) => return Ok(c),
             Some('u') => 4,
             Some('U') => 8,
+            // Any other backslash stands for itself, as in a regular expression.
             _ => {
-                let message = "Unknown escape in a text: write \\\\ for a backslash";
-                return Err(Error::syntax("UnexpectedSyntax", start, message));
+                self.at = start + 1;
+                return Ok('\\');
             }
         };
         let mut code = self.hexadecimal(digits);
@@ -324,7 +342,6 @@ mod tests {
             ("'\\u12é'", "InvalidUnicodeLiteral"),
             ("'\\ud83d'", "InvalidUnicodeLiteral"),
             ("'\\ud83d\\u0041'", "InvalidUnicodeLiteral"),
-            ("'\\d'", "UnexpectedSyntax"),
             ("'a", "UnexpectedSyntax"),
             ("'a\\", "UnexpectedSyntax"),
             ("`a", "UnexpectedSyntax"),

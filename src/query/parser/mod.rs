@@ -5,13 +5,17 @@
 
 pub(crate) mod ast;
 mod clauses;
+mod composition;
 mod cursor;
 mod expressions;
+mod labels;
 mod lexer;
 mod patterns;
+mod predicates;
 mod primary;
 mod schema;
-mod transactions;
+mod show;
+mod special_forms;
 
 pub(crate) use self::cursor::parse;
 #[cfg(feature = "node")]

@@ -2,7 +2,10 @@
 
 use super::{
     super::{error::Error, graph::Direction},
-    ast::{LabelExpression, Length, NodePattern, Pattern, RelationshipPattern, Shortest},
+    ast::{
+        Expression, ExpressionKind, Length, Name, NodePattern, Pattern, Quantifier, RelationshipPattern,
+        Selector, Shortest,
+    },
     cursor::Cursor,
     lexer::Token,
 };
@@ -16,7 +19,52 @@ impl Cursor<'_> {
         if is_named {
             self.expect("=")?;
         }
-        Ok(Pattern { variable, ..self.pattern()? })
+        let (selector, pattern) = (self.selector()?, self.pattern()?);
+        if let (Some(_), Some(inner)) = (&variable, &pattern.variable) {
+            return Err(Error::syntax(
+                "UnexpectedSyntax",
+                inner.at,
+                "This path has a name already: leave one out",
+            ));
+        }
+        Ok(Pattern { variable: variable.or(pattern.variable), selector, ..pattern })
+    }
+
+    /// The patterns of a `MATCH`, with its mode.
+    pub(super) fn graph_pattern(&mut self) -> Result<Vec<Pattern>, Error> {
+        let is_mode = matches!(self.peek_at(1), Token::Word(_));
+        let is_repeatable = is_mode && self.eat_word("REPEATABLE");
+        if is_repeatable || is_mode && self.eat_word("DIFFERENT") {
+            let nouns =
+                if is_repeatable { ["ELEMENTS", "ELEMENT"] } else { ["RELATIONSHIPS", "RELATIONSHIP"] };
+            if !self.eat_any(&nouns) {
+                return Err(self.unexpected(nouns[0]));
+            }
+            self.eat_word("BINDINGS");
+        }
+        let mut patterns = self.list(Self::named_pattern)?;
+        for pattern in patterns.iter_mut().filter(|pattern| is_repeatable && pattern.shortest.is_none()) {
+            pattern.is_repeatable = true;
+            pattern.steps.iter_mut().try_for_each(|(step, _)| allow_repeats(step))?;
+        }
+        Ok(patterns)
+    }
+
+    /// `SHORTEST 2`, `SHORTEST 2 GROUPS`, `ALL SHORTEST`, `ANY SHORTEST`, `ANY 2` or `ALL`.
+    fn selector(&mut self) -> Result<Option<Selector>, Error> {
+        let (at, is_all) = (self.offset(), self.eat_word("ALL"));
+        let (is_any, is_shortest) = (!is_all && self.eat_word("ANY"), self.eat_word("SHORTEST"));
+        if !(is_all || is_any || is_shortest) {
+            return Ok(None);
+        }
+        let count = if is_all { None } else { self.bound() }
+            .map_or(1, |count| i64::try_from(count).unwrap_or(i64::MAX));
+        self.eat_any(&["PATHS", "PATH"]);
+        let is_grouped = is_all || self.eat_any(&["GROUPS", "GROUP"]);
+        if count == 0 {
+            return Err(Error::syntax("NumberOutOfRange", at, "A selector keeps at least 1 path"));
+        }
+        Ok((is_any || is_shortest).then_some(Selector { count, is_grouped }))
     }
 
     pub(super) fn pattern(&mut self) -> Result<Pattern, Error> {
@@ -27,7 +75,7 @@ impl Cursor<'_> {
             () => None,
         };
         if shortest.is_none() {
-            return self.chain();
+            return self.path();
         }
         self.expect("(")?;
         let pattern = self.chain()?;
@@ -45,28 +93,71 @@ impl Cursor<'_> {
         if pattern.steps.is_empty() { Err(self.unexpected("a relationship")) } else { Ok(pattern) }
     }
 
+    /// A chain in which quantified path patterns may stand between, before and after the nodes.
+    fn path(&mut self) -> Result<Pattern, Error> {
+        let anonymous = |cursor: &Self| NodePattern { at: cursor.offset(), ..NodePattern::default() };
+        let begins_with_group = self.is_group();
+        let mut path =
+            if begins_with_group { Pattern::new(anonymous(self), Vec::new()) } else { self.chain()? };
+        while self.is_group() {
+            let (at, body) = (self.offset(), self.nested(Self::group)?);
+            let Some(length) = self.repetition()? else {
+                if begins_with_group && path.steps.is_empty() {
+                    return Ok(body);
+                }
+                return Err(self.unexpected("a quantifier, such as + or {1,3}"));
+            };
+            let step = quantified(at, body, length)?;
+            let rest = if self.is("(") && !self.is_group() {
+                self.chain()?
+            } else {
+                Pattern::new(anonymous(self), Vec::new())
+            };
+            path.steps.push((step, rest.start));
+            path.steps.extend(rest.steps);
+        }
+        Ok(path)
+    }
+
+    fn is_group(&self) -> bool {
+        self.is("(") && (*self.peek_at(1) == Token::Symbol("(") || *self.peek_at(2) == Token::Symbol("="))
+    }
+
+    /// `((a)-->(b) WHERE ..)`
+    fn group(&mut self) -> Result<Pattern, Error> {
+        self.expect("(")?;
+        let (pattern, outer) = (self.named_pattern()?, self.unbarred(Self::condition)?.map(Box::new));
+        if pattern.selector.is_some() || pattern.condition.is_some() && outer.is_some() {
+            return Err(Error::syntax(
+                "UnexpectedSyntax",
+                pattern.at,
+                "Leave out the parentheses around this pattern",
+            ));
+        }
+        self.expect(")")?;
+        Ok(Pattern { condition: outer.or(pattern.condition), ..pattern })
+    }
+
     fn chain(&mut self) -> Result<Pattern, Error> {
-        let at = self.offset();
         let start = self.node_pattern()?;
         let mut steps = Vec::new();
         while self.is("-") || self.is("<") {
             steps.push((self.relationship_pattern()?, self.node_pattern()?));
         }
-        Ok(Pattern { at, variable: None, start, steps, shortest: None })
+        Ok(Pattern::new(start, steps))
     }
 
     fn node_pattern(&mut self) -> Result<NodePattern, Error> {
         let at = self.offset();
         self.expect("(")?;
-        let variable = self.name_unless(&["WHERE"]);
-        let labels = if self.eat(":") { Some(self.unbarred(Self::label_expression)?) } else { None };
+        let (variable, labels) = self.variable_and_labels()?;
         let properties = self.properties()?;
         let condition = if self.eat_word("WHERE") { Some(self.unbarred(Self::expression)?) } else { None };
         self.expect(")")?;
         Ok(NodePattern { at, variable, labels, properties, condition })
     }
 
-    fn properties(&mut self) -> Result<Option<super::ast::Expression>, Error> {
+    fn properties(&mut self) -> Result<Option<Expression>, Error> {
         match self.peek() {
             Token::Symbol("{") => self.map().map(Some),
             Token::Parameter(_) => self.postfix().map(Some),
@@ -78,24 +169,9 @@ impl Cursor<'_> {
         let at = self.offset();
         let points_left = self.eat("<");
         self.expect("-")?;
-        let mut pattern = RelationshipPattern {
-            at,
-            variable: None,
-            kinds: Vec::new(),
-            direction: Direction::Both,
-            length: None,
-            properties: None,
-            condition: None,
-        };
+        let mut pattern = RelationshipPattern::any(at);
         if self.eat("[") {
-            pattern.variable = self.name_unless(&["WHERE"]);
-            if self.eat(":") {
-                pattern.kinds.push(self.name("a type")?.text);
-                while self.eat("|") {
-                    self.eat(":");
-                    pattern.kinds.push(self.name("a type")?.text);
-                }
-            }
+            (pattern.variable, pattern.kinds) = self.variable_and_labels()?;
             pattern.length = self.length()?;
             pattern.properties = self.properties()?;
             pattern.condition =
@@ -113,6 +189,18 @@ impl Cursor<'_> {
         };
         if pattern.length.is_none() {
             pattern.length = self.repetition()?;
+        } else if let Some(condition) = &pattern.condition {
+            let message = "WHERE looks at one relationship: write the quantifier behind the arrow, as in -[r WHERE ..]->+";
+            return Err(Error::syntax("UnexpectedSyntax", condition.at, message));
+        }
+        if let Some(condition) = pattern.condition.take_if(|_| pattern.length.is_some()) {
+            let variable = pattern.variable.get_or_insert_with(|| Name::generated("steps", at)).clone();
+            let (list, condition) = (variable.variable().into(), condition.into());
+            pattern.condition =
+                Some(self.node(
+                    at,
+                    ExpressionKind::Quantifier { kind: Quantifier::All, variable, list, condition },
+                )?);
         }
         Ok(pattern)
     }
@@ -155,61 +243,40 @@ impl Cursor<'_> {
         self.at += 1;
         Some(bound)
     }
+}
 
-    /// What follows the colon: `A:B`, `A&B`, `A|B`, `!A`, `(A|B)&!C`, `%`.
-    pub(super) fn label_expression(&mut self) -> Result<LabelExpression, Error> {
-        let mut options = vec![self.label_conjunction()?];
-        while self.is("|") && (!self.bar_ends_labels || self.bar_joins_labels()) {
-            self.at += 1;
-            self.eat(":");
-            options.push(self.label_conjunction()?);
-        }
-        Ok(if options.len() == 1 { options.remove(0) } else { LabelExpression::Or(options) })
+/// The step that repeats a pattern.
+fn quantified(at: usize, body: Pattern, length: Length) -> Result<RelationshipPattern, Error> {
+    let is_nested = body.steps.iter().any(|(step, _)| step.length.is_some());
+    if body.steps.is_empty() || is_nested || body.variable.is_some() || body.shortest.is_some() {
+        let message = "A quantified path pattern has at least one relationship, and neither a name nor another quantifier in it";
+        return Err(Error::syntax("UnexpectedSyntax", at, message));
     }
+    Ok(RelationshipPattern {
+        length: Some(length),
+        repeated: Some(body.into()),
+        ..RelationshipPattern::any(at)
+    })
+}
 
-    /// Whether the next bar belongs to the labels, as the first in `[n IN list WHERE n:A|B | n.name]`: labels follow it, and the
-    /// comprehension's own bar comes later.
-    fn bar_joins_labels(&self) -> bool {
-        let (mut depth, mut is_in_labels) = (0_usize, true);
-        for ahead in 1.. {
-            match self.peek_at(ahead) {
-                Token::Symbol("|") if depth == 0 => return true,
-                Token::End => break,
-                Token::Symbol(")" | "]" | "}") if depth == 0 => break,
-                Token::Symbol(")" | "]" | "}") => depth -= 1,
-                Token::Symbol("(" | "[" | "{") => depth += 1,
-                Token::Word(_) if ["AND", "OR", "XOR"].iter().any(|word| self.is_word_at(ahead, word)) => {
-                    is_in_labels = false;
-                }
-                Token::Word(_) | Token::Quoted(_) | Token::Symbol("&" | "!" | "%" | "|") => {}
-                Token::Symbol(":") if ahead == 1 => {}
-                _ if is_in_labels => break,
-                _ => {}
-            }
-        }
-        false
+/// A variable-length hop takes no relationship twice. A quantified path pattern can.
+fn allow_repeats(step: &mut RelationshipPattern) -> Result<(), Error> {
+    let (at, Some(length)) = (step.at, step.length) else { return Ok(()) };
+    if length.max.is_none() {
+        return Err(Error::syntax(
+            "UnexpectedSyntax",
+            at,
+            "With REPEATABLE ELEMENTS a quantifier needs an upper bound",
+        ));
     }
-
-    fn label_conjunction(&mut self) -> Result<LabelExpression, Error> {
-        let mut terms = vec![self.label_term()?];
-        while self.eat("&") || self.eat(":") {
-            terms.push(self.label_term()?);
-        }
-        Ok(if terms.len() == 1 { terms.remove(0) } else { LabelExpression::And(terms) })
+    if step.repeated.is_none() {
+        let condition = step.condition.take().and_then(|all| match all.kind {
+            ExpressionKind::Quantifier { condition, .. } => Some(*condition),
+            _ => None,
+        });
+        let single = RelationshipPattern { length: None, condition, ..step.clone() };
+        let node = NodePattern { at, ..NodePattern::default() };
+        *step = quantified(at, Pattern::new(node.clone(), vec![(single, node)]), length)?;
     }
-
-    fn label_term(&mut self) -> Result<LabelExpression, Error> {
-        if self.eat("!") {
-            return Ok(LabelExpression::Not(self.nested(Self::label_term)?.into()));
-        }
-        if self.eat("%") {
-            return Ok(LabelExpression::Any);
-        }
-        if self.eat("(") {
-            let inner = self.nested(|cursor| cursor.unbarred(Self::label_expression))?;
-            self.expect(")")?;
-            return Ok(inner);
-        }
-        Ok(LabelExpression::Label(self.name("a label")?.text))
-    }
+    Ok(())
 }

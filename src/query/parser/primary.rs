@@ -26,7 +26,7 @@ impl Cursor<'_> {
                 ExpressionKind::Property(inner.into(), self.name("the name of a property")?.text)
             } else if self.eat("[") {
                 self.unbarred(|cursor| cursor.index(inner))?
-            } else if self.eat(":") {
+            } else if *self.peek_at(1) != Token::Symbol(":") && self.eat(":") {
                 ExpressionKind::Labels(inner.into(), self.label_expression()?)
             } else {
                 return Ok(inner);
@@ -154,6 +154,10 @@ impl Cursor<'_> {
             self.expect(")")?;
             return self.node(at, ExpressionKind::CountStar);
         }
+        if let Some(call) = self.unbarred(|cursor| cursor.keyword_arguments(&name))? {
+            self.expect(")")?;
+            return self.node(at, call);
+        }
         let is_distinct = self.eat_word("DISTINCT");
         let arguments =
             if self.is(")") { Vec::new() } else { self.unbarred(|cursor| cursor.list(Self::expression))? };
@@ -174,6 +178,7 @@ impl Cursor<'_> {
                 |cursor, at| cursor.quantifier(at, Quantifier::Single)
             }
             () if self.is_word("REDUCE") => Self::reduce,
+            () if self.is_word("allReduce") => Self::all_reduce,
             () if self.is_word("shortestPath") || self.is_word("allShortestPaths") => |cursor, at| {
                 let (pattern, below) = cursor.measured(Self::pattern)?;
                 cursor.node_above(below, at, ExpressionKind::Pattern(pattern.into()))
@@ -191,45 +196,6 @@ impl Cursor<'_> {
         let condition = self.unbarred(Self::expression)?.into();
         self.expect(")")?;
         self.node(at, ExpressionKind::Quantifier { kind, variable, list, condition })
-    }
-
-    fn reduce(&mut self, at: usize) -> Result<Expression, Error> {
-        self.at += 2;
-        let accumulator = self.name("a variable")?;
-        self.expect("=")?;
-        let start = self.unbarred(Self::expression)?.into();
-        self.expect(",")?;
-        let variable = self.name("a variable")?;
-        self.expect_word("IN")?;
-        let list = self.barred(Self::expression)?.into();
-        self.expect("|")?;
-        let step = self.unbarred(Self::expression)?.into();
-        self.expect(")")?;
-        self.node(at, ExpressionKind::Reduce { accumulator, start, variable, list, step })
-    }
-
-    fn case(&mut self, at: usize) -> Result<Expression, Error> {
-        let subject = if self.is_word("WHEN") { None } else { Some(self.boxed()?) };
-        let mut branches = Vec::new();
-        while self.eat_word("WHEN") {
-            branches.push(self.branch()?);
-        }
-        if branches.is_empty() {
-            return Err(self.unexpected("WHEN"));
-        }
-        let other = if self.eat_word("ELSE") { Some(self.boxed()?) } else { None };
-        self.expect_word("END")?;
-        self.node(at, ExpressionKind::Case { subject, branches, other })
-    }
-
-    fn boxed(&mut self) -> Result<Box<Expression>, Error> {
-        self.expression().map(Box::new)
-    }
-
-    fn branch(&mut self) -> Result<(Expression, Expression), Error> {
-        let condition = self.expression()?;
-        self.expect_word("THEN")?;
-        Ok((condition, self.expression()?))
     }
 
     /// `(1 + 2)`, or a pattern as a condition.

@@ -3,32 +3,41 @@
 use std::sync::Arc;
 
 use super::{
-    super::{EntityKind, error::Error},
-    ast::{Clause, ClauseKind, ProcedureCall, Query, SchemaCommand, Yields},
+    ast::{Expression, ExpressionKind},
     cursor::Cursor,
     lexer::Token,
 };
+use crate::query::{
+    Analyzer, EntityKind, Error, Index, SearchIndex, SearchKind, Similarity, Value,
+    schema_command::{SchemaAction, SchemaCommand},
+};
 
-/// Kinds of indexes that Neo4j tells apart. Here one kind serves equality, ranges and prefixes.
-const INDEX_KINDS: [&str; 2] = ["RANGE", "BTREE"];
+/// The variable of a command's pattern, and its labels or types.
+type Covered = (Arc<str>, EntityKind, Vec<Arc<str>>);
+type Command = SchemaCommand<Expression>;
 
 impl Cursor<'_> {
     /// A command, if the statement is one.
-    pub(super) fn schema_command(&mut self) -> Result<Option<SchemaCommand>, Error> {
-        for kind in INDEX_KINDS {
-            if self.is_word("CREATE") && self.is_word_at(1, kind) && self.is_word_at(2, "INDEX") {
-                self.at += 3;
-                return self.create_index().map(Some);
-            }
-        }
-        for kind in ["TEXT", "POINT", "FULLTEXT", "LOOKUP", "VECTOR"] {
-            if self.is_word("CREATE") && self.is_word_at(1, kind) && self.is_word_at(2, "INDEX") {
-                let message = format!("There are no {kind} indexes: write CREATE INDEX");
-                return Err(Error::syntax("UnexpectedSyntax", self.offset(), message));
-            }
+    pub(super) fn schema_command(&mut self) -> Result<Option<Command>, Error> {
+        let kinds = [
+            ("RANGE", None),
+            ("BTREE", None),
+            ("TEXT", Some(SearchKind::Text)),
+            ("POINT", Some(SearchKind::Point)),
+            ("FULLTEXT", Some(SearchKind::FullText(Analyzer::StandardNoStopWords))),
+            ("VECTOR", Some(SearchKind::Vector { dimensions: None, similarity: Similarity::Cosine })),
+        ];
+        if let Some((_, kind)) =
+            kinds.into_iter().find(|(word, _)| self.eat_words(&["CREATE", word, "INDEX"]))
+        {
+            return self.create_index(kind).map(Some);
         }
         Ok(match () {
-            () if self.eat_words(&["CREATE", "INDEX"]) => Some(self.create_index()?),
+            () if self.eat_words(&["CREATE", "LOOKUP", "INDEX"]) => {
+                let message = "Labels and types are found without a LOOKUP index: leave this statement out";
+                return Err(Error::syntax("UnexpectedSyntax", self.offset(), message));
+            }
+            () if self.eat_words(&["CREATE", "INDEX"]) => Some(self.create_index(None)?),
             () if self.eat_words(&["CREATE", "CONSTRAINT"]) => Some(self.create_constraint()?),
             () if self.eat_words(&["DROP", "INDEX"]) => Some(self.drop(false)?),
             () if self.eat_words(&["DROP", "CONSTRAINT"]) => Some(self.drop(true)?),
@@ -36,79 +45,76 @@ impl Cursor<'_> {
         })
     }
 
-    /// `SHOW INDEXES YIELD name WHERE name STARTS WITH 'a' RETURN name`: the call of a procedure in other words.
-    pub(super) fn show(&mut self) -> Result<Query, Error> {
-        let at = self.offset();
-        self.expect_word("SHOW")?;
-        let _ = self.eat_word("ALL") || INDEX_KINDS.iter().any(|kind| self.eat_word(kind));
-        let name = match () {
-            () if self.eat_word("INDEXES") || self.eat_word("INDEX") => "db.indexes",
-            () if self.eat_word("CONSTRAINTS") || self.eat_word("CONSTRAINT") => "db.constraints",
-            () if self.eat_word("DATABASES") => "dbms.databases",
-            () => return Err(self.unexpected("INDEXES, CONSTRAINTS, DATABASES or TRANSACTIONS")),
-        };
-        let yields = if self.eat_word("YIELD") { self.yields()? } else { Yields::All };
-        let call = ProcedureCall {
-            name: name.into(),
-            arguments: Some(Vec::new()),
-            yields,
-            condition: self.condition()?,
-        };
-        let mut clauses = vec![Clause { at, kind: ClauseKind::Call(call) }];
-        if self.is_word("RETURN") {
-            clauses.push(self.clause()?);
+    /// A name or a parameter, unless one of the keywords comes.
+    fn rule_name(&mut self, keywords: &[&str]) -> Result<Option<Expression>, Error> {
+        if matches!(self.peek(), Token::Parameter(_)) {
+            return self.postfix().map(Some);
         }
-        Ok(Query { parts: vec![clauses], keeps_duplicates: false, at })
+        let name = self.name_unless(keywords);
+        name.map(|name| self.node(name.at, ExpressionKind::Literal(Value::String(name.text)))).transpose()
     }
 
-    fn drop(&mut self, is_constraint: bool) -> Result<SchemaCommand, Error> {
-        let name = self.name("its name")?.text;
-        Ok(SchemaCommand::Drop { name, is_constraint, if_there: self.eat_words(&["IF", "EXISTS"]) })
+    fn drop(&mut self, is_constraint: bool) -> Result<Command, Error> {
+        let name = Some(self.rule_name(&[])?.ok_or_else(|| self.unexpected("its name"))?);
+        let is_conditional = self.eat_words(&["IF", "EXISTS"]);
+        Ok(Command { name, is_conditional, options: None, action: SchemaAction::Drop { is_constraint } })
     }
 
     /// `name IF NOT EXISTS FOR (n:Label) ON (n.a, n.b)`
-    fn create_index(&mut self) -> Result<SchemaCommand, Error> {
-        if self.is_word("ON") && *self.peek_at(1) == Token::Symbol(":") {
+    fn create_index(&mut self, search: Option<SearchKind>) -> Result<Command, Error> {
+        if search.is_none() && self.is_word("ON") && *self.peek_at(1) == Token::Symbol(":") {
             self.at += 2;
             return self.create_index_as_before();
         }
-        let name = self.name_unless(&["IF", "FOR"]).map(|name| name.text);
-        let if_missing = self.eat_words(&["IF", "NOT", "EXISTS"]);
+        let name = self.rule_name(&["IF", "FOR"])?;
+        let is_conditional = self.eat_words(&["IF", "NOT", "EXISTS"]);
         self.expect_word("FOR")?;
-        let (variable, kind, label) = self.schema_pattern()?;
+        let is_full_text = matches!(search, Some(SearchKind::FullText(_)));
+        let (variable, kind, mut labels) = self.schema_pattern(is_full_text)?;
         self.expect_word("ON")?;
-        let properties = self.properties_of(&variable)?;
-        self.skip_options()?;
-        Ok(SchemaCommand::CreateIndex { name, kind, label, properties, if_missing })
+        if is_full_text {
+            self.expect_word("EACH")?;
+        }
+        let (at, brackets) = (self.offset(), if is_full_text { ["[", "]"] } else { ["(", ")"] });
+        let properties = self.properties_of(&variable, brackets)?;
+        let action = match search {
+            None => SchemaAction::Create(kind, rule(labels.remove(0), properties, false, false)),
+            Some(search) if is_full_text || properties.len() == 1 => {
+                SchemaAction::CreateSearch(SearchIndex::new(search, kind, labels, properties))
+            }
+            Some(search) => {
+                return Err(Error::syntax(
+                    "UnexpectedSyntax",
+                    at,
+                    format!("A {} index has one property", search.name()),
+                ));
+            }
+        };
+        Ok(Command { name, is_conditional, options: self.options_map()?, action })
     }
 
     /// `CREATE INDEX ON :Label(a, b)`, as Neo4j 3 had it and tutorials still do.
-    fn create_index_as_before(&mut self) -> Result<SchemaCommand, Error> {
+    fn create_index_as_before(&mut self) -> Result<Command, Error> {
         let label = self.name("a label")?.text;
         self.expect("(")?;
         let properties = self.list(|cursor| Ok(cursor.name("a property")?.text))?;
         self.expect(")")?;
-        Ok(SchemaCommand::CreateIndex {
-            name: None,
-            kind: EntityKind::Node,
-            label,
-            properties,
-            if_missing: false,
-        })
+        let action = SchemaAction::Create(EntityKind::Node, rule(label, properties, false, false));
+        Ok(Command { name: None, is_conditional: false, options: None, action })
     }
 
     /// `name IF NOT EXISTS FOR (n:Label) REQUIRE n.a IS UNIQUE`
-    fn create_constraint(&mut self) -> Result<SchemaCommand, Error> {
-        let name = self.name_unless(&["IF", "FOR", "ON"]).map(|name| name.text);
-        let if_missing = self.eat_words(&["IF", "NOT", "EXISTS"]);
+    fn create_constraint(&mut self) -> Result<Command, Error> {
+        let name = self.rule_name(&["IF", "FOR", "ON"])?;
+        let is_conditional = self.eat_words(&["IF", "NOT", "EXISTS"]);
         if !self.eat_word("FOR") {
             self.expect_word("ON")?;
         }
-        let (variable, kind, label) = self.schema_pattern()?;
+        let (variable, kind, mut labels) = self.schema_pattern(false)?;
         if !self.eat_word("REQUIRE") {
             self.expect_word("ASSERT")?;
         }
-        let properties = self.properties_of(&variable)?;
+        let properties = self.properties_of(&variable, ["(", ")"])?;
         self.expect_word("IS")?;
         let _ = match kind {
             EntityKind::Node => self.eat_word("NODE"),
@@ -121,20 +127,12 @@ impl Cursor<'_> {
             () if kind == EntityKind::Node => return Err(self.unexpected("UNIQUE, NODE KEY or NOT NULL")),
             () => return Err(self.unexpected("UNIQUE, RELATIONSHIP KEY or NOT NULL")),
         };
-        self.skip_options()?;
-        Ok(SchemaCommand::CreateConstraint {
-            name,
-            kind,
-            label,
-            properties,
-            is_unique,
-            is_required,
-            if_missing,
-        })
+        let action = SchemaAction::Create(kind, rule(labels.remove(0), properties, is_unique, is_required));
+        Ok(Command { name, is_conditional, options: self.options_map()?, action })
     }
 
     /// `(n:Label)` or `()-[r:TYPE]-()`, whose direction does not matter.
-    fn schema_pattern(&mut self) -> Result<(Arc<str>, EntityKind, Arc<str>), Error> {
+    fn schema_pattern(&mut self, has_alternatives: bool) -> Result<Covered, Error> {
         self.expect("(")?;
         let kind = if self.eat(")") { EntityKind::Relationship } else { EntityKind::Node };
         if kind == EntityKind::Relationship {
@@ -143,18 +141,21 @@ impl Cursor<'_> {
         }
         let variable = self.name("a variable")?.text;
         self.expect(":")?;
-        let label = self.name(if kind == EntityKind::Node { "a label" } else { "a type" })?.text;
+        let mut labels = Vec::new();
+        while labels.is_empty() || has_alternatives && self.eat("|") {
+            labels.push(self.name(if kind == EntityKind::Node { "a label" } else { "a type" })?.text);
+        }
         if kind == EntityKind::Relationship {
             ["]", "-"].into_iter().try_for_each(|symbol| self.expect(symbol))?;
             self.eat(">");
             self.expect("(")?;
         }
         self.expect(")")?;
-        Ok((variable, kind, label))
+        Ok((variable, kind, labels))
     }
 
     /// `n.a` or `(n.a, n.b)`
-    fn properties_of(&mut self, variable: &str) -> Result<Vec<Arc<str>>, Error> {
+    fn properties_of(&mut self, variable: &str, [open, close]: [&str; 2]) -> Result<Vec<Arc<str>>, Error> {
         let property = |cursor: &mut Self| {
             if *cursor.name("a property")?.text != *variable {
                 cursor.at -= 1;
@@ -163,19 +164,27 @@ impl Cursor<'_> {
             cursor.expect(".")?;
             Ok(cursor.name("a property")?.text)
         };
-        if !self.eat("(") {
+        if !self.eat(open) {
             return Ok(vec![property(self)?]);
         }
         let properties = self.list(property)?;
-        self.expect(")")?;
+        self.expect(close)?;
         Ok(properties)
     }
 
-    /// Settings of Neo4j's storage, which mean nothing here.
-    fn skip_options(&mut self) -> Result<(), Error> {
-        if self.eat_word("OPTIONS") {
-            self.map()?;
-        }
-        Ok(())
+    fn options_map(&mut self) -> Result<Option<Expression>, Error> {
+        self.eat_word("OPTIONS").then(|| self.postfix()).transpose()
     }
+}
+
+/// An index or constraint, with the name that it gets unless the command has one.
+fn rule(label: Arc<str>, properties: Vec<Arc<str>>, is_unique: bool, is_required: bool) -> Index {
+    let kind = match (is_unique, is_required) {
+        (false, false) => "index",
+        (true, false) => "constraint",
+        (false, true) => "required",
+        (true, true) => "key",
+    };
+    let name = format!("{kind}_{label}_{}", properties.join("_")).into();
+    Index { name, label, properties, is_unique, is_required, progress: 0.0 }
 }

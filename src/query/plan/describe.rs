@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     super::{
         eval::Aggregate,
-        graph::{Direction, SchemaChange},
+        graph::Direction,
         parser::ast::{Length, Shortest},
         value::Value,
     },
-    Access, Creation, Expand, Expr, Names, Operator, Plan, Rollup, RowOrder, SetItem, Slot,
+    Access, Creation, Expand, Expr, Names, NewLabels, Operator, Plan, Rollup, RowOrder, SetItem, Slot,
     printer::{Printer, join, name},
 };
 
@@ -275,6 +275,9 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Skip(count) => ("Skip", print.expr(count)),
         Operator::Limit { count, .. } => ("Limit", print.expr(count)),
         Operator::Optional { order, .. } => ("Optional", ordered(*order)),
+        Operator::Call { repetition: Some(Length { min, max }), .. } => {
+            ("Repeat", format!("{{{min},{}}}", max.map(|max| max.to_string()).unwrap_or_default()))
+        }
         Operator::Ordered { order, .. } | Operator::Call { order, .. } => ("Apply", ordered(*order)),
         Operator::Conditional { condition, .. } => ("ConditionalApply", print.expr(condition)),
         Operator::Reduce { list, slot, .. } => ("Reduce", print.iteration(*slot, list)),
@@ -310,11 +313,13 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Delete { entities, detaches } => {
             (if *detaches { "DetachDelete" } else { "Delete" }, print.list(entities))
         }
-        Operator::ChangeSchema { change: SchemaChange::Create { index, .. }, is_constraint, .. } => {
-            (if *is_constraint { "CreateConstraint" } else { "CreateIndex" }, index.name.to_string())
-        }
-        Operator::ChangeSchema { change: SchemaChange::Drop { name, .. }, is_constraint, .. } => {
-            (if *is_constraint { "DropConstraint" } else { "DropIndex" }, name.to_string())
+        Operator::ChangeSchema(command) => {
+            let name = match &command.name {
+                Some(Expr::Constant(Value::String(name))) => name.to_string(),
+                Some(parameter) => print.expr(parameter),
+                None => command.action.default_name().to_owned(),
+            };
+            (command.action.operator(), name)
         }
     }
 }
@@ -376,16 +381,21 @@ fn aggregate(print: &Printer, aggregate: &Aggregate) -> String {
     format!("{}({}{arguments})", aggregate.kind.name(), if aggregate.is_distinct { "DISTINCT " } else { "" })
 }
 
+fn new_labels(print: &Printer, labels: &NewLabels) -> String {
+    label_list(&labels.names)
+        + &join(labels.dynamic.iter().map(|names| format!(":$({})", print.expr(names))), "")
+}
+
 fn created(print: &Printer, creations: &[Creation]) -> String {
     let parts = creations.iter().filter_map(|creation| {
         let variable = print.slot(creation.slot());
         let map = creation.properties().map(|map| format!(" {}", print.expr(map))).unwrap_or_default();
         match creation {
-            Creation::Node { labels, .. } => Some(format!("({variable}{}{map})", label_list(labels))),
+            Creation::Node { labels, .. } => Some(format!("({variable}{}{map})", new_labels(print, labels))),
             Creation::Relationship { kind, start, end, .. } => Some(format!(
-                "({})-[{variable}:{}{map}]->({})",
+                "({})-[{variable}{}{map}]->({})",
                 print.slot(*start),
-                name(kind),
+                new_labels(print, kind),
                 print.slot(*end)
             )),
             Creation::Path(_) => None,
@@ -410,7 +420,12 @@ fn set(print: &Printer, items: &[SetItem]) -> String {
             format!("{} {} {}", print.slot(*entity), if *replaces { "=" } else { "+=" }, print.expr(value))
         }
         SetItem::Labels { entity, labels, removes } => {
-            format!("{}{}{}", if *removes { "REMOVE " } else { "" }, print.slot(*entity), label_list(labels))
+            format!(
+                "{}{}{}",
+                if *removes { "REMOVE " } else { "" },
+                print.slot(*entity),
+                new_labels(print, labels)
+            )
         }
     });
     join(parts, ", ")

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{
-        eval::Function,
+        eval::{Function, TypeSet},
         parser::ast::{Arithmetic, Comparison, LabelExpression, Quantifier, TextTest},
         value::Value,
     },
@@ -27,6 +27,13 @@ pub(crate) enum Expr {
     Index(Box<Expr>, Box<Expr>),
     Slice(Box<Expr>, Option<Box<Expr>>, Option<Box<Expr>>),
     Labels(Box<Expr>, LabelExpression),
+    /// Whether an entity has all of some labels that are computed, or any of them.
+    DynamicLabels {
+        entity: Box<Expr>,
+        names: Box<Expr>,
+        is_any: bool,
+    },
+    IsType(Box<Expr>, TypeSet),
     Or(Vec<Expr>),
     Xor(Vec<Expr>),
     And(Vec<Expr>),
@@ -96,11 +103,15 @@ macro_rules! each_child {
             }
             Expr::Property(inner, _)
             | Expr::Labels(inner, _)
+            | Expr::IsType(inner, _)
             | Expr::Not(inner)
             | Expr::Negate(inner)
             | Expr::Plus(inner)
             | Expr::IsNull(inner) => $visit(inner),
-            Expr::Index(left, right) | Expr::Text(_, left, right) | Expr::In(left, right) => {
+            Expr::DynamicLabels { entity: left, names: right, .. }
+            | Expr::Index(left, right)
+            | Expr::Text(_, left, right)
+            | Expr::In(left, right) => {
                 $visit(left);
                 $visit(right);
             }
@@ -253,6 +264,8 @@ impl Expr {
                 | Self::IsNull(_)
                 | Self::IsNode(_)
                 | Self::Labels(..)
+                | Self::DynamicLabels { .. }
+                | Self::IsType(..)
                 | Self::Text(..)
                 | Self::In(..)
                 | Self::Quantifier { .. }

@@ -56,6 +56,7 @@ impl Analysis {
                 self.width = self.width.min(*keep);
             }
             Operator::Union(_) => self.width = 0,
+            Operator::BindPath(_) => self.read(operator.slots_read()),
             Operator::Distinct(slots) => self.read(slots.iter().copied()),
             Operator::Sort { keys, .. } => self.evaluate(keys.iter().map(|key| &key.value)),
             Operator::Create(creations) => self.create(creations),
@@ -81,8 +82,7 @@ impl Analysis {
             | Operator::ExpandMany { .. }
             | Operator::ShortestPath(_)
             | Operator::Endpoints(_)
-            | Operator::Projected(_)
-            | Operator::BindPath(_) => self.read_columns(usize::MAX),
+            | Operator::Projected(_) => self.read_columns(usize::MAX),
         }
     }
 
@@ -99,7 +99,7 @@ impl Analysis {
 
     fn create(&mut self, creations: &[Creation]) {
         for creation in creations {
-            self.evaluate(creation.properties());
+            self.evaluate(creation.dynamic_labels().iter().chain(creation.properties()));
             if let Creation::Relationship { start, end, .. } = creation {
                 self.read([*start, *end]);
             }
@@ -115,7 +115,10 @@ impl Analysis {
                 self.read([*entity]);
                 self.evaluate([value]);
             }
-            SetItem::Labels { entity, .. } => self.read([*entity]),
+            SetItem::Labels { entity, labels, .. } => {
+                self.read([*entity]);
+                self.evaluate(&labels.dynamic);
+            }
         }
     }
 

@@ -50,9 +50,10 @@ pub(crate) use self::{
 use super::{
     eval::{Aggregate, AggregateKind},
     fragment::Fragment,
-    graph::{Direction, Index, SchemaChange, Unread},
-    parser::ast::{Length, Shortest},
+    graph::{Direction, Index, Unread},
+    parser::ast::{Length, OnError, Shortest},
     procedures::Procedure,
+    schema_command::SchemaCommand,
 };
 
 /// A value's place in a row.
@@ -184,6 +185,8 @@ pub(crate) enum Operator {
         plan: Plan,
         columns: Vec<Slot>,
         writes: bool,
+        /// A quantified path pattern: the plan runs again on its own results, so many times in all.
+        repetition: Option<Length>,
         order: RowOrder,
         names: Names,
     },
@@ -212,11 +215,7 @@ pub(crate) enum Operator {
         entities: Vec<Expr>,
         detaches: bool,
     },
-    ChangeSchema {
-        change: SchemaChange,
-        kind: super::EntityKind,
-        is_constraint: bool,
-    },
+    ChangeSchema(Box<SchemaCommand<Expr>>),
 }
 
 #[derive(Clone, Debug)]
@@ -241,6 +240,9 @@ pub(crate) struct Batches {
     /// The slots that later clauses read. Their entities are read again after the last transaction.
     pub(crate) exports: Vec<Slot>,
     pub(crate) consumer: Consumer,
+    pub(crate) on_error: OnError,
+    /// The slot of `REPORT STATUS`.
+    pub(crate) status: Option<Slot>,
 }
 
 /// What follows the batches. It must not see the graph between two of them.
@@ -353,6 +355,7 @@ pub(crate) struct ShortestPath {
     pub(crate) expand: Expand,
     pub(crate) length: Length,
     pub(crate) kind: Shortest,
+    pub(crate) allows_cycles: bool,
     /// Filters whole paths by conditions that a longer one may meet where the shortest does not, like `length(p) > 1`.
     pub(crate) path_filter: Plan,
     /// Filters single steps by conditions with subqueries, which find the step's node and relationship in these slots.
@@ -375,11 +378,19 @@ pub(crate) enum Rollup {
     Collect(Expr),
 }
 
+/// The labels or the type that a clause writes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NewLabels {
+    pub(crate) names: Vec<Arc<str>>,
+    /// Each gives a name, or a list of names.
+    pub(crate) dynamic: Vec<Expr>,
+}
+
 /// One step of creating a pattern.
 #[derive(Clone, Debug)]
 pub(crate) enum Creation {
-    Node { slot: Slot, labels: Vec<Arc<str>>, properties: Option<Expr> },
-    Relationship { slot: Slot, kind: Arc<str>, start: Slot, end: Slot, properties: Option<Expr> },
+    Node { slot: Slot, labels: NewLabels, properties: Option<Expr> },
+    Relationship { slot: Slot, kind: NewLabels, start: Slot, end: Slot, properties: Option<Expr> },
     Path(PatternPath),
 }
 
@@ -389,6 +400,13 @@ impl Creation {
             Self::Node { slot, .. }
             | Self::Relationship { slot, .. }
             | Self::Path(PatternPath { slot, .. }) => *slot,
+        }
+    }
+
+    pub(crate) fn dynamic_labels(&self) -> &[Expr] {
+        match self {
+            Self::Node { labels, .. } | Self::Relationship { kind: labels, .. } => &labels.dynamic,
+            Self::Path(_) => &[],
         }
     }
 
@@ -425,7 +443,7 @@ pub(crate) enum SetItem {
     },
     Labels {
         entity: Slot,
-        labels: Vec<Arc<str>>,
+        labels: NewLabels,
         removes: bool,
     },
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::Slot;
+use crate::query::parser::ast::Name;
 
 /// The names of the slots that one projection or subquery defines. Clones are the same table: the operator that begins the
 /// numbering is made before the later slots are.
@@ -20,6 +21,9 @@ impl Names {
 
     /// Names a slot, unless it has a name or is not in this table. Returns whether it has this name now.
     pub(crate) fn name(&self, slot: Slot, name: &Arc<str>) -> bool {
+        if name.starts_with(Name::GENERATED) {
+            return false;
+        }
         self.lock().get_mut(&slot).is_some_and(|known| known.get_or_insert_with(|| Arc::clone(name)) == name)
     }
 

@@ -68,7 +68,9 @@ pub(crate) struct PatternRelationship {
     /// Where the way goes that a list of relationships took.
     pub(crate) route: Option<Slot>,
     pub(crate) shortest: Option<Shortest>,
-    /// Which of several merged `MATCH` clauses it is from.
+    /// Unlike `shortestPath()`, `SHORTEST` finds a path from a node back to itself.
+    pub(crate) allows_cycles: bool,
+    /// Only relationships with the same number must differ: those of one `MATCH`, unless it has `REPEATABLE ELEMENTS`.
     pub(crate) clause: usize,
 }
 

@@ -68,6 +68,15 @@ impl Printer {
                 format!("{}[{}..{}]", self.operand(list), optional("", from), optional("", to))
             }
             Expr::Labels(owner, wanted) => format!("{}:{}", self.operand(owner), labels(wanted)),
+            Expr::DynamicLabels { entity, names, is_any } => {
+                format!(
+                    "{}:${}({})",
+                    self.operand(entity),
+                    if *is_any { "any" } else { "" },
+                    self.expr(names)
+                )
+            }
+            Expr::IsType(value, types) => format!("{} IS :: {types}", self.operand(value)),
             Expr::Or(items) => self.connective(items, " OR "),
             Expr::Xor(items) => self.connective(items, " XOR "),
             Expr::And(items) => self.connective(items, " AND "),
@@ -144,6 +153,7 @@ impl Printer {
             | Expr::Comparison(..)
             | Expr::Arithmetic(..)
             | Expr::IsNull(_)
+            | Expr::IsType(..)
             | Expr::Text(..)
             | Expr::In(..) => format!("({})", self.expr(expr)),
             _ => self.expr(expr),
@@ -184,6 +194,7 @@ fn labels(expression: &LabelExpression) -> String {
     };
     match expression {
         LabelExpression::Label(label) => name(label),
+        LabelExpression::Dynamic(never) => match *never {},
         LabelExpression::Any => "%".to_owned(),
         LabelExpression::Not(inner) => format!("!{}", term(inner)),
         LabelExpression::And(items) => join(items.iter().map(term), "&"),

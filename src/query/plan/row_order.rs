@@ -87,6 +87,10 @@ fn mark_operator(operator: &mut Operator, input: Rows, wanted: RowOrder) -> Rows
             pattern.order = if input == Rows::Ordered { wanted } else { RowOrder::Any };
             input.max(Rows::Unordered)
         }
+        Operator::Call { order, repetition: Some(_), .. } => {
+            *order = if input == Rows::Ordered { wanted } else { RowOrder::Any };
+            input.max(Rows::Unordered)
+        }
         Operator::Optional { order, .. } | Operator::Call { order, .. } => {
             *order = if input == Rows::AtMostOne { RowOrder::Any } else { wanted };
             joined

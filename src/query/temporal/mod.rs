@@ -17,6 +17,7 @@ mod fields;
 mod function;
 mod order;
 mod parts;
+mod pattern;
 mod place;
 mod property;
 mod read;
@@ -29,7 +30,6 @@ mod zones;
 mod tests;
 
 use self::function::Function;
-pub(crate) use self::text::to_cypher_string;
 pub use self::{
     arithmetic::{add, divide, multiply, subtract},
     order::{compare, sort_key_of_duration},
@@ -37,6 +37,7 @@ pub use self::{
     stored::{follows_zone_rules, from_external_text, from_text},
     text::to_text,
 };
+pub(crate) use self::{pattern::format, text::to_cypher_string};
 use crate::query::{DateTime, Value};
 
 /// Why there is no result.

@@ -62,7 +62,7 @@ impl Services {
             None => lock(&negotiation).format(partition, began),
         };
         let is_first = matches!(format, BackupFormat::First { .. });
-        if is_first && !Catalogue::decode(shared.registers().get(Register::Catalogue))?.rules.is_empty() {
+        if is_first && !Catalogue::decode(shared.registers().get(Register::Catalogue))?.is_empty() {
             return Err(backup::refusal("the cluster has indexes or constraints", FeatureLevel::CATALOGUE));
         }
         let meta = coordinator.routing.meta();

@@ -29,6 +29,7 @@ use super::{
     listen::Guest,
     requests::{Done, Requests, Rest},
     routes::Routing,
+    websocket,
 };
 use crate::{
     bolt::{Connection, Limits, Request, Settings, Success},
@@ -86,6 +87,7 @@ pub(super) async fn serve(
         Some(tls) if !lacks_tls => Box::new(timeout_at(log_on_by, tls.accept(stream)).await??),
         _ => Box::new(stream),
     };
+    let socket = timeout_at(log_on_by, Box::pin(websocket::accept_if_asked(socket, &guest))).await??;
     // A driver that watches the time pays for it at each read. That is for nothing where it has no other node to turn to.
     let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.is_alone());
     let mut connection = connection(&guest, (!is_alone).then_some(SILENCE));

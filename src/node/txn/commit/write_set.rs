@@ -16,6 +16,7 @@ use crate::{
         Direction, Error, Failure, Node, NodeFilter, NodeId, Pool, Relationship, RelationshipId, Same, Share,
         Value,
     },
+    txn::Timestamp,
 };
 
 /// Entities whose base versions are kept in case a write needs them. Others are read again on demand.
@@ -73,6 +74,10 @@ pub(crate) struct WriteSet {
     /// Nodes that were deleted while they had relationships, which the transaction has yet to delete.
     pub(crate) pending_deletes: BTreeSet<NodeId>,
     savepoint: Option<Savepoint>,
+    /// The entities that have changed since uniqueness was checked. `None`: it never was.
+    pub(crate) unchecked: Option<BTreeSet<Identity>>,
+    /// The catalogue version and the timestamp of the last check, if that covered all entities.
+    pub(crate) checked_at: Option<(u64, Timestamp)>,
 }
 
 /// The undo log since a savepoint: the entries that were replaced, oldest first.
@@ -98,6 +103,8 @@ impl WriteSet {
             grown: 0,
             pending_deletes: BTreeSet::new(),
             savepoint: None,
+            unchecked: None,
+            checked_at: None,
             bases_max: bound!(BASES_MAX).min(bytes_max / 4 / BASE_BYTES),
         }
     }
@@ -314,7 +321,13 @@ impl WriteSet {
         self.put_edge(edge, None);
     }
 
+    fn note_change(&mut self, identity: Identity) {
+        self.checked_at = None;
+        self.unchecked.iter_mut().for_each(|unchecked| _ = unchecked.insert(identity));
+    }
+
     fn put_node(&mut self, id: NodeId, now: Option<Arc<Node>>) -> &mut Changed<Node> {
+        self.note_change(id.0);
         if let Some(savepoint) = &mut self.savepoint {
             savepoint.nodes.push((id, self.nodes.get(&id.0).cloned()));
         }
@@ -347,6 +360,7 @@ impl WriteSet {
     }
 
     fn put_edge(&mut self, id: RelationshipId, now: Option<Arc<Relationship>>) -> &mut Changed<Relationship> {
+        self.note_change(id.0);
         if let Some(savepoint) = &mut self.savepoint {
             savepoint.edges.push((id, self.edges.get(&id.0).cloned()));
         }

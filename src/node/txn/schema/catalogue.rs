@@ -20,7 +20,7 @@ use crate::{
         txn::{PAUSE, Transactions, statement::graph::failure},
     },
     placement::{PartitionId, Register},
-    query::{EntityKind, Error, Failure, SchemaChange},
+    query::{EntityKind, Error, Failure, SchemaChange, SearchIndex},
     raft::GroupId,
     txn::{Outcome, Reach},
     types::catalogue::{Catalogue, Rule},
@@ -66,18 +66,12 @@ impl Transactions {
         kind: EntityKind,
         change: SchemaChange,
     ) -> Result<bool, Failure> {
-        if kind == EntityKind::Relationship
-            && self.coordinator.handle.shared.level() < FeatureLevel::CHANGE_ROWS
-        {
-            let message =
-                "Indexes and constraints on relationships need feature level 9: upgrade all members"
-                    .to_owned();
-            return Err(Failure { code: Error::SEMANTIC, message });
+        if kind == EntityKind::Relationship {
+            self.require_change_rows("Indexes and constraints on relationships")?;
         }
         let mut is_needed = Ok(false);
         let changing = self.change_catalogue(|catalogue| {
-            is_needed =
-                change.is_needed(&Vec::from_iter(catalogue.rules.iter().map(|rule| rule.compared_for(kind))));
+            is_needed = change.is_needed(&catalogue.compared_for(kind));
             if is_needed == Ok(true) {
                 catalogue.change(kind, &change);
             }
@@ -105,6 +99,36 @@ impl Transactions {
                 );
                 failure(ClusterError::new(ErrorCode::UnknownOutcome, what))
             }
+        })
+    }
+
+    /// A search index changes no result, so it is in force at once.
+    pub(crate) async fn create_search_index(
+        &self,
+        index: SearchIndex,
+        if_missing: bool,
+    ) -> Result<bool, Failure> {
+        self.require_change_rows(&format!("{} indexes", index.kind.name()))?;
+        let mut is_needed = Ok(false);
+        let changing = self.change_catalogue(|catalogue| {
+            is_needed = index.is_needed(
+                if_missing,
+                &catalogue.search_indexes,
+                &Vec::from_iter(catalogue.rules.iter().map(Rule::index)),
+            );
+            catalogue.search_indexes.extend((is_needed == Ok(true)).then(|| index.clone()));
+        });
+        changing.await.map_err(failure)?;
+        is_needed
+    }
+
+    fn require_change_rows(&self, subject: &str) -> Result<(), Failure> {
+        if self.coordinator.handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
+            return Ok(());
+        }
+        Err(Failure {
+            code: Error::SEMANTIC,
+            message: format!("{subject} need feature level 9: upgrade all members"),
         })
     }
 

@@ -13,7 +13,7 @@ use crate::{
     graph::mvcc::Identity,
     node::txn::{
         Transaction,
-        commit::write_set::hash_of,
+        commit::write_set::{Changed, hash_of},
         statement::values,
         supervision::reservation::{Cost, cluster_error},
     },
@@ -25,19 +25,44 @@ use crate::{
 const PASSES_MAX: u64 = 4096;
 
 impl Transaction {
-    /// Checks the write set against the constraints.
+    /// Checks the write set against the constraints. The reads of a check that a statement has made are in the read set already.
     pub(crate) async fn check(&mut self, catalogue: &Catalogue) -> Result<(), ClusterError> {
+        let is_checked = self.write_set.checked_at == Some((catalogue.version, self.timestamp));
+        self.check_among(catalogue, None, |constraint| constraint.is_unique &= !is_checked).await
+    }
+
+    /// Checks the uniqueness of what a statement has changed. Later statements may still add required properties.
+    pub(crate) async fn check_statement(&mut self) -> Result<(), ClusterError> {
+        let catalogue = self.shell.catalogue()?;
+        if catalogue.constraints().next().is_none() {
+            return Ok(());
+        }
+        let changed = self.write_set.unchecked.replace(BTreeSet::new());
+        self.check_among(&catalogue, changed.as_ref(), |constraint| constraint.is_required = false).await?;
+        if changed.is_none() {
+            self.write_set.checked_at = Some((catalogue.version, self.timestamp));
+        }
+        Ok(())
+    }
+
+    /// Checks some entities of the write set or all, against what `relax` leaves of each constraint.
+    async fn check_among(
+        &mut self,
+        catalogue: &Catalogue,
+        only: Option<&BTreeSet<Identity>>,
+        relax: impl Fn(&mut Index) + Send,
+    ) -> Result<(), ClusterError> {
         for rule in catalogue.constraints() {
-            let constraint = rule.index();
+            let mut constraint = rule.index();
+            relax(&mut constraint);
             if rule.is_of_relationships {
-                let has_type = |edge: &&Arc<Relationship>| edge.kind == constraint.label;
-                let edges: Vec<_> = self.write_set.living_edges().filter(has_type).cloned().collect();
+                let edges = living(&self.write_set.edges, only, |edge| edge.kind == constraint.label);
                 let breaches = Box::pin(self.edge_breaches(&constraint, &edges)).await?;
                 breaches.into_iter().flatten().next().map_or(Ok(()), Err)?;
                 continue;
             }
-            let has_label = |node: &&Arc<Node>| node.labels.contains(&constraint.label);
-            let mut nodes: Vec<_> = self.write_set.living_nodes().filter(has_label).cloned().collect();
+            let mut nodes =
+                living(&self.write_set.nodes, only, |node| node.labels.contains(&constraint.label));
             if constraint.is_unique {
                 // A node that keeps its values costs a read of one partition, instead of a search of all for duplicates.
                 let is_old = |node: &&Arc<Node>| self.write_set.nodes[&node.id.0].first.is_none();
@@ -223,6 +248,18 @@ impl Transaction {
                 return Ok(None);
             }
         }
+    }
+}
+
+fn living<T>(
+    changes: &BTreeMap<Identity, Changed<T>>,
+    only: Option<&BTreeSet<Identity>>,
+    is_covered: impl Fn(&T) -> bool,
+) -> Vec<Arc<T>> {
+    let covered = |changed: &Changed<T>| changed.now.clone().filter(|now| is_covered(now));
+    match only {
+        None => changes.values().filter_map(covered).collect(),
+        Some(only) => only.iter().filter_map(|identity| covered(changes.get(identity)?)).collect(),
     }
 }
 

@@ -64,6 +64,9 @@ pub(super) fn shared(constraint: &Index, subject: Subject<'_>, other: Identity) 
     };
     let values = properties.iter().map(value).collect::<Vec<_>>().join(", ");
     let [one, other] = [other, subject.identity()].map(Cid::from_digest);
-    let what = format!("constraint {name}: {noun}s {one} and {other} both have {tag} {label} and {values}");
+    // Libraries tell a duplicate by the words "already exists with label".
+    let what = format!(
+        "constraint {name}: {noun}s {one} and {other} both have {tag} {label} and {values}: the value already exists with {tag} {label}"
+    );
     ClusterError::new(ErrorCode::Constraint, what)
 }

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use futures_util::future::BoxFuture;
+
 use super::values::to_properties;
 use crate::{
     error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
@@ -11,13 +13,16 @@ use crate::{
             Access, Locality, Scope, Transaction,
             commit::{blocks::check_names, prepare::CommitError},
             read::requests::Blocks,
-            supervision::reservation::{Cost, Purpose, Reservation},
+            supervision::{
+                activity::Protocol,
+                reservation::{Cost, Purpose, Reservation},
+            },
         },
     },
     query::{
         Counted, EntityKind, Error, Expansion, Failure, Fragment, Graph, Hop, Index, IndexKey, Map, Monitor,
         Node, NodeFilter, NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned,
-        Schema, SchemaChange, TemporaryFiles, Termination, TransactionInfo, Unread, Value,
+        Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Unread, Value,
     },
     runtime::Step,
     types::resources::NoProjection,
@@ -47,13 +52,47 @@ impl Transaction {
         Ok(())
     }
 
-    async fn change_catalogue(&mut self, kind: EntityKind, change: SchemaChange) -> Result<bool, Failure> {
+    async fn change_catalogue(&self, change: BoxFuture<'_, Result<bool, Failure>>) -> Result<bool, Failure> {
         self.activity.checkpoint(Step::Irreversible)?;
         self.activity.set_changing_schema(true);
-        let changed = Box::pin(self.shell.change_schema(kind, change)).await;
+        let changed = change.await;
         self.activity
             .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
         changed
+    }
+
+    /// Ends a batch of `IN TRANSACTIONS`, and begins the next. Returns whether it has committed.
+    async fn next_batch(&mut self, commits: bool) -> Result<bool, Failure> {
+        if !self.is_autocommit() {
+            return Err(Failure::no_batches());
+        }
+        let (age, previous) = (self.age(), self.attempt);
+        let (input, outcome) = match (self.input.take(), Box::new(self.take())) {
+            (None, first) => (first, Ok(true)),
+            (Some(input), _) if !commits => (input, Ok(false)),
+            (Some(input), batch) => match Box::pin(batch.commit_as_batch()).await {
+                Ok(()) => (input, Ok(true)),
+                Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => (input, Ok(false)),
+                Err(error) => match Failure::from(error) {
+                    // `ON ERROR` may go on after it.
+                    refusal if refusal.code.starts_with("Neo.ClientError.S") => (input, Err(refusal)),
+                    failure => return Err(failure),
+                },
+            },
+        };
+        let is_retry = commits && outcome == Ok(false);
+        *self = self.shell.begin_again(&self.activity, is_retry.then_some(age)).await.map_err(|error| {
+            match outcome {
+                Ok(true) => Failure {
+                    code: Error::DATABASE,
+                    message: format!("The last batch is committed, and no other can begin: {error}"),
+                },
+                _ => failure(error),
+            }
+        })?;
+        (self.scope, self.access, self.input) = (Scope::Autocommit, Access::Writing, Some(input));
+        probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.timestamp });
+        outcome
     }
 
     /// Reserves memory for converting values to their stored form.
@@ -167,31 +206,20 @@ impl Graph for Transaction {
         self.expect_no_projection();
     }
 
-    async fn commit_batch(&mut self) -> Result<bool, Failure> {
-        if !self.is_autocommit() {
-            return Err(Failure::no_batches());
+    async fn end_changes(&mut self) -> Result<(), Failure> {
+        // Neo4j's clients expect a duplicate to fail its statement. The other protocols report it at the commit.
+        if self.is_autocommit() || self.activity.client.protocol != Protocol::Bolt {
+            return Ok(());
         }
-        let (age, previous) = (self.age(), self.attempt);
-        let (input, is_committed) = match (self.input.take(), Box::new(self.take())) {
-            (None, first) => (first, true),
-            (Some(input), batch) => match Box::pin(batch.commit_as_batch()).await {
-                Ok(()) => (input, true),
-                Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => (input, false),
-                Err(error) => return Err(error.into()),
-            },
-        };
-        *self = self.shell.begin_again(&self.activity, (!is_committed).then_some(age)).await.map_err(
-            |error| match is_committed {
-                true => Failure {
-                    code: Error::DATABASE,
-                    message: format!("The last batch is committed, and no other can begin: {error}"),
-                },
-                false => failure(error),
-            },
-        )?;
-        (self.scope, self.access, self.input) = (Scope::Autocommit, Access::Writing, Some(input));
-        probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.timestamp });
-        Ok(is_committed)
+        Box::pin(self.check_statement()).await.map_err(failure)
+    }
+
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        self.next_batch(true).await
+    }
+
+    async fn roll_back_batch(&mut self) -> Result<(), Failure> {
+        self.next_batch(false).await.map(drop)
     }
 
     fn keeps_input_snapshot(&self) -> bool {
@@ -333,7 +361,7 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.change_catalogue(EntityKind::Node, change).await
+        self.change_catalogue(Box::pin(self.shell.change_schema(EntityKind::Node, change))).await
     }
 
     fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
@@ -341,6 +369,18 @@ impl Graph for Transaction {
     }
 
     async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.change_catalogue(EntityKind::Relationship, change).await
+        self.change_catalogue(Box::pin(self.shell.change_schema(EntityKind::Relationship, change))).await
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        Ok(self.shell.catalogue().map_err(failure)?.search_indexes)
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        self.change_catalogue(Box::pin(self.shell.create_search_index(index, if_missing))).await
+    }
+
+    fn username(&self) -> Option<String> {
+        Some(self.activity.client.username.clone()).filter(|name| !name.is_empty())
     }
 }

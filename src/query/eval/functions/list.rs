@@ -52,7 +52,7 @@ fn size(value: &Value, env: &Environment<'_>) -> Result<Value, Error> {
     Ok(Value::Integer(i64::try_from(size).unwrap_or(i64::MAX)))
 }
 
-fn items<'v>(function: &str, value: &'v Value) -> Result<&'v [Value], Error> {
+pub(super) fn items<'v>(function: &str, value: &'v Value) -> Result<&'v [Value], Error> {
     match value {
         Value::List(items) => Ok(items),
         other => Err(mismatch(function, "a list", other)),

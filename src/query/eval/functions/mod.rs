@@ -1,14 +1,18 @@
 //! Functions, in tables by topic.
 
+mod apoc;
+mod collections;
 mod convert;
 mod graph;
 mod list;
 mod math;
 mod point;
+pub(crate) mod reference;
 mod string;
 
 use std::fmt;
 
+pub(crate) use self::apoc::validate;
 use super::{
     super::{error::Error, meter::shallow_bytes, value::Value},
     Environment, text,
@@ -32,6 +36,22 @@ impl Kind {
     pub(crate) const PATH: Self = Self(1 << 8);
     /// Times, durations and points.
     pub(crate) const OTHER: Self = Self(1 << 9);
+
+    pub(crate) fn of_value(value: &Value) -> Self {
+        match value {
+            Value::Null => Self::ANY,
+            Value::Boolean(_) => Self::BOOLEAN,
+            Value::Integer(_) => Self::INTEGER,
+            Value::Float(_) => Self::FLOAT,
+            Value::String(_) => Self::STRING,
+            Value::List(_) => Self::LIST,
+            Value::Map(_) => Self::MAP,
+            Value::Node(_) => Self::NODE,
+            Value::Relationship(_) => Self::RELATIONSHIP,
+            Value::Path(_) => Self::PATH,
+            _ => Self::OTHER,
+        }
+    }
 
     pub(crate) const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -132,13 +152,15 @@ pub(crate) fn function(name: &str) -> Option<&'static Function> {
 
 /// All of them.
 pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
-    const TABLES: [&[Function]; 6] = [
+    const TABLES: [&[Function]; 8] = [
         convert::FUNCTIONS,
         graph::FUNCTIONS,
         list::FUNCTIONS,
         math::FUNCTIONS,
         point::FUNCTIONS,
         string::FUNCTIONS,
+        collections::FUNCTIONS,
+        apoc::FUNCTIONS,
     ];
     TABLES.into_iter().flatten()
 }

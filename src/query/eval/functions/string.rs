@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use unicode_normalization::UnicodeNormalization as _;
+
 use super::{
-    super::super::{error::Error, value::Value},
+    super::super::{error::Error, temporal, value::Value},
     super::{ListBuilder, bounds},
     Environment, Function, Kind, mismatch,
 };
@@ -33,13 +35,15 @@ pub(super) const FUNCTIONS: &[Function] = &[
         .of(Kind::STRING)
         .gives(Kind::LIST)
         .metered(),
-    Function::new("replace", (3, 3), |a, env| {
+    Function::new("replace", (3, 4), |a, env| {
         env.meter.tick(env.meter.cost(&a[0]) + env.meter.cost(&a[1]))?;
         let (from, to) = (text("replace", &a[1])?, text("replace", &a[2])?);
         let whole = text("replace", &a[0])?;
-        let growth = whole.matches(from).count().saturating_mul(to.len().saturating_sub(from.len()));
+        let most = a.get(3).map_or(Ok(usize::MAX), |most| count("replace", most))?;
+        let growth =
+            whole.matches(from).take(most).count().saturating_mul(to.len().saturating_sub(from.len()));
         bounds::build_text("replace()", growth.saturating_add(whole.len()), env.meter, || {
-            whole.replace(from, to)
+            whole.replacen(from, to, most)
         })
     })
     .metered()
@@ -67,6 +71,22 @@ pub(super) const FUNCTIONS: &[Function] = &[
     .gives(Kind::STRING),
     Function::new("char_length", (1, 1), |a, _| characters(&a[0])).of(Kind::STRING).gives(Kind::INTEGER),
     Function::new("character_length", (1, 1), |a, _| characters(&a[0])).of(Kind::STRING).gives(Kind::INTEGER),
+    Function::new("normalize", (1, 2), |a, _| {
+        Ok(Value::String(normalized(text("normalize", &a[0])?, a.get(1))?.into()))
+    })
+    .of(Kind::STRING)
+    .gives(Kind::STRING),
+    Function::new("isNormalized", (1, 2), |a, _| match &a[0] {
+        Value::String(text) => Ok(Value::Boolean(normalized(text, a.get(1))? == **text)),
+        _ => Ok(Value::Null),
+    })
+    .gives(Kind::BOOLEAN),
+    Function::new("format", (1, 2), |a, _| {
+        let pattern = a.get(1).map(|pattern| text("format", pattern)).transpose()?;
+        Ok(Value::String(temporal::format(&a[0], pattern)?.into()))
+    })
+    .of(Kind::OTHER)
+    .gives(Kind::STRING),
     Function::new("randomUUID", (0, 0), |_, env| Ok(Value::String(uuid(env).into())))
         .gives(Kind::STRING)
         .volatile(),
@@ -79,14 +99,14 @@ pub(super) const FUNCTIONS: &[Function] = &[
     .gives(Kind::INTEGER),
 ];
 
-fn text<'v>(function: &str, value: &'v Value) -> Result<&'v str, Error> {
+pub(super) fn text<'v>(function: &str, value: &'v Value) -> Result<&'v str, Error> {
     match value {
         Value::String(text) => Ok(text),
         other => Err(mismatch(function, "a string", other)),
     }
 }
 
-fn count(function: &str, value: &Value) -> Result<usize, Error> {
+pub(super) fn count(function: &str, value: &Value) -> Result<usize, Error> {
     match value {
         Value::Integer(number) => usize::try_from(*number).map_err(|_| {
             Error::run(
@@ -97,6 +117,16 @@ fn count(function: &str, value: &Value) -> Result<usize, Error> {
         }),
         other => Err(mismatch(function, "a whole number", other)),
     }
+}
+
+fn normalized(text: &str, form: Option<&Value>) -> Result<String, Error> {
+    Ok(match form.map_or(Ok("NFC"), |form| self::text("normalize", form))? {
+        "NFC" => text.nfc().collect(),
+        "NFD" => text.nfd().collect(),
+        "NFKC" => text.nfkc().collect(),
+        "NFKD" => text.nfkd().collect(),
+        _ => return Err(Error::argument("A normal form is NFC, NFD, NFKC or NFKD")),
+    })
 }
 
 fn characters(value: &Value) -> Result<Value, Error> {

@@ -445,13 +445,13 @@ impl<'a> Solver<'a> {
             return self.arrive(place);
         }
         let from = if self.is_known(left) { left } else { right };
-        let (length, shortest) = (edge.length, edge.shortest);
+        let (length, shortest, allows_cycles) = (edge.length, edge.shortest, edge.allows_cycles);
         let expand = self.expand(place, from, false);
         let operator = match (length, shortest) {
             (None, None) => Operator::Expand(expand),
             (Some(length), None) => Operator::ExpandMany { expand, length },
             (length, Some(kind)) => {
-                Operator::ShortestPath(Box::new(self.shortest_path(expand, length, kind)))
+                Operator::ShortestPath(Box::new(self.shortest_path(expand, length, kind, allows_cycles)))
             }
         };
         self.plan.push(operator);

@@ -16,6 +16,7 @@ impl Solver<'_> {
         expand: Expand,
         length: Option<Length>,
         kind: Shortest,
+        allows_cycles: bool,
     ) -> ShortestPath {
         let own = expand.route.unwrap_or(expand.relationship);
         let path = self.pattern.paths.iter().find(|path| matches!(path.segments[..], [Segment::Route(slot) | Segment::Step(slot, _)] if slot == own)).cloned();
@@ -34,6 +35,7 @@ impl Solver<'_> {
             expand,
             length: length.unwrap_or(Length { min: 1, max: Some(1) }),
             kind,
+            allows_cycles,
             path_filter: if demands.is_empty() { Plan::new() } else { vec![Operator::Filter(demands)] },
             step_filter: Plan::new(),
             step_nodes: Vec::new(),

@@ -61,7 +61,7 @@ fn merge(first: &mut Pattern, second: Pattern) {
     let moved = |edge: PatternRelationship| PatternRelationship {
         left: places[edge.left],
         right: places[edge.right],
-        clause,
+        clause: clause + edge.clause,
         ..edge
     };
     first.relationships.extend(second.relationships.into_iter().map(moved));

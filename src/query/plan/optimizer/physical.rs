@@ -159,7 +159,7 @@ fn close(traversal: &mut Traversal, pending: &mut Pending) -> Vec<Expr> {
 
 fn is_plain(search: &ShortestPath) -> bool {
     let Expand { properties, others, each, into, .. } = &search.expand;
-    (search.kind == Shortest::One && search.length.min <= 1 && *into)
+    (search.kind == Shortest::One && !search.allows_cycles && search.length.min <= 1 && *into)
         && (search.path_filter.is_empty() && search.step_filter.is_empty())
         && (properties.is_empty() && others.is_empty() && each.is_empty())
 }

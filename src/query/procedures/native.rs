@@ -1,0 +1,145 @@
+//! The procedures that are written in Rust.
+
+use std::sync::Arc;
+
+use super::{Procedures, rules, text, texts};
+use crate::query::{
+    Analyzer, Context, EntityKind, Error, Graph, NodeFilter, Schema, Value,
+    eval::{
+        functions::{reference, validate},
+        label_names,
+    },
+    executor::Session,
+    search, transactions,
+};
+
+/// The version of Neo4j whose language and procedures are followed. Libraries choose their statements by it.
+const KERNEL_VERSION: &str = "5.26.0";
+
+type Rows = Vec<Vec<Value>>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Native {
+    /// Tells something about the graph or the program.
+    Report(fn(&Schema, &Context) -> Rows),
+    Databases,
+    Indexes,
+    Constraints,
+    CurrentUser,
+    ShowTransactions,
+    TerminateTransactions,
+    FindNodes,
+    Nearest(EntityKind),
+    SearchText(EntityKind),
+    Validate,
+}
+
+impl Native {
+    pub(super) async fn call<G: Graph>(
+        self,
+        arguments: &[Value],
+        session: &mut Session<G>,
+    ) -> Result<Rows, Error> {
+        let Session { graph, run } = session;
+        match self {
+            Self::Report(report) => Ok(report(&run.schema, &run.context)),
+            Self::Databases => Ok(databases(&arguments[0], &run.context)),
+            Self::Indexes | Self::Constraints => {
+                rules::rows(matches!(self, Self::Constraints), &arguments[0], &run.schema, graph)
+            }
+            Self::CurrentUser => Ok(vec![vec![
+                text(&graph.username().unwrap_or_default()),
+                texts(["admin"]),
+                Value::List(Arc::default()),
+            ]]),
+            Self::ShowTransactions => transactions::show(graph, &arguments[0], &run.context.database).await,
+            Self::TerminateTransactions => transactions::terminate(graph, &arguments[0]).await,
+            Self::FindNodes => find_nodes(&arguments[0], &arguments[1], session).await,
+            Self::Nearest(entity) => search::nearest(entity, arguments, session).await,
+            Self::SearchText(entity) => search::search_text(entity, arguments, session).await,
+            Self::Validate => validate(arguments).map(|_| Rows::new()),
+        }
+    }
+}
+
+async fn find_nodes<G: Graph>(
+    labels: &Value,
+    properties: &Value,
+    session: &mut Session<G>,
+) -> Result<Rows, Error> {
+    let (labels, Value::Map(properties)) = (label_names(labels)?, properties) else { return Ok(Rows::new()) };
+    if properties.is_empty() {
+        return Err(Error::argument(
+            "db.findNodes needs a property to seek by: use MATCH for all nodes of a label",
+        ));
+    }
+    if properties.values().any(|value| *value == Value::Null) {
+        return Ok(Rows::new());
+    }
+    let filter = NodeFilter {
+        labels,
+        equal: properties.iter().map(|(name, value)| (Arc::clone(name), value.clone())).collect(),
+    };
+    let found = session.graph.find_nodes(&[filter]).await?.into_iter().flatten().map(Value::Node);
+    Ok(found.filter(|node| session.run.env().check(node).is_ok()).map(|node| vec![node]).collect())
+}
+
+pub(super) fn column<'a>(items: impl IntoIterator<Item = &'a Arc<str>>) -> Rows {
+    items.into_iter().map(|item| vec![Value::String(Arc::clone(item))]).collect()
+}
+
+pub(super) fn components(_: &Schema, context: &Context) -> Rows {
+    let (name, version) = &context.product;
+    Vec::from(
+        [("Neo4j Kernel", KERNEL_VERSION), (name, version)]
+            .map(|(name, version)| vec![text(name), texts([version]), text("community")]),
+    )
+}
+
+fn databases(name: &Value, context: &Context) -> Rows {
+    let (yes, none) = (|| Value::Boolean(true), || Value::List(Arc::default()));
+    let row = [
+        text(&context.database),
+        text("standard"),
+        text("read-write"),
+        yes(),
+        text("online"),
+        text("online"),
+        yes(),
+        yes(),
+    ];
+    let row = row.into_iter().chain([Value::Null, text("primary"), none(), none(), text("")]).collect();
+    Vec::from_iter((*name == Value::Null || *name == text(&context.database)).then_some(row))
+}
+
+pub(super) fn procedures(_: &Schema, _: &Context) -> Rows {
+    let row = |own: &Arc<super::Procedure>| {
+        vec![
+            text(&own.name),
+            text(own.description),
+            text(if own.writes { "WRITE" } else { "READ" }),
+            Value::Boolean(!own.writes),
+            text(&own.signature),
+        ]
+    };
+    Procedures::built_in().0.iter().map(row).collect()
+}
+
+pub(super) fn functions(_: &Schema, _: &Context) -> Rows {
+    let row = |entry: reference::Entry| {
+        let is_aggregating = Value::Boolean(entry.category == "Aggregates");
+        vec![
+            text(&entry.name),
+            text(entry.category),
+            text(entry.description),
+            text(&entry.signature),
+            Value::Boolean(true),
+            is_aggregating,
+        ]
+    };
+    reference::entries().into_iter().map(row).collect()
+}
+
+pub(super) fn analyzers(_: &Schema, _: &Context) -> Rows {
+    Vec::from(Analyzer::ALL.map(|analyzer| vec![text(analyzer.name())]))
+}

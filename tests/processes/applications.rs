@@ -1,0 +1,98 @@
+//! What libraries for Neo4j expect of a cluster: duplicates at their statement, search at any node, and WebSocket.
+
+use std::net::TcpStream;
+
+use kotoba_db_cluster::{Parameters, client::Client, query::Value};
+use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, HandshakeError, Message};
+
+use crate::{
+    bolt::{BEGIN, COMMIT, Driver, RESET, map},
+    draining::bolt_address,
+    harness::{Cluster, PATIENCE},
+};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_duplicate_fails_its_statement_and_a_race_fails_the_commit() {
+    let cluster = Cluster::start(4).await;
+    let addresses = [bolt_address(&cluster, 0).await, bolt_address(&cluster, 1).await];
+    let [mut one, mut other] = addresses.map(|address| Driver::log_on(&address, "", "").unwrap());
+    one.run("CREATE CONSTRAINT FOR (n:N) REQUIRE (n.v) IS NODE KEY", &[]).unwrap();
+    one.run("CREATE (:N {v: 1})", &[]).unwrap();
+    let begin = |driver: &mut Driver, statements: &[&str]| {
+        driver.ask(RESET, &[]).and(driver.ask(BEGIN, &[map(&[])])).unwrap();
+        statements.iter().try_for_each(|statement| driver.run(statement, &[]).map(drop))
+    };
+    for statements in [&["CREATE (:N {v: 1})"][..], &["CREATE (:N {v: 2})", "CREATE (:N {v: 2})"]] {
+        assert!(begin(&mut one, statements).unwrap_err().contains("already exists with label N"));
+    }
+    // The node that gets its old value back is not checked again, so the commit must check the other.
+    let swap = ["MATCH (n:N) SET n.v = 5 CREATE (:N {v: 1})", "MATCH (n:N {v: 5}) SET n.v = 1"];
+    assert!(
+        begin(&mut one, &swap).and_then(|()| one.ask(COMMIT, &[])).unwrap_err().contains("already exists")
+    );
+
+    begin(&mut one, &["CREATE (:N)"]).expect("a later statement may add the property");
+    assert!(one.ask(COMMIT, &[]).unwrap_err().contains("and no v"));
+    for driver in [&mut one, &mut other] {
+        begin(driver, &["CREATE (n:N {v: 3}) RETURN n.v"]).unwrap();
+    }
+    assert_eq!([one.ask(COMMIT, &[]).is_ok(), other.ask(COMMIT, &[]).is_ok()], [true, false]);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_indexes_outlive_a_restart_and_find_each_write_at_every_node() {
+    const FOUND: &str =
+        "CALL db.index.fulltext.queryNodes('words', 'otter') YIELD node WITH count(node) AS notes
+        CALL db.index.vector.queryNodes('near', 1, [9]) YIELD node RETURN notes, node.v[0]";
+    let mut cluster = Cluster::start(4).await;
+    cluster.until_said(0, "has feature level").await;
+    let (client, none) = (cluster.client(PATIENCE).await, Parameters::new());
+    for statement in [
+        "CREATE FULLTEXT INDEX words FOR (n:Note) ON EACH [n.text]",
+        "CREATE VECTOR INDEX near FOR (n:Note) ON n.v OPTIONS {indexConfig: {`vector.similarity_function`: 'euclidean'}}",
+    ] {
+        client.cypher(statement, &none).await.unwrap();
+    }
+    let clash = client.cypher("CREATE INDEX near FOR (n:Note) ON (n.text)", &none).await.unwrap_err();
+    assert!(clash.what().contains("is named near"), "{clash}");
+    for node in 0..3 {
+        cluster.kill(node);
+        cluster.launch(node);
+        cluster.until_serving().await;
+        let (count, write) = (
+            Value::Integer([1, 2, 3][node]),
+            format!("CREATE (:Note {{text: 'An otter', v: [{}]}})", node + 1),
+        );
+        client.cypher(&write, &none).await.unwrap();
+        let reader =
+            Client::connect(vec![cluster.nodes[node].address.clone()], Default::default()).await.unwrap();
+        assert_eq!(reader.cypher(FOUND, &none).await.unwrap().rows, [[count.clone(), count]]);
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_users_only_local_pages_get_a_websocket() {
+    let cluster = Cluster::start(1).await;
+    let address = bolt_address(&cluster, 0).await;
+    let open = |origin: &str| {
+        let request = ClientRequestBuilder::new(format!("ws://{address}").parse().unwrap())
+            .with_header("Origin", origin);
+        let socket = TcpStream::connect(&address).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        tungstenite::client(request, socket).map_err(Box::new)
+    };
+    let refusal = open("https://example.org").unwrap_err();
+    assert!(
+        matches!(*refusal, HandshakeError::Failure(tungstenite::Error::Http(ref response)) if response.status() == 403),
+        "{refusal}"
+    );
+    let (mut socket, _) = open("http://localhost:7474").unwrap();
+    // Bolt's handshake, in two messages.
+    for part in [vec![0x60, 0x60, 0xB0, 0x17, 0, 0], [&[4, 5][..], &[0; 12]].concat()] {
+        socket.send(Message::binary(part)).unwrap();
+    }
+    assert_eq!(socket.read().unwrap(), Message::binary(vec![0, 0, 4, 5]));
+    cluster.finish();
+}
