@@ -8,7 +8,7 @@ use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, HandshakeError,
 use crate::{
     bolt::{BEGIN, COMMIT, Driver, RESET, map},
     draining::bolt_address,
-    harness::{Cluster, PATIENCE},
+    harness::{Cluster, PATIENCE, eventually},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,13 +46,16 @@ async fn search_indexes_outlive_a_restart_and_find_each_write_at_every_node() {
         "CALL db.index.fulltext.queryNodes('words', 'otter') YIELD node WITH count(node) AS notes
         CALL db.index.vector.queryNodes('near', 1, [9]) YIELD node RETURN notes, node.v[0]";
     let mut cluster = Cluster::start(4).await;
-    cluster.until_said(0, "has feature level").await;
     let (client, none) = (cluster.client(PATIENCE).await, Parameters::new());
     for statement in [
         "CREATE FULLTEXT INDEX words FOR (n:Note) ON EACH [n.text]",
         "CREATE VECTOR INDEX near FOR (n:Note) ON n.v OPTIONS {indexConfig: {`vector.similarity_function`: 'euclidean'}}",
     ] {
-        client.cypher(statement, &none).await.unwrap();
+        // A new cluster reaches its feature level a moment after it serves.
+        eventually("index", PATIENCE, async || {
+            client.cypher(statement, &none).await.map_err(|error| error.to_string())
+        })
+        .await;
     }
     let clash = client.cypher("CREATE INDEX near FOR (n:Note) ON (n.text)", &none).await.unwrap_err();
     assert!(clash.what().contains("is named near"), "{clash}");
