@@ -110,6 +110,7 @@ def main():
         assert seen == sorted(seen), "a snapshot went back"
         assert cluster.moves_in_both_drivers() >= seen[-1]
         print(f"without voters: {seen[-1]} transfers; the slowest read took {pause:.2f} s", flush=True)
+        assert pause < 3, "a read waited for the voters"
 
         assert not cluster.is_ready("") and not cluster.is_ready("?consistency=eventual&max_staleness_ms=1000")
         try:

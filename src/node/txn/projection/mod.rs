@@ -51,6 +51,8 @@ use crate::{
 const SHORT_WAIT: Duration = Duration::from_millis(20);
 /// How long a costly statement waits for a round or a build.
 const LONG_WAIT: Duration = Duration::from_secs(10);
+/// How long a weak reader waits for a round that was under way when it came.
+const CLOSED_WAIT: Duration = Duration::from_millis(500);
 /// How long after its last reader the projection stops following writes.
 const IDLE_AFTER: Duration = Duration::from_secs(300);
 /// Writes from which on a commit waits for the projection, and how long at most.
@@ -216,6 +218,19 @@ impl ProjectionService {
         }
     }
 
+    /// Like [`Self::reach`], for a reader that needs no leader. It must not wait long for a round that does.
+    async fn reach_closed(&self, timestamp: Timestamp, benefit: Benefit) -> Option<Arc<Snapshot>> {
+        let round_began = {
+            let status = self.status.borrow();
+            status.busy_since.filter(|_| status.snapshot.is_some())
+        };
+        let reaching = self.reach(timestamp, benefit);
+        match round_began {
+            Some(began) => timeout(left(began + CLOSED_WAIT), reaching).await.ok().flatten(),
+            None => reaching.await,
+        }
+    }
+
     fn open(&self) -> MutexGuard<'_, Vec<Weak<Slot>>> {
         self.open.lock().expect("no holder of this lock panics")
     }
@@ -310,6 +325,9 @@ impl Transaction {
         }
         let latest = match self.snapshot() {
             Some(_) => None,
+            None if self.locality == Locality::Closed => {
+                shell.projection.reach_closed(self.timestamp, benefit).await
+            }
             None => shell.projection.reach(self.timestamp, benefit).await,
         };
         let metrics = &shell.coordinator.handle.shared.metrics.projection;
