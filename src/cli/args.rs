@@ -96,6 +96,9 @@ pub(super) struct BoltArgs {
     /// Its private key (PEM).
     #[arg(long, value_name = "FILE")]
     pub(super) bolt_tls_key: Option<PathBuf>,
+    /// Checks uniqueness only at the commit, so that a driver's transaction may create a duplicate and then delete the original.
+    #[arg(long)]
+    pub(super) bolt_defer_uniqueness: bool,
 }
 
 /// Mutual TLS: all three files or none.

@@ -82,6 +82,7 @@ struct File {
     bolt_advertised_address: Option<String>,
     bolt_tls_cert: Option<PathBuf>,
     bolt_tls_key: Option<PathBuf>,
+    bolt_defer_uniqueness: Option<bool>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_ca: Option<PathBuf>,
@@ -226,6 +227,13 @@ impl Settings {
                 .bolt_tls_key
                 .or_else(|| path("KOTOBA_BOLT_TLS_KEY"))
                 .or(file.bolt_tls_key),
+            bolt_defer_uniqueness: number(
+                args.bolt.bolt_defer_uniqueness.then_some(true),
+                &variable,
+                "KOTOBA_BOLT_DEFER_UNIQUENESS",
+                file.bolt_defer_uniqueness,
+            )?
+            .unwrap_or(false),
         })?;
         let tls = TlsConfig::from_parts(
             args.tls.tls_cert.or_else(|| path("KOTOBA_TLS_CERT")).or(file.tls_cert),
@@ -402,7 +410,12 @@ fn bolt_config(said: BoltArgs) -> Result<Option<BoltConfig>, ClusterError> {
     if said.bolt_tls_cert.is_some() != said.bolt_tls_key.is_some() {
         return Err(usage("--bolt-tls-cert and --bolt-tls-key need each other"));
     }
-    Ok(Some(BoltConfig { listen, advertised, certificate: said.bolt_tls_cert.zip(said.bolt_tls_key) }))
+    Ok(Some(BoltConfig {
+        listen,
+        advertised,
+        certificate: said.bolt_tls_cert.zip(said.bolt_tls_key),
+        defers_uniqueness: said.bolt_defer_uniqueness,
+    }))
 }
 
 fn is_host_and_port(address: &str) -> bool {

@@ -1,6 +1,6 @@
 //! The graph that a statement reads and changes.
 
-use std::{collections::BTreeSet, fmt, future::Future, sync::Arc};
+use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
 
 use super::{
     error::Error,
@@ -104,6 +104,12 @@ pub trait Graph: Send {
         ids: &[Arc<str>],
     ) -> impl Future<Output = Result<Vec<Termination>, Failure>> + Send {
         async { Ok(vec![Termination::not_found(); ids.len()]) }
+    }
+
+    /// Lets time pass, for `apoc.util.sleep`.
+    fn sleep(&mut self, _duration: Duration) -> impl Future<Output = Result<(), Failure>> + Send {
+        let message = "This graph has no timer: leave out apoc.util.sleep".to_owned();
+        async { Err(Failure { code: Error::PROCEDURE_FAILED, message }) }
     }
 
     /// A statement begins that may write.
@@ -379,6 +385,10 @@ impl<G: Graph> Graph for &mut G {
 
     async fn commit_batch(&mut self) -> Result<bool, Failure> {
         (**self).commit_batch().await
+    }
+
+    async fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
+        (**self).sleep(duration).await
     }
 
     async fn end_changes(&mut self) -> Result<(), Failure> {
@@ -677,7 +687,13 @@ impl SchemaChange {
                         == Index { name: Arc::clone(&known.name), progress: known.progress, ..index.clone() }
                 };
                 if let Some(known) = known.iter().find(is_equivalent) {
-                    let message = format!("{} is there already: add IF NOT EXISTS", known.name);
+                    // Libraries search for these words.
+                    let what = match (known.is_constraint(), known.name == index.name) {
+                        (true, _) => "An equivalent constraint already exists,",
+                        (false, true) => "An equivalent index already exists,",
+                        (false, false) => "There already exists an index with this definition,",
+                    };
+                    let message = format!("{what} {}: add IF NOT EXISTS", known.name);
                     (if_missing, "Neo.ClientError.Schema.EquivalentSchemaRuleAlreadyExists", message)
                 } else if let Some(known) = known.iter().find(|known| known.name == index.name) {
                     let (kind, code) = match known.is_constraint() {

@@ -13,6 +13,7 @@ mod rules;
 
 use std::sync::{Arc, LazyLock};
 
+pub(super) use self::native::KERNEL_VERSION;
 use self::native::Native;
 use super::{
     error::Error,

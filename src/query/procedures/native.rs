@@ -1,6 +1,6 @@
 //! The procedures that are written in Rust.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{Procedures, rules, text, texts};
 use crate::query::{
@@ -14,7 +14,7 @@ use crate::query::{
 };
 
 /// The version of Neo4j whose language and procedures are followed. Libraries choose their statements by it.
-const KERNEL_VERSION: &str = "5.26.0";
+pub(in crate::query) const KERNEL_VERSION: &str = "5.26.0";
 
 type Rows = Vec<Vec<Value>>;
 
@@ -31,6 +31,7 @@ pub(super) enum Native {
     FindNodes,
     Nearest(EntityKind),
     SearchText(EntityKind),
+    Sleep,
     Validate,
 }
 
@@ -57,6 +58,11 @@ impl Native {
             Self::FindNodes => find_nodes(&arguments[0], &arguments[1], session).await,
             Self::Nearest(entity) => search::nearest(entity, arguments, session).await,
             Self::SearchText(entity) => search::search_text(entity, arguments, session).await,
+            Self::Sleep => {
+                let milliseconds = if let Value::Integer(number) = arguments[0] { number } else { 0 };
+                graph.sleep(Duration::from_millis(milliseconds.try_into().unwrap_or(0))).await?;
+                Ok(Rows::new())
+            }
             Self::Validate => validate(arguments).map(|_| Rows::new()),
         }
     }

@@ -42,6 +42,16 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Writes("UNWIND nodes AS node REMOVE node:$(labels) RETURN node"),
     ),
     (
+        "apoc.create.setProperty(nodes :: ANY, key :: STRING, value :: ANY) :: (node :: NODE)",
+        "Sets a property of a node, or of a list of nodes.",
+        Writes("UNWIND nodes AS node SET node[key] = value RETURN node"),
+    ),
+    (
+        "apoc.create.setRelProperty(rels :: ANY, key :: STRING, value :: ANY) :: (rel :: RELATIONSHIP)",
+        "The same, for relationships.",
+        Writes("UNWIND rels AS rel SET rel[key] = value RETURN rel"),
+    ),
+    (
         "apoc.merge.node(labels :: LIST<STRING>, identProps :: MAP, onCreateProps = {} :: MAP, onMatchProps = {} :: MAP) :: (node :: NODE)",
         "`MERGE` of a node, by the properties of a map.",
         Writes(include_str!("cypher/merge_node.cypher")),
@@ -71,6 +81,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Reads(include_str!("cypher/meta_schema.cypher")),
     ),
     (
+        "apoc.meta.stats() :: (labelCount :: INTEGER, relTypeCount :: INTEGER, nodeCount :: INTEGER, relCount :: INTEGER, labels :: MAP, \
+         relTypesCount :: MAP)",
+        "The numbers of nodes and relationships, in all and by label and type. Reads the whole graph.",
+        Reads(include_str!("cypher/meta_stats.cypher")),
+    ),
+    (
         "apoc.meta.subGraph(config :: MAP) :: (nodes :: LIST<NODE>, relationships :: LIST<RELATIONSHIP>)",
         "The same as `apoc.meta.graph`.",
         META_GRAPH,
@@ -91,6 +107,11 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "apoc.schema.properties.distinct(label :: STRING, key :: STRING) :: (value :: LIST<ANY>)",
         "The distinct values of a property.",
         Reads("MATCH (n:$(label)) RETURN collect(DISTINCT n[key]) AS value"),
+    ),
+    (
+        "apoc.util.sleep(duration :: INTEGER) :: ()",
+        "Waits for so many milliseconds, or until the transaction is aborted.",
+        Rust(Native::Sleep),
     ),
     (
         "apoc.util.validate(predicate :: BOOLEAN, message :: STRING, params :: LIST<ANY>) :: ()",

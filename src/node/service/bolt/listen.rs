@@ -56,6 +56,7 @@ pub(crate) struct BoltListener {
     pub(crate) wide: SocketAddr,
     pub(crate) tls: Option<DriversTls>,
     trusts_machine: bool,
+    defers_uniqueness: bool,
 }
 
 /// One connection, as far as that does not change.
@@ -69,6 +70,7 @@ pub(super) struct Guest {
     latest: Arc<AtomicU64>,
     /// It is served while there are no users.
     pub(super) is_trusted: bool,
+    pub(super) defers_uniqueness: bool,
     places: Arc<Semaphore>,
     place: OnceLock<OwnedSemaphorePermit>,
 }
@@ -135,7 +137,16 @@ impl BoltListener {
         });
         // Who demands certificates of all clients has not asked for a port that lets programs in without.
         let trusts_machine = node_tls.is_none() || config.listen.is_some();
-        Ok(Self { listeners, later, local, advertised, wide, tls, trusts_machine })
+        Ok(Self {
+            listeners,
+            later,
+            local,
+            advertised,
+            wide,
+            tls,
+            trusts_machine,
+            defers_uniqueness: config.defers_uniqueness,
+        })
     }
 
     /// Serves every connection until `closing` is set, then lets them flush their replies.
@@ -186,6 +197,7 @@ impl BoltListener {
                 decoding: Arc::clone(&decoding),
                 latest: Arc::clone(&latest),
                 is_trusted: is_local && self.trusts_machine,
+                defers_uniqueness: self.defers_uniqueness,
                 places: Arc::clone(&places),
                 place: OnceLock::new(),
             });

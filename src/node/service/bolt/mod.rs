@@ -29,6 +29,8 @@ pub(crate) struct BoltConfig {
     pub(crate) advertised: Option<String>,
     /// A certificate and its key. `None`: those of the node, if it has any.
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
+    /// Uniqueness is checked only at the commit.
+    pub(crate) defers_uniqueness: bool,
 }
 
 /// The host of `HOST:PORT`.

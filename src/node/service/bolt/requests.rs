@@ -90,6 +90,7 @@ impl Requests {
     pub(super) fn new(guest: Arc<Guest>, serving: &Serving, pass: Pass) -> Self {
         let client = Client {
             connection_id: guest.connection_id(),
+            wants_early_uniqueness: !guest.defers_uniqueness,
             ..guest.services.client(Protocol::Bolt, pass, guest.address)
         };
         Self {

@@ -72,6 +72,7 @@ impl Services {
             username,
             connection_id: String::new(),
             address,
+            wants_early_uniqueness: false,
             is_authorized: Some(Box::new(is_authorized)),
         }
     }

@@ -74,8 +74,8 @@ pub(crate) struct WriteSet {
     /// Nodes that were deleted while they had relationships, which the transaction has yet to delete.
     pub(crate) pending_deletes: BTreeSet<NodeId>,
     savepoint: Option<Savepoint>,
-    /// The entities that have changed since uniqueness was checked. `None`: it never was.
-    pub(crate) unchecked: Option<BTreeSet<Identity>>,
+    /// The entities that were created since a statement checked uniqueness. `None`: none has.
+    unchecked: Option<BTreeSet<Identity>>,
     /// The catalogue version and the timestamp of the last check, if that covered all entities.
     pub(crate) checked_at: Option<(u64, Timestamp)>,
 }
@@ -291,6 +291,7 @@ impl WriteSet {
 
     pub(crate) fn create_node(&mut self, node: &Arc<Node>, first: Bytes) {
         self.grown += first.len();
+        self.note_creation(node.id.0);
         let changed = self.put_node(node.id, Some(Arc::clone(node)));
         (changed.first, changed.is_first) = (Some(first), true);
     }
@@ -300,6 +301,7 @@ impl WriteSet {
             self.touching.entry(end.0).or_default().insert(edge.id.0);
         }
         self.grown += first.len();
+        self.note_creation(edge.id.0);
         let changed = self.put_edge(edge.id, Some(Arc::clone(edge)));
         (changed.first, changed.is_first) = (Some(first), true);
     }
@@ -321,13 +323,28 @@ impl WriteSet {
         self.put_edge(edge, None);
     }
 
-    fn note_change(&mut self, identity: Identity) {
-        self.checked_at = None;
-        self.unchecked.iter_mut().for_each(|unchecked| _ = unchecked.insert(identity));
+    /// The entities that were created since the last call.
+    pub(crate) fn take_unchecked(&mut self) -> BTreeSet<Identity> {
+        self.unchecked.replace(BTreeSet::new()).unwrap_or_else(|| {
+            let nodes = self.nodes.iter().filter(|(_, changed)| changed.first.is_some()).map(|(id, _)| *id);
+            let edges = self.edges.iter().filter(|(_, changed)| changed.first.is_some()).map(|(id, _)| *id);
+            nodes.chain(edges).collect()
+        })
+    }
+
+    /// Whether these are all the entities that were changed.
+    pub(crate) fn is_within(&self, entities: &BTreeSet<Identity>) -> bool {
+        self.nodes.keys().chain(self.edges.keys()).all(|identity| entities.contains(identity))
+    }
+
+    fn note_creation(&mut self, identity: Identity) {
+        if let Some(unchecked) = &mut self.unchecked {
+            unchecked.insert(identity);
+        }
     }
 
     fn put_node(&mut self, id: NodeId, now: Option<Arc<Node>>) -> &mut Changed<Node> {
-        self.note_change(id.0);
+        self.checked_at = None;
         if let Some(savepoint) = &mut self.savepoint {
             savepoint.nodes.push((id, self.nodes.get(&id.0).cloned()));
         }
@@ -360,7 +377,7 @@ impl WriteSet {
     }
 
     fn put_edge(&mut self, id: RelationshipId, now: Option<Arc<Relationship>>) -> &mut Changed<Relationship> {
-        self.note_change(id.0);
+        self.checked_at = None;
         if let Some(savepoint) = &mut self.savepoint {
             savepoint.edges.push((id, self.edges.get(&id.0).cloned()));
         }

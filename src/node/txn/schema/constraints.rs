@@ -31,15 +31,16 @@ impl Transaction {
         self.check_among(catalogue, None, |constraint| constraint.is_unique &= !is_checked).await
     }
 
-    /// Checks the uniqueness of what a statement has changed. Later statements may still add required properties.
+    /// Checks the uniqueness of what a statement has created. The rest waits for the commit: later statements may still complete a
+    /// swap of two values, or add required properties.
     pub(crate) async fn check_statement(&mut self) -> Result<(), ClusterError> {
         let catalogue = self.shell.catalogue()?;
         if catalogue.constraints().next().is_none() {
             return Ok(());
         }
-        let changed = self.write_set.unchecked.replace(BTreeSet::new());
-        self.check_among(&catalogue, changed.as_ref(), |constraint| constraint.is_required = false).await?;
-        if changed.is_none() {
+        let created = self.write_set.take_unchecked();
+        self.check_among(&catalogue, Some(&created), |constraint| constraint.is_required = false).await?;
+        if self.write_set.is_within(&created) {
             self.write_set.checked_at = Some((catalogue.version, self.timestamp));
         }
         Ok(())

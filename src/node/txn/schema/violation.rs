@@ -64,9 +64,11 @@ pub(super) fn shared(constraint: &Index, subject: Subject<'_>, other: Identity) 
     };
     let values = properties.iter().map(value).collect::<Vec<_>>().join(", ");
     let [one, other] = [other, subject.identity()].map(Cid::from_digest);
-    // Libraries tell a duplicate by the words "already exists with label".
+    // Libraries recognise a duplicate by the words from "already exists" on.
+    let names = properties.join("`, `");
+    let property = if properties.len() == 1 { "property" } else { "properties" };
     let what = format!(
-        "constraint {name}: {noun}s {one} and {other} both have {tag} {label} and {values}: the value already exists with {tag} {label}"
+        "constraint {name}: {noun}s {one} and {other} both have {tag} {label} and {values}: the value already exists with {tag} `{label}` and {property} `{names}`"
     );
     ClusterError::new(ErrorCode::Constraint, what)
 }

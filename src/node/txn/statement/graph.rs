@@ -1,6 +1,6 @@
 //! One transaction's view of the graph, as the query engine sees it.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
@@ -13,10 +13,7 @@ use crate::{
             Access, Locality, Scope, Transaction,
             commit::{blocks::check_names, prepare::CommitError},
             read::requests::Blocks,
-            supervision::{
-                activity::Protocol,
-                reservation::{Cost, Purpose, Reservation},
-            },
+            supervision::reservation::{Cost, Purpose, Reservation},
         },
     },
     query::{
@@ -24,7 +21,7 @@ use crate::{
         Node, NodeFilter, NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned,
         Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Unread, Value,
     },
-    runtime::Step,
+    runtime::{Step, sleep_until},
     types::resources::NoProjection,
 };
 
@@ -206,9 +203,13 @@ impl Graph for Transaction {
         self.expect_no_projection();
     }
 
+    async fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
+        sleep_until(tokio::time::Instant::now().checked_add(duration)).await;
+        Ok(())
+    }
+
     async fn end_changes(&mut self) -> Result<(), Failure> {
-        // Neo4j's clients expect a duplicate to fail its statement. The other protocols report it at the commit.
-        if self.is_autocommit() || self.activity.client.protocol != Protocol::Bolt {
+        if self.is_autocommit() || !self.activity.client.wants_early_uniqueness {
             return Ok(());
         }
         Box::pin(self.check_statement()).await.map_err(failure)

@@ -45,6 +45,8 @@ pub(crate) struct Client {
     pub(crate) username: String,
     pub(crate) connection_id: String,
     pub(crate) address: Option<SocketAddr>,
+    /// Creating a duplicate fails the statement, as Neo4j's clients expect, and not only the commit.
+    pub(crate) wants_early_uniqueness: bool,
     /// Tells whether the client's credentials are still valid.
     pub(crate) is_authorized: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }

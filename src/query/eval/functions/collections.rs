@@ -31,27 +31,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
         let (before, after) = split("coll.remove", a, 1)?;
         ListBuilder::collect(before.iter().chain(after).cloned(), "coll.remove()", env.meter)
     }),
-    of_list("coll.sort", (1, 1), |a, _| {
-        let mut sorted = items("coll.sort", &a[0])?.to_vec();
-        sorted.sort_by(order);
-        Ok(Value::List(sorted.into()))
-    }),
-    Function::new("coll.indexOf", (2, 2), |a, _| {
-        let mut numbered = (0..).zip(items("coll.indexOf", &a[0])?);
-        Ok(Value::Integer(
-            numbered.find(|(_, item)| equal(item, &a[1]) == Some(true)).map_or(-1, |(index, _)| index),
-        ))
-    })
-    .of(Kind::LIST)
-    .gives(Kind::INTEGER),
-    Function::new("coll.max", (1, 1), |a, _| {
-        Ok(items("coll.max", &a[0])?.iter().max_by(|a, b| order(a, b)).cloned().unwrap_or(Value::Null))
-    })
-    .of(Kind::LIST),
-    Function::new("coll.min", (1, 1), |a, _| {
-        Ok(items("coll.min", &a[0])?.iter().min_by(|a, b| order(a, b)).cloned().unwrap_or(Value::Null))
-    })
-    .of(Kind::LIST),
+    of_list("coll.sort", (1, 1), sort),
+    Function::new("coll.indexOf", (2, 2), index_of).of(Kind::LIST).gives(Kind::INTEGER),
+    Function::new("coll.max", (1, 1), max).of(Kind::LIST),
+    Function::new("coll.min", (1, 1), min).of(Kind::LIST),
     Function::new("vector.similarity.cosine", (2, 2), |a, _| Similarity::Cosine.of(&a[0], &a[1]))
         .of(Kind::LIST)
         .gives(Kind::FLOAT),
@@ -66,6 +49,26 @@ pub(super) fn distinct(arguments: &[Value], env: &Environment<'_>) -> Result<Val
         .iter()
         .filter(|item| seen.insert(Key([(*item).clone()].into())));
     ListBuilder::collect(new.cloned(), "coll.distinct()", env.meter)
+}
+
+pub(super) fn sort(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+    let mut sorted = items("coll.sort", &arguments[0])?.to_vec();
+    sorted.sort_by(order);
+    Ok(Value::List(sorted.into()))
+}
+
+pub(super) fn index_of(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+    let mut numbered = (0..).zip(items("coll.indexOf", &arguments[0])?);
+    let found = numbered.find(|(_, item)| equal(item, &arguments[1]) == Some(true));
+    Ok(Value::Integer(found.map_or(-1, |(index, _)| index)))
+}
+
+pub(super) fn max(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+    Ok(items("coll.max", &arguments[0])?.iter().max_by(|a, b| order(a, b)).cloned().unwrap_or(Value::Null))
+}
+
+pub(super) fn min(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+    Ok(items("coll.min", &arguments[0])?.iter().min_by(|a, b| order(a, b)).cloned().unwrap_or(Value::Null))
 }
 
 pub(super) fn flatten(list: &Value, depth: usize, env: &Environment<'_>) -> Result<Value, Error> {

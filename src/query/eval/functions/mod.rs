@@ -152,7 +152,7 @@ pub(crate) fn function(name: &str) -> Option<&'static Function> {
 
 /// All of them.
 pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
-    const TABLES: [&[Function]; 8] = [
+    const TABLES: [&[Function]; 11] = [
         convert::FUNCTIONS,
         graph::FUNCTIONS,
         list::FUNCTIONS,
@@ -161,6 +161,9 @@ pub(crate) fn functions() -> impl Iterator<Item = &'static Function> {
         string::FUNCTIONS,
         collections::FUNCTIONS,
         apoc::FUNCTIONS,
+        apoc::collections::FUNCTIONS,
+        apoc::json::FUNCTIONS,
+        apoc::strings::FUNCTIONS,
     ];
     TABLES.into_iter().flatten()
 }

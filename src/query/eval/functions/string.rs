@@ -171,7 +171,7 @@ fn split(value: &Value, delimiters: &Value, env: &Environment<'_>) -> Result<Val
 }
 
 /// Version 4: random, but for six bits.
-fn uuid(env: &Environment<'_>) -> String {
+pub(super) fn uuid(env: &Environment<'_>) -> String {
     let (high, low) = (env.draw() & !0xf000 | 0x4000, env.draw() & (u64::MAX >> 2) | 1 << 63);
     let [time, middle, version] = [high >> 32, high >> 16 & 0xffff, high & 0xffff];
     format!("{time:08x}-{middle:04x}-{version:04x}-{:04x}-{:012x}", low >> 48, low & 0xffff_ffff_ffff)

@@ -1,12 +1,20 @@
-//! The functions of APOC that libraries use.
+//! The functions of APOC that libraries and common statements use.
+
+pub(super) mod collections;
+pub(super) mod json;
+pub(super) mod strings;
 
 use std::sync::Arc;
 
-use super::{Environment, Function, Kind, collections, list::items, mismatch, string::text};
+use super::{
+    Environment, Function, Kind, mismatch,
+    string::{text, uuid},
+};
 use crate::query::{
-    Error, Map, Node, NodeId, Relationship, RelationshipId, Value, Zone,
-    eval::{bounds, equal, label_names, show, value_type::simple_name},
+    Error, Node, NodeId, Relationship, RelationshipId, Value, Zone,
+    eval::{label_names, show, value_type::simple_name},
     excerpt::excerpt,
+    procedures::KERNEL_VERSION,
     temporal,
 };
 
@@ -14,12 +22,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("apoc.any.property", (2, 2), |a, env| {
         Ok(env.properties(&a[0])?.get(text("apoc.any.property", &a[1])?).cloned().unwrap_or(Value::Null))
     }),
-    Function::new("apoc.coll.flatten", (1, 2), |a, env| {
-        collections::flatten(&a[0], if a.get(1) == Some(&Value::Boolean(true)) { usize::MAX } else { 1 }, env)
-    })
-    .gives(Kind::LIST)
-    .metered(),
-    Function::new("apoc.coll.toSet", (1, 1), collections::distinct).gives(Kind::LIST),
+    Function::new("apoc.create.uuid", (0, 0), |_, env| Ok(Value::String(uuid(env).into())))
+        .gives(Kind::STRING)
+        .volatile(),
     Function::new("apoc.create.vNode", (2, 2), |a, env| {
         let (labels, properties) =
             (label_names(&a[0])?.into_iter().collect(), env.properties(&a[1])?.clone());
@@ -51,37 +56,6 @@ pub(super) const FUNCTIONS: &[Function] = &[
     .gives(Kind::RELATIONSHIP)
     .volatile(),
     Function::new("apoc.date.convertFormat", (3, 3), convert_format).gives(Kind::STRING),
-    Function::new("apoc.map.clean", (3, 3), |a, env| {
-        let (keys, values) = (items("apoc.map.clean", &a[1])?, items("apoc.map.clean", &a[2])?);
-        let mut map = env.properties(&a[0])?.clone();
-        env.meter.tick(map.len().saturating_mul(keys.len() + values.len()))?;
-        map.retain(|key, value| {
-            *value != Value::Null
-                && !keys.contains(&Value::String(Arc::clone(key)))
-                && values.iter().all(|unwanted| equal(unwanted, value) != Some(true))
-        });
-        Ok(Value::Map(map.into()))
-    })
-    .gives(Kind::MAP),
-    Function::new("apoc.map.fromPairs", (1, 1), |a, _| {
-        let entry = |pair| match items("apoc.map.fromPairs", pair)? {
-            [Value::String(key), value] => Ok((Arc::clone(key), value.clone())),
-            _ => Err(Error::argument("apoc.map.fromPairs() takes pairs of a string and a value")),
-        };
-        Ok(Value::Map(
-            items("apoc.map.fromPairs", &a[0])?.iter().map(entry).collect::<Result<Map, _>>()?.into(),
-        ))
-    })
-    .gives(Kind::MAP),
-    Function::new("apoc.map.merge", (2, 2), |a, env| {
-        let mut merged = Map::new();
-        for map in a.iter().filter(|map| **map != Value::Null) {
-            merged.extend(env.properties(map)?.clone());
-        }
-        Ok(Value::Map(merged.into()))
-    })
-    .gives(Kind::MAP)
-    .with_null(),
     Function::new("apoc.meta.cypher.type", (1, 1), |a, _| Ok(type_of(&a[0]))).gives(Kind::STRING).with_null(),
     Function::new("apoc.meta.cypher.types", (1, 1), |a, env| {
         Ok(Value::Map(Arc::new(
@@ -89,21 +63,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
         )))
     })
     .gives(Kind::MAP),
-    Function::new("apoc.text.join", (2, 2), |a, env| {
-        let parts = items("apoc.text.join", &a[0])?
-            .iter()
-            .map(|item| text("apoc.text.join", item))
-            .collect::<Result<Vec<_>, _>>()?;
-        let delimiter = text("apoc.text.join", &a[1])?;
-        let bytes = parts.iter().fold(0_usize, |sum, part| sum.saturating_add(part.len() + delimiter.len()));
-        bounds::build_text("apoc.text.join()", bytes, env.meter, || parts.join(delimiter))
-    })
-    .gives(Kind::STRING),
     // Volatile, so that it runs for just the rows that reach it.
     Function::new("apoc.util.validatePredicate", (3, 3), |a, _| validate(a))
         .gives(Kind::BOOLEAN)
         .with_null()
         .volatile(),
+    Function::new("apoc.version", (0, 0), |_, _| Ok(Value::String(KERNEL_VERSION.into())))
+        .gives(Kind::STRING),
 ];
 
 /// Fails if the first argument is true. Libraries find their own message behind the name of Java's exception.

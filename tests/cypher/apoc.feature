@@ -1,0 +1,59 @@
+Feature: APOC's functions for lists, maps, strings and JSON, and its small procedures
+
+  Scenario Outline: Results
+    When executing query:
+      """
+      <statement> AS v
+      """
+    Then the result should be, in any order:
+      | v        |
+      | <result> |
+
+    Examples:
+      | statement | result |
+      | RETURN [apoc.coll.sum([1, 2.5]), apoc.coll.avg([1, 2]), apoc.coll.sum([]), apoc.coll.avg([])] | [3.5, 1.5, null, null] |
+      | RETURN [apoc.coll.min([2, 1]), apoc.coll.max([2, 1]), apoc.coll.indexOf([2, 1], 1), apoc.coll.sort([2, 1])] | [1, 2, 1, [1, 2]] |
+      | RETURN [apoc.coll.contains([1, null], 1.0), apoc.coll.contains([1, null], 2)] | [true, false] |
+      | RETURN apoc.coll.union([3, 1, 3], [2, 1]) | [3, 1, 2] |
+      | RETURN apoc.coll.intersection([3, 1, 3, 4], [1, 3]) | [3, 1] |
+      | RETURN apoc.coll.subtract([3, 1, 3, 4], [1]) | [3, 4] |
+      | RETURN apoc.coll.zip([1, 2], ['a']) | [[1, 'a'], [2, null]] |
+      | RETURN apoc.map.setKey(apoc.map.fromLists(['a', 'b'], [1, 2]), 'b', null) | {a: 1, b: null} |
+      | RETURN apoc.map.removeKeys(apoc.map.removeKey({a: 1, b: 2, c: 3}, 'a'), ['b', 'z']) | {c: 3} |
+      | RETURN [apoc.text.capitalize('élan vital'), apoc.text.capitalize('')] | ['Élan vital', ''] |
+      | RETURN [apoc.text.distance('kitten', 'sitting'), apoc.text.levenshteinDistance('', 'äb'), apoc.text.distance('ab', '')] | [3, 2, 2] |
+      | RETURN [apoc.text.levenshteinSimilarity('tile', 'til'), apoc.text.levenshteinSimilarity('', '')] | [0.75, 1.0] |
+      | RETURN apoc.convert.toJson({a: [1, 2.0, null, true], b: date('2020-01-02'), c: 0.0 / 0}) | '{"a":[1,2.0,null,true],"b":"2020-01-02","c":"NaN"}' |
+      | WITH {a: ['"', {b: 0.1}]} AS m RETURN apoc.convert.fromJsonMap(apoc.convert.toJson(m)) = m | true |
+      | RETURN apoc.convert.fromJsonList('[1, 1.5, "a", null]') | [1, 1.5, 'a', null] |
+      | RETURN [size(apoc.create.uuid()), apoc.create.uuid() = apoc.create.uuid(), apoc.version()] | [36, false, '5.26.0'] |
+      | CREATE (a) WITH a CALL apoc.create.setProperty([a], 'k', 1) YIELD node RETURN node.k | 1 |
+      | CREATE ()-[r:T]->() WITH r CALL apoc.create.setRelProperty(r, 'k', 1) YIELD rel RETURN rel.k | 1 |
+
+  Scenario: Statistics
+    Given having executed:
+      """
+      CREATE (a:A:B)-[:T]->(:A), (a)-[:T]->()
+      """
+    When executing query:
+      """
+      CALL apoc.meta.stats()
+      """
+    Then the result should be, in any order:
+      | labelCount | relTypeCount | nodeCount | relCount | labels       | relTypesCount |
+      | 2          | 1            | 3         | 2        | {A: 2, B: 1} | {T: 2}        |
+
+  Scenario Outline: Errors
+    When executing query:
+      """
+      <statement>
+      """
+    Then a <kind> should be raised at runtime: *
+
+    Examples:
+      | statement                                | kind          |
+      | RETURN apoc.coll.sum([1, 'a'])           | TypeError     |
+      | RETURN apoc.map.fromLists(['a'], [])     | ArgumentError |
+      | RETURN apoc.convert.fromJsonMap('[1]')   | ArgumentError |
+      | RETURN apoc.convert.fromJsonList('[1')   | ArgumentError |
+      | CREATE (n) RETURN apoc.convert.toJson(n) | TypeError     |
