@@ -40,6 +40,9 @@ impl FeatureLevel {
     pub(crate) const STAGED_COMMITS: Self = Self(8);
     /// Change rows, validation by conflict keys, and timestamps that follow the time.
     pub(crate) const CHANGE_ROWS: Self = Self(9);
+    /// Users that are no admins.
+    #[cfg(feature = "node")]
+    pub(crate) const ROLES: Self = Self(9);
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[cfg(feature = "node")]
     pub(crate) const RELEASE_0_2: Self = Self::NEW_NODES;

@@ -111,6 +111,7 @@ pub use self::{
     },
     error::{ClusterError, ErrorCode},
     graph::{Cid, Operation, OperationDetails, Properties, Value},
+    net::secret::ClusterSecret,
     placement::manager::{DistributionStats, KeyRange, PartitionManager, RebalancePlan},
     raft::ReadMode,
     types::{

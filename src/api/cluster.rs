@@ -22,7 +22,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{Cid, Operation, OperationDetails},
     level::FeatureLevel,
-    net::{channels::Channels, tls::Tls},
+    net::{channels::Channels, secret::ClusterSecret, tls::Tls},
     node::{
         reads::{
             neighbors::Question,
@@ -67,6 +67,7 @@ struct Settings {
     data_dir: PathBuf,
     peers: Vec<String>,
     tls: Option<TlsConfig>,
+    cluster_secret: Option<ClusterSecret>,
     zone: String,
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
@@ -97,6 +98,7 @@ pub struct KotobaClusterBuilder {
     replication: ReplicationConfig,
     tuning: Tuning,
     tls: Option<TlsConfig>,
+    cluster_secret: Option<ClusterSecret>,
     data_dir: Option<PathBuf>,
     peers: Vec<String>,
     zone: String,
@@ -141,6 +143,12 @@ impl KotobaClusterBuilder {
     /// Mutual TLS, between nodes and for clients.
     pub fn tls(mut self, tls: TlsConfig) -> Self {
         self.tls = Some(tls);
+        self
+    }
+
+    /// Authenticates calls between nodes, without mutual TLS. All nodes need the same one.
+    pub fn cluster_secret(mut self, secret: ClusterSecret) -> Self {
+        self.cluster_secret = Some(secret);
         self
     }
 
@@ -226,6 +234,7 @@ impl KotobaClusterBuilder {
                 data_dir,
                 peers: self.peers,
                 tls: self.tls,
+                cluster_secret: self.cluster_secret,
                 zone: self.zone,
                 limits: self.limits,
                 max_feature_level: self.max_feature_level,
@@ -258,6 +267,7 @@ impl KotobaCluster {
             replication: ReplicationConfig::default(),
             tuning: Tuning::default(),
             tls: None,
+            cluster_secret: None,
             data_dir: None,
             peers: Vec::new(),
             zone: String::new(),
@@ -283,7 +293,7 @@ impl KotobaCluster {
         let config = self.node_config(address);
         let alone = config.peers.is_empty();
         let node = starter(config).await?;
-        self.network.channels.sign_as(node.incarnation.0);
+        self.network.channels.sign_as(node.incarnation.0, self.settings.cluster_secret.as_ref());
         let services = node.services.clone();
         self.shared.run(services.clone());
         let watching = tokio::spawn(watch(Arc::clone(&self.shared), services.clone()));
@@ -598,6 +608,7 @@ impl KotobaCluster {
             replication_factor: Some(u32::try_from(config.replication_factor).unwrap_or(u32::MAX)),
             tuning: self.shared.tuning.clone(),
             tls: self.settings.tls.clone(),
+            cluster_secret: self.settings.cluster_secret.clone(),
             zone: self.settings.zone.clone(),
             limits: self.settings.limits.clone(),
             replication: self.shared.replication.clone(),

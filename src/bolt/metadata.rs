@@ -94,7 +94,8 @@ impl Entries<'_> {
                 stats.boolean("contains-updates", true);
             });
         }
-        if let Some(operators) = &summary.plan {
+        // A statement such as `FINISH` has no operator.
+        if let Some(operators) = summary.plan.as_ref().filter(|operators| !operators.is_empty()) {
             let is_profile = operators.iter().any(|operator| operator.rows.is_some());
             plan(self.name(if is_profile { "profile" } else { "plan" }), operators);
         }

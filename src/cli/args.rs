@@ -64,6 +64,8 @@ pub(super) struct NodeArgs {
     pub(super) bolt: BoltArgs,
     #[command(flatten)]
     pub(super) limits: super::resources::ResourceArgs,
+    #[command(flatten)]
+    pub(super) secret: super::secret::SecretArgs,
     /// For when all passwords are lost: this node's gRPC port asks nobody for one. Only as a flag.
     #[arg(long)]
     pub(super) without_passwords: bool,
@@ -245,10 +247,10 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: MemberCommand,
     },
-    /// Lists, adds and removes users, and changes their passwords.
+    /// Lists, adds and removes users, and changes their passwords and roles.
     User {
         #[command(subcommand)]
-        command: UserCommand,
+        command: super::user::UserCommand,
     },
     /// Makes an authority, and certificates for nodes, clients and users.
     Cert(super::cert::CertArgs),
@@ -352,42 +354,6 @@ pub(super) struct StatusArgs {
     pub(super) connect: ConnectArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum UserCommand {
-    /// Lists the users.
-    List {
-        #[command(flatten)]
-        connect: ConnectArgs,
-        #[command(flatten)]
-        output: OutputArgs,
-    },
-    /// Adds a user. From the first one on, the cluster serves users only.
-    Add(NewPasswordArgs),
-    /// Gives a user another password.
-    Password(NewPasswordArgs),
-    /// Removes a user.
-    Remove {
-        /// The user's name.
-        name: String,
-        /// Even the last one: then nobody is asked for a password any more.
-        #[arg(long)]
-        last: bool,
-        #[command(flatten)]
-        connect: ConnectArgs,
-    },
-}
-
-#[derive(Debug, Args)]
-pub(super) struct NewPasswordArgs {
-    /// The user's name.
-    pub(super) name: String,
-    /// A file with the new password [default: it is asked for, or read from standard input].
-    #[arg(long, value_name = "FILE")]
-    pub(super) new_password_file: Option<PathBuf>,
-    #[command(flatten)]
-    pub(super) connect: ConnectArgs,
 }
 
 #[derive(Debug, Subcommand)]

@@ -35,6 +35,7 @@ mod refused;
 mod removed;
 mod resources;
 mod restore;
+mod secret;
 mod serve;
 mod settings;
 mod status;

@@ -71,6 +71,7 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
         tuning: settings.tuning,
         limits: settings.limits,
         tls: settings.tls,
+        cluster_secret: settings.cluster_secret,
         zone: settings.zone,
         tie_breaker: settings.tie_breaker,
         replication: settings.replication,

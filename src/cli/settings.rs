@@ -18,10 +18,12 @@ use super::{
     logging::LogFormat,
     removed::WhenRemoved,
     resources::{ResourceArgs, default_tuning},
+    secret::{SecretArgs, SecretMode},
 };
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
+    net::secret::ClusterSecret,
     node::service::bolt::BoltConfig,
     placement::{NodeId, absence},
     types::{
@@ -44,6 +46,7 @@ pub(super) struct Settings {
     /// `None` where nothing was said.
     pub(super) replication_factor: Option<u32>,
     pub(super) tls: Option<TlsConfig>,
+    pub(super) cluster_secret: Option<ClusterSecret>,
     /// Empty where nothing was said.
     pub(super) zone: String,
     pub(super) tie_breaker: bool,
@@ -86,6 +89,8 @@ struct File {
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_ca: Option<PathBuf>,
+    cluster_secret_file: Option<PathBuf>,
+    cluster_secret_mode: Option<SecretMode>,
     limits: ResourceArgs,
     raft: RaftTable,
     log: LogTable,
@@ -271,6 +276,13 @@ impl Settings {
             partitions,
             replication_factor,
             tls,
+            cluster_secret: args.secret.gather(
+                &variable,
+                SecretArgs {
+                    cluster_secret_file: file.cluster_secret_file,
+                    cluster_secret_mode: file.cluster_secret_mode,
+                },
+            )?,
             zone,
             tie_breaker,
             rebuild_after: rebuild_delay(
@@ -357,7 +369,7 @@ where
     Ok(file)
 }
 
-fn choice<T: ValueEnum + Default>(
+pub(super) fn choice<T: ValueEnum + Default>(
     flag: Option<T>,
     variable: &impl Fn(&str) -> Option<String>,
     name: &str,

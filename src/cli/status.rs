@@ -18,6 +18,7 @@ use crate::{
     client::{Client, v1},
     error::ClusterError,
     level::FeatureLevel,
+    net::secret::OPEN_PEER_CALLS,
     types::{HealthProblem, resources::NoProjection},
     wire::projection::ProjectionReport,
 };
@@ -188,8 +189,18 @@ fn summary(status: &v1::StatusResponse, projections: &Projections) -> String {
     }
     text.push_str(&columns(&rows));
     text.extend(projection_lines(&status.nodes, projections));
+    let mut open = Vec::new();
     for node in &status.nodes {
-        text.extend(node.warnings.iter().map(|warning| format!("warning: {}: {warning}\n", node.id)));
+        for warning in &node.warnings {
+            match warning == OPEN_PEER_CALLS {
+                true => open.push(node.id.as_str()),
+                false => text.push_str(&format!("warning: {}: {warning}\n", node.id)),
+            }
+        }
+    }
+    // It usually holds for all nodes.
+    if !open.is_empty() {
+        text.push_str(&format!("warning: on {}: {OPEN_PEER_CALLS}\n", open.join(", ")));
     }
     text
 }

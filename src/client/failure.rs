@@ -46,7 +46,7 @@ pub(super) fn is_retryable(error: &ClusterError) -> bool {
 
 /// Whether a node does not let this client in. That says nothing of an earlier attempt, which may have taken effect.
 pub(super) fn is_shut_out(error: &ClusterError) -> bool {
-    matches!(error.code(), ErrorCode::Tls | ErrorCode::Unauthenticated)
+    matches!(error.code(), ErrorCode::Tls | ErrorCode::Unauthenticated | ErrorCode::PermissionDenied)
 }
 
 /// Failed handshakes, without anything else between them, after which every node was asked several times.

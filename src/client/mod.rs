@@ -32,7 +32,7 @@ mod session;
 mod statements;
 mod users;
 
-pub use crate::net::credentials::Credentials;
+pub use crate::{net::credentials::Credentials, types::Role};
 #[cfg(not(madsim))]
 pub(crate) use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};

@@ -1,10 +1,16 @@
 //! Who may use the cluster.
 
+use std::collections::BTreeMap;
+
 use kotoba_db_cluster_proto::v1::{self, change_user_request::Change};
 use tokio::time::timeout;
 
 use super::{Credentials, connection::Client, failure::Purpose};
-use crate::error::ClusterError;
+use crate::{
+    error::{ClusterError, ErrorCode},
+    query::{Map, Value},
+    types::Role,
+};
 
 impl Client {
     /// The names of all users, in order.
@@ -18,7 +24,72 @@ impl Client {
         Ok(answer.names)
     }
 
-    /// Adds a user. From the first one on the cluster serves users only.
+    /// The roles of all users, by name.
+    ///
+    /// # Errors
+    /// No answer within the deadline.
+    pub async fn user_roles(&self) -> Result<BTreeMap<String, Vec<Role>>, ClusterError> {
+        let statement = "CALL dbms.users() YIELD user, roles RETURN user, roles";
+        let rows = match self.cypher(statement, &Map::new()).await {
+            // A node that lacks the procedure knows only admins.
+            Err(error) if error.code() == ErrorCode::Statement => {
+                return Ok(self.users().await?.into_iter().map(|name| (name, vec![Role::Admin])).collect());
+            }
+            records => records?.rows,
+        };
+        let role = |role: &Value| if let Value::String(name) = role { name.parse().ok() } else { None };
+        let user = |row: &Vec<Value>| match &row[..] {
+            [Value::String(name), Value::List(roles)] => {
+                Some((name.to_string(), roles.iter().map(role).collect::<Option<_>>()?))
+            }
+            _ => None,
+        };
+        rows.iter().map(user).collect::<Option<_>>().ok_or_else(|| {
+            ClusterError::new(
+                ErrorCode::ProtocolVersion,
+                "the cluster has roles that this client does not know",
+            )
+        })
+    }
+
+    /// Adds a user with a role.
+    ///
+    /// # Errors
+    /// Like [`Client::add_user`], and where the first user would be no admin. After an error the user may exist without a role.
+    pub async fn add_user_with_role(&self, new: Credentials, role: Role) -> Result<(), ClusterError> {
+        if role == Role::Admin {
+            return self.add_user(new).await;
+        }
+        if self.users().await?.is_empty() {
+            return Err(ClusterError::new(ErrorCode::UsersRefused, "the first user has to be an admin"));
+        }
+        let parameters = [("user", &*new.user), ("password", &new.password)];
+        self.run_command("CREATE USER $user SET PASSWORD $password", parameters).await?;
+        self.grant_role(&new.user, role).await
+    }
+
+    /// Gives a user a role, beside those it has.
+    ///
+    /// # Errors
+    /// Where there is no such user, or the cluster does not have feature level 9.
+    pub async fn grant_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
+        self.run_command("GRANT ROLE $role TO $user", [("user", name), ("role", role.name())]).await
+    }
+
+    /// Takes a role from a user, also on its open connections.
+    ///
+    /// # Errors
+    /// Like [`Client::grant_role`], and where no admin would be left.
+    pub async fn revoke_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
+        self.run_command("REVOKE ROLE $role FROM $user", [("user", name), ("role", role.name())]).await
+    }
+
+    async fn run_command(&self, statement: &str, parameters: [(&str, &str); 2]) -> Result<(), ClusterError> {
+        let parameters = Map::from(parameters.map(|(name, text)| (name.into(), Value::String(text.into()))));
+        self.cypher(statement, &parameters).await.map(drop)
+    }
+
+    /// Adds an admin. From the first user on the cluster serves users only.
     ///
     /// # Errors
     /// Where the name is taken, or name or password cannot be used.
@@ -37,7 +108,7 @@ impl Client {
     /// Removes a user.
     ///
     /// # Errors
-    /// Where there is no such user, or it is the last one.
+    /// Where there is no such user, or it is the last user or the last admin.
     pub async fn remove_user(&self, name: &str) -> Result<(), ClusterError> {
         self.change_user(name.to_owned(), Change::Remove(v1::RemoveUser { even_the_last: false })).await
     }

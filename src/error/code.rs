@@ -268,9 +268,15 @@ codes! {
     /// The cluster has users, and the client is none of them.
     Unauthenticated = 48, Error, Unauthenticated, Nothing, AfterChange,
         "a user's name and password are needed", next "log on with a user's name and password (commands take --user)";
-    /// A user was not added, removed or given a password.
+    /// A user was not added, removed, or given a password or a role.
     UsersRefused = 49, Error, FailedPrecondition, Nothing, AfterChange,
         "the users cannot be changed like this", next "correct the request; `kotoba-cluster user list` shows the users";
+    /// The user lacks the role for a request.
+    PermissionDenied = 50, Error, PermissionDenied, Nothing, AfterChange,
+        "permission denied", next "log on as another user, or have an admin grant the role";
+    /// A call between nodes lacks the cluster secret.
+    ClusterSecret = 51, Error, Unauthenticated, Nothing, AfterChange,
+        "the cluster secret is missing or wrong", next "give all nodes the same --cluster-secret-file";
 }
 
 impl ErrorCode {

@@ -10,6 +10,8 @@ pub(crate) const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.Transact
 pub(crate) const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
 /// The node has no snapshot that is recent enough. Drivers try again, and keep the node in their tables.
 pub(crate) const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
+const FORBIDDEN: &str = "Neo.ClientError.Security.Forbidden";
+const USERS_REFUSED: &str = "Neo.ClientError.General.InvalidArguments";
 const CONSTRAINT: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
 
 /// What a driver is told of an error.
@@ -22,6 +24,8 @@ pub(crate) fn statement_code(error: &ClusterError) -> &'static str {
             "Neo.ClientError.Statement.ArgumentError"
         }
         ErrorCode::Unauthenticated => "Neo.ClientError.Security.Unauthorized",
+        ErrorCode::PermissionDenied => FORBIDDEN,
+        ErrorCode::UsersRefused => USERS_REFUSED,
         ErrorCode::EndpointMissing => "Neo.ClientError.Statement.EntityNotFound",
         code if code.retry() == Retry::Same && code != ErrorCode::Internal => UNAVAILABLE,
         _ => "Neo.DatabaseError.General.UnknownError",
@@ -35,6 +39,8 @@ pub(crate) fn of_statement(code: &str, message: &str) -> ClusterError {
         UNKNOWN_OUTCOME => ErrorCode::UnknownOutcome,
         // Drivers know a node that still has relationships under the same code.
         CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
+        FORBIDDEN => ErrorCode::PermissionDenied,
+        USERS_REFUSED => ErrorCode::UsersRefused,
         UNAVAILABLE | TOO_STALE => ErrorCode::Unavailable,
         code if code.starts_with("Neo.DatabaseError") && !code.contains(".Schema.") => ErrorCode::Internal,
         _ => ErrorCode::Statement,

@@ -18,6 +18,7 @@ use crate::{
     net::{
         credentials::{Caller, Signature, Signed},
         path::{Path, Tunnel},
+        secret::ClusterSecret,
         serve::endpoint,
         tls::{Tls, whole_story},
     },
@@ -56,8 +57,8 @@ impl Channels {
     }
 
     /// Calls are those of the member with this data directory from now on.
-    pub(crate) fn sign_as(&self, directory: [u8; 16]) {
-        self.signature.get_or_init(|| Caller::Member(directory).signature());
+    pub(crate) fn sign_as(&self, directory: [u8; 16], secret: Option<&ClusterSecret>) {
+        self.signature.get_or_init(|| Caller::Member(directory).signature().with_secret(secret));
         self.pool().channels.clear();
     }
 

@@ -1,4 +1,4 @@
-//! How a gRPC call says whose it is: the header `authorization`.
+//! How a gRPC call says whose it is: the header `authorization`, and that of the cluster secret.
 
 use std::fmt;
 
@@ -9,6 +9,8 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
     transport::Channel,
 };
+
+use super::secret::{ClusterSecret, SECRET_HEADER};
 
 /// The header's name.
 pub(crate) const AUTHORIZATION: &str = "authorization";
@@ -65,18 +67,29 @@ impl Caller {
         };
         let mut header = AsciiMetadataValue::try_from(header).expect("base64 fits into a header");
         header.set_sensitive(true);
-        Signature(Some(header))
+        Signature { authorization: Some(header), secret: None }
     }
 }
 
-/// Gives each call the header; by default none.
+/// Gives each call the headers; by default none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Signature(Option<AsciiMetadataValue>);
+pub(crate) struct Signature {
+    authorization: Option<AsciiMetadataValue>,
+    secret: Option<AsciiMetadataValue>,
+}
+
+impl Signature {
+    pub(crate) fn with_secret(self, secret: Option<&ClusterSecret>) -> Self {
+        Self { secret: secret.map(ClusterSecret::header), ..self }
+    }
+}
 
 impl Interceptor for Signature {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(header) = &self.0 {
-            request.metadata_mut().insert(AUTHORIZATION, header.clone());
+        for (name, header) in [(AUTHORIZATION, &self.authorization), (SECRET_HEADER, &self.secret)] {
+            if let Some(header) = header {
+                request.metadata_mut().insert(name, header.clone());
+            }
         }
         Ok(request)
     }
@@ -95,7 +108,7 @@ mod tests {
             let signature = caller.signature();
             let shown = format!("{caller:?} {signature:?}");
             assert!(!shown.contains("open") && !shown.contains("Basic"), "{shown}");
-            assert_eq!(Caller::parse(signature.0.unwrap().to_str().unwrap()), Some(caller));
+            assert_eq!(Caller::parse(signature.authorization.unwrap().to_str().unwrap()), Some(caller));
         }
         assert_eq!(Caller::parse("basic YTpi"), Some(Caller::User(Credentials::new("a", "b"))));
         for wrong in ["", "Basic", "Basic !", "Bearer YTpi", "Member YTpi"] {

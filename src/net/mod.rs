@@ -5,6 +5,7 @@ pub(crate) mod credentials;
 pub(crate) mod exposure;
 pub(crate) mod failure;
 pub(crate) mod path;
+pub(crate) mod secret;
 pub(crate) mod serve;
 pub(crate) mod tls;
 

@@ -16,4 +16,5 @@ pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod state;
 pub(crate) mod txn;
+pub(crate) mod users;
 pub(crate) mod writes;

@@ -64,7 +64,10 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::watch::Watched,
     level::FeatureLevel,
-    net::{channels::Channels, exposure::Exposure, serve::Listener, tls::Tls},
+    net::{
+        channels::Channels, credentials::Signature, exposure::Exposure, secret::ClusterSecret,
+        serve::Listener, tls::Tls,
+    },
     node::driver::watcher,
     placement::{Incarnation, MetaGroup, NodeId, health::Detector},
     raft::PeerId,
@@ -98,6 +101,7 @@ pub(crate) struct NodeConfig {
     pub(crate) tuning: Tuning,
     pub(crate) limits: ResourceLimits,
     pub(crate) tls: Option<TlsConfig>,
+    pub(crate) cluster_secret: Option<ClusterSecret>,
     /// What may fail together with it; empty where that is not known.
     pub(crate) zone: String,
     /// It joins to vote, and holds no data.
@@ -116,6 +120,10 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
+    fn peer_signature(&self) -> Signature {
+        Signature::default().with_secret(self.cluster_secret.as_ref())
+    }
+
     /// The partitions and the replication factor of a cluster to begin.
     fn counts(&self) -> (u32, u32) {
         let default = ClusterConfig::default();
@@ -210,7 +218,14 @@ pub(crate) async fn start<S: GraphStore>(
         Some(bolt) => Some(BoltListener::bind(bolt, address, &own_address, tls.as_ref()).await?),
         None => None,
     };
-    fs::create_dir_all(&config.data_dir).map_err(|error| unwritable(&config.data_dir, &error))?;
+    fs::create_private_dir(&config.data_dir).map_err(|error| unwritable(&config.data_dir, &error))?;
+    #[cfg(not(madsim))]
+    if fs::is_open_to_others(&config.data_dir) {
+        let path = config.data_dir.display();
+        tracing::warn!(
+            "every account of this machine can enter {path}, with all data and password hashes: run `chmod o= {path}`"
+        );
+    }
     let lock = DataDirLock::acquire(&config.data_dir)?;
     let identity = Identity::open(&config.data_dir, &config.node_id)?;
     let (partitions, factor) = config.counts();
@@ -241,8 +256,12 @@ pub(crate) async fn start<S: GraphStore>(
         bolt: bolt.as_ref().map(|bolt| (bolt.wide, bolt.tls.clone())),
     };
     metrics.tls_missing.set(exposure.without_tls().is_some().into());
-    let access =
-        Access { local_bolt, exposure: exposure.clone(), without_passwords: config.without_passwords };
+    let access = Access {
+        local_bolt,
+        exposure: exposure.clone(),
+        without_passwords: config.without_passwords,
+        cluster_secret: config.cluster_secret.clone(),
+    };
     let services = Services::new(config.node_id.clone(), own_address, access);
     let server = PeerServer::new(hello.clone());
     let mut routes = RoutesBuilder::default();
@@ -434,7 +453,11 @@ impl BringUp {
     }
 
     fn connector(&self) -> Connector {
-        Connector { tls: self.tls.clone(), network: self.config.tuning.network.clone() }
+        Connector {
+            tls: self.tls.clone(),
+            signature: self.config.peer_signature(),
+            network: self.config.tuning.network.clone(),
+        }
     }
 }
 
@@ -553,6 +576,7 @@ impl<S: GraphStore> Loaded<S> {
             cluster_id: membership.cluster_id,
             hello: node.hello.clone(),
             tls: node.tls.clone(),
+            signature: node.config.peer_signature(),
             network: tuning.network.clone(),
             commands: commands.clone(),
             metrics,
@@ -627,7 +651,7 @@ impl<S: GraphStore> Loaded<S> {
         let handle = NodeHandle { commands, shared };
         let routing = Arc::new(Routing::new(handle.clone()));
         let channels = Arc::new(Channels::new(node.tls.clone(), tuning.network.clone()));
-        channels.sign_as(node.identity.incarnation().0);
+        channels.sign_as(node.identity.incarnation().0, node.config.cluster_secret.as_ref());
         let detector = Detector::new(peer, recovery.boot, tuning.raft.election_timeout);
         let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
         let reads = Arc::new(StoredReads::new(store));

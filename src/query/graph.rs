@@ -11,6 +11,7 @@ use super::{
     search::SearchIndex,
     temporary::TemporaryFiles,
     transactions::{Termination, TransactionInfo},
+    users::{UserCommand, UserInfo},
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
 
@@ -296,9 +297,28 @@ pub trait Graph: Send {
         async { Err(Failure { code: Error::SEMANTIC, message }) }
     }
 
-    /// The user who runs the statement, if there is one.
-    fn username(&self) -> Option<String> {
-        None
+    /// The user who runs the statement.
+    ///
+    /// # Errors
+    ///
+    /// Where the users cannot be read.
+    fn current_user(&self) -> Result<UserInfo, Failure> {
+        Ok(UserInfo { name: String::new(), roles: vec!["admin".into()] })
+    }
+
+    /// The names of the roles that users can have.
+    fn roles(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// All users, for `SHOW USERS`.
+    fn users(&mut self) -> impl Future<Output = Result<Vec<UserInfo>, Failure>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Changes users, at once and outside the transaction.
+    fn change_users(&mut self, _command: UserCommand) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Err(Failure { code: Error::SEMANTIC, message: "This graph has no users".into() }) }
     }
 }
 
@@ -407,8 +427,20 @@ impl<G: Graph> Graph for &mut G {
         (**self).create_search_index(index, if_missing).await
     }
 
-    fn username(&self) -> Option<String> {
-        (**self).username()
+    fn current_user(&self) -> Result<UserInfo, Failure> {
+        (**self).current_user()
+    }
+
+    fn roles(&self) -> Vec<String> {
+        (**self).roles()
+    }
+
+    async fn users(&mut self) -> Result<Vec<UserInfo>, Failure> {
+        (**self).users().await
+    }
+
+    async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {
+        (**self).change_users(command).await
     }
 
     fn keeps_input_snapshot(&self) -> bool {

@@ -45,6 +45,7 @@ mod temporary;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod users;
 mod value;
 
 #[cfg(all(feature = "node", not(madsim)))]
@@ -73,10 +74,17 @@ pub use self::{
     summary::{Counters, Kind, Summary},
     temporary::{TemporaryFile, TemporaryFiles},
     transactions::{Termination, TransactionInfo},
+    users::{IfExists, Privilege, UserCommand, UserInfo},
     value::{
         Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Node, NodeId, Path, Point, Relationship,
         RelationshipId, Time, Value, Zone,
     },
 };
 #[cfg(feature = "node")]
-pub(crate) use self::{eval::Same, meter::map_bytes, parser::outline, plan::Benefit, pool::Share};
+pub(crate) use self::{
+    eval::Same,
+    meter::map_bytes,
+    parser::{before_password, outline},
+    plan::Benefit,
+    pool::Share,
+};

@@ -16,6 +16,7 @@ use super::{
     stack,
     summary::{Kind, Summary},
     transactions::TERMINATE,
+    users::Privilege,
     value::{Map, Value},
 };
 use crate::limits::STATEMENT_BYTES_MAX;
@@ -78,6 +79,17 @@ impl Statement {
         self.mode == Mode::Explain || !self.bound.writes
     }
 
+    /// What its user must be allowed to do. The engine checks nothing: whoever runs the statement does.
+    #[must_use]
+    pub fn privilege(&self) -> Privilege {
+        if self.mode == Mode::Explain { Privilege::Read } else { self.bound.privilege }
+    }
+
+    /// Whether it runs a [`UserCommand`](super::UserCommand).
+    pub(crate) fn changes_users(&self) -> bool {
+        self.mode != Mode::Explain && self.bound.user_command.is_some()
+    }
+
     /// What it would gain from a projection.
     #[cfg(feature = "node")]
     pub(crate) fn benefit(&self) -> Benefit {
@@ -115,6 +127,9 @@ impl Statement {
         let missing = self.bound.parameters.iter().find(|name| !parameters.contains_key(*name));
         if let Some(name) = missing.filter(|_| self.mode != Mode::Explain) {
             return Err(Error::missing_parameter(name));
+        }
+        if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.changes_users()) {
+            graph.change_users(command.resolve(&parameters)?).await?;
         }
         let schema = graph.schema().await?;
         let BoundStatement { plan, levels, width, .. } = &*self.bound;
@@ -190,6 +205,7 @@ impl Statement {
     fn kind(&self) -> Kind {
         match (&self.bound.plan[..], !self.bound.writes, self.bound.columns.is_empty()) {
             ([Operator::ChangeSchema { .. }], ..) => Kind::Schema,
+            _ if self.bound.user_command.is_some() => Kind::Schema,
             (_, true, _) if self.terminates() => Kind::Schema,
             (_, true, _) => Kind::Read,
             (_, false, true) => Kind::Write,

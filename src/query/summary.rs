@@ -11,7 +11,7 @@ pub enum Kind {
     ReadWrite,
     /// It wrote.
     Write,
-    /// It changed indexes or constraints.
+    /// It changed indexes, constraints or users.
     Schema,
 }
 

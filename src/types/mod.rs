@@ -9,6 +9,7 @@ mod query;
 mod read_level;
 mod receipt;
 pub(crate) mod resources;
+mod role;
 mod table;
 
 pub use self::{
@@ -26,6 +27,7 @@ pub use self::{
     read_level::{Bookmark, Freshness, QueryOptions, ReadLevel},
     receipt::Receipt,
     resources::{FullCopy, ResourceLimits},
+    role::Role,
     table::Table,
 };
 pub use crate::placement::health::{LinkFault, Sickness};

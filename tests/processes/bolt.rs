@@ -10,7 +10,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use crate::harness::{Cluster, PATIENCE};
 
-const GREETING: [[u8; 4]; 5] = [[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]];
+pub(crate) const GREETING: [[u8; 4]; 5] = [[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]];
 pub(crate) const RESET: u8 = 0x0F;
 pub(crate) const BEGIN: u8 = 0x11;
 pub(crate) const COMMIT: u8 = 0x12;
@@ -26,10 +26,7 @@ pub(crate) struct Driver(TcpStream);
 
 impl Driver {
     pub(crate) fn log_on(address: &str, user: &str, password: &str) -> Result<Self, String> {
-        Self::greet(
-            address,
-            map(&[("scheme", text("basic")), ("principal", text(user)), ("credentials", text(password))]),
-        )
+        Self::greet(address, basic_hello(user, password))
     }
 
     /// A connection of a driver that follows routing tables.
@@ -78,10 +75,7 @@ impl Driver {
     }
 
     pub(crate) fn send(&mut self, tag: u8, fields: &[Vec<u8>]) {
-        let message = [vec![0xB0 + fields.len() as u8, tag], fields.concat()].concat();
-        self.0
-            .write_all(&[&(message.len() as u16).to_be_bytes(), &message[..], &[0, 0]].concat())
-            .expect("it reads");
+        self.0.write_all(&message(tag, fields)).expect("it reads");
     }
 
     pub(crate) fn answer(&mut self) -> Told {
@@ -99,6 +93,16 @@ impl Driver {
             }
         }
     }
+}
+
+/// A request in one chunk.
+pub(crate) fn message(tag: u8, fields: &[Vec<u8>]) -> Vec<u8> {
+    let message = [vec![0xB0 + fields.len() as u8, tag], fields.concat()].concat();
+    [&(message.len() as u16).to_be_bytes(), &message[..], &[0, 0]].concat()
+}
+
+pub(crate) fn basic_hello(user: &str, password: &str) -> Vec<u8> {
+    map(&[("scheme", text("basic")), ("principal", text(user)), ("credentials", text(password))])
 }
 
 pub(crate) fn text(text: &str) -> Vec<u8> {

@@ -119,6 +119,11 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
     fs::write(&password, "a long password").unwrap();
     ask(&format!("user add ann --new-password-file={}", password.display()), &app).await.success();
     ask("user list", &cert(&dir, "user ann").await).await.success();
+    let announce = "member add n3 127.0.0.1:1 --no-wait";
+    ask(announce, &cert(&dir, "user ann").await).await.success();
+    let add_reader = format!("user add cy --role=reader --new-password-file={}", password.display());
+    ask(&add_reader, &cert(&dir, "user ann").await).await.success();
+    ask(announce, &cert(&dir, "user cy").await).await.refused(1, "KDB-0050");
     for nobody in ["client ann", "user bob"] {
         ask("user list", &cert(&dir, nobody).await).await.refused(1, "KDB-0048");
     }

@@ -9,7 +9,7 @@ use super::{super::output, Settings, complete::Words, one, split};
 use crate::{
     client::Client,
     error::{ClusterError, ErrorCode},
-    query::Map,
+    query::{Map, before_password},
     runtime::tasks,
 };
 
@@ -49,8 +49,10 @@ pub(super) async fn run(client: &Client, parameters: &Map, settings: Settings) -
         }
         let (statements, rest) = split::statements(&text);
         for statement in statements {
-            // Without a history it runs all the same.
-            let _ = editor.add_history_entry(format!("{statement};"));
+            if before_password(statement).is_none() {
+                // Without a history it runs all the same.
+                let _ = editor.add_history_entry(format!("{statement};"));
+            }
             let done = one(client, statement, parameters, settings);
             tokio::select! {
                 biased;

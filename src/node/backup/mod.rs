@@ -393,7 +393,7 @@ impl Unfinished {
     /// Where there is anything else in it, it is in use, or it cannot be written.
     pub(crate) fn begin(target: &Path) -> Result<Self, ClusterError> {
         let failed = |error: io::Error| unwritable(target, &error);
-        std::fs::create_dir_all(target).map_err(failed)?;
+        fs::create_private_dir(target).map_err(failed)?;
         // Before a lock is put into what is somebody's, and once more when nobody else can begin there.
         check_empty(target)?;
         let lock = DataDirLock::acquire(target)?;

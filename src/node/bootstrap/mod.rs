@@ -52,7 +52,7 @@ use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 pub(crate) use decision::{Answer, Decision, Own, Plan, Reason, Resumption, decide, resume};
 
@@ -65,6 +65,7 @@ use crate::{
     level::FeatureLevel,
     limits::GRPC_MESSAGE_BYTES_MAX,
     net::{
+        credentials::{Signature, Signed},
         failure::is_about_tls,
         serve::endpoint,
         tls::{Tls, silence_story, status_story, whole_story},
@@ -97,14 +98,16 @@ pub(crate) enum Outcome {
 pub(crate) struct Connector {
     /// Certificates, where connections are encrypted.
     pub(crate) tls: Option<Tls>,
+    /// Adds the cluster secret to calls.
+    pub(crate) signature: Signature,
     /// Time-outs.
     pub(crate) network: NetworkTuning,
 }
 
 impl Connector {
-    fn channel(&self, address: &str) -> Result<Channel, String> {
+    fn channel(&self, address: &str) -> Result<Signed, String> {
         match endpoint(address, self.tls.as_ref(), &self.network) {
-            Ok(endpoint) => Ok(endpoint.connect_lazy()),
+            Ok(endpoint) => Ok(Signed::new(endpoint.connect_lazy(), self.signature.clone())),
             Err(error) => Err(whole_story(&error)),
         }
     }
@@ -225,7 +228,7 @@ fn tell(waiting: &watch::Sender<Vec<String>>, reasons: Vec<String>) {
 /// Rounds of questions over the same channels.
 struct Rounds<'a> {
     connector: &'a Connector,
-    channels: BTreeMap<String, Result<Channel, String>>,
+    channels: BTreeMap<String, Result<Signed, String>>,
 }
 
 impl<'a> Rounds<'a> {
@@ -260,7 +263,7 @@ impl<'a> Rounds<'a> {
     }
 }
 
-async fn ask(channel: Channel, hello: v1::Hello, patience: Duration, secure: bool) -> Answer {
+async fn ask(channel: Signed, hello: v1::Hello, patience: Duration, secure: bool) -> Answer {
     let mut client = PeerServiceClient::new(channel);
     match timeout(patience, client.handshake(hello)).await {
         Ok(Ok(answer)) => match PeerHello::parse(answer.into_inner()) {

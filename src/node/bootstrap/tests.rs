@@ -14,7 +14,7 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn connector() -> Connector {
-    Connector { tls: None, network: NetworkTuning::default() }
+    Connector { tls: None, signature: Signature::default(), network: NetworkTuning::default() }
 }
 
 async fn listener() -> Listener {

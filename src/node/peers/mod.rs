@@ -90,6 +90,8 @@ pub(crate) struct PeersConfig {
     pub(crate) hello: LocalHello,
     /// Certificates, where connections are encrypted.
     pub(crate) tls: Option<Tls>,
+    /// Adds the cluster secret to calls.
+    pub(crate) signature: crate::net::credentials::Signature,
     /// Time-outs.
     pub(crate) network: NetworkTuning,
     /// Where frames go.

@@ -9,7 +9,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
-use tonic::{Request, Status, Streaming, metadata::MetadataValue, transport::Channel};
+use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
     ERROR_CODE_METADATA, GoneReason, PeerRecord, Peers, count,
@@ -20,6 +20,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     limits::GRPC_MESSAGE_BYTES_MAX,
     net::{
+        credentials::Signed,
         failure::is_about_tls,
         path::{Path, Tunnel},
         serve::endpoint,
@@ -310,12 +311,13 @@ pub(super) async fn channel(
     peers: &Peers,
     address: &str,
     tunnel: Option<Arc<dyn Tunnel>>,
-) -> Result<Channel, tonic::transport::Error> {
+) -> Result<Signed, tonic::transport::Error> {
     let config = &peers.0.config;
     endpoint(address, config.tls.as_ref(), &config.network)?
         .over(Path { tunnel, abandoned: None })
         .connect()
         .await
+        .map(|channel| Signed::new(channel, config.signature.clone()))
 }
 
 /// A client of the peer service at `address`, connected.
@@ -323,7 +325,7 @@ pub(super) async fn connect(
     peers: &Peers,
     address: &str,
     tunnel: Option<Arc<dyn Tunnel>>,
-) -> Result<PeerServiceClient<Channel>, tonic::transport::Error> {
+) -> Result<PeerServiceClient<Signed>, tonic::transport::Error> {
     Ok(PeerServiceClient::new(channel(peers, address, tunnel).await?)
         .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))

@@ -10,10 +10,9 @@ use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
 };
-use tonic::transport::Channel;
 
 use super::{Peers, inbound::HELLO_TIMEOUT, outbound::connect};
-use crate::placement::health::Probe;
+use crate::{net::credentials::Signed, placement::health::Probe};
 
 /// How long the connection stays open without a probe.
 const IDLE_MAX: Duration = Duration::from_secs(5);
@@ -64,7 +63,7 @@ impl Prober {
     }
 }
 
-async fn call(peers: &Peers, address: &str, client: &mut PeerServiceClient<Channel>) -> Option<Duration> {
+async fn call(peers: &Peers, address: &str, client: &mut PeerServiceClient<Signed>) -> Option<Duration> {
     let mut hello = peers.0.config.hello.brief();
     if peers.tunnel_at(address).is_some() {
         hello.peers = vec![" ".repeat(PADDING_BYTES)];

@@ -126,6 +126,7 @@ fn node((runtime, listener, mut identity): (Runtime, Listener, Identity), genesi
     // What the node starts ends with its own runtime.
     let entered = runtime.enter();
     let peers = Peers::new(PeersConfig {
+        signature: Default::default(),
         own: membership.peer,
         cluster_id: membership.cluster_id,
         hello: hello.clone(),

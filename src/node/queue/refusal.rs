@@ -61,6 +61,8 @@ pub(super) const fn is_refusal(code: ErrorCode) -> bool {
         | ErrorCode::Superseded
         | ErrorCode::Removed
         | ErrorCode::Tls
-        | ErrorCode::Unauthenticated => false,
+        | ErrorCode::Unauthenticated
+        | ErrorCode::PermissionDenied
+        | ErrorCode::ClusterSecret => false,
     }
 }

@@ -5,6 +5,7 @@
 //! what the calls do; here is only which call is which.
 
 mod absence;
+mod access;
 mod backup;
 #[cfg(not(madsim))]
 pub(crate) mod bolt;
@@ -33,7 +34,6 @@ mod writes;
 
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
     pin::Pin,
     sync::{Arc, Mutex, OnceLock},
 };
@@ -49,11 +49,8 @@ use tokio::sync::Notify;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::{
-    members::Hop,
-    slow::SlowStatements,
-    users::{Pass, Users},
-};
+pub(crate) use self::access::Access;
+use self::{access::Permit, members::Hop, slow::SlowStatements};
 use super::{reads::Reads, state::views::VerifyViews};
 use crate::{
     error::{ClusterError, ErrorCode},
@@ -63,6 +60,7 @@ use crate::{
         queue::Queue,
         routing::Coordinator,
         txn::Transactions,
+        users::Users,
         writes::OwnSession,
     },
     placement::NodeId,
@@ -83,7 +81,7 @@ pub(crate) struct Serving {
     pub(crate) transactions: Arc<Transactions>,
     /// Of writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
-    users: Users,
+    users: Arc<Users>,
     slow: Arc<SlowStatements>,
 }
 
@@ -96,19 +94,9 @@ impl Serving {
         transactions: Arc<Transactions>,
     ) -> Self {
         let reads = Reads::new(Arc::clone(&coordinator));
-        let users = Users::new(Arc::clone(&coordinator.handle.shared), Arc::clone(&transactions));
+        let users = Arc::clone(&transactions.users);
         Self { coordinator, reads, verify, queue, transactions, own_session, users, slow: Arc::default() }
     }
-}
-
-/// How clients get at a node.
-#[derive(Debug)]
-pub(crate) struct Access {
-    /// Where it serves Bolt to its own machine.
-    pub(crate) local_bolt: Option<SocketAddr>,
-    pub(crate) exposure: crate::net::exposure::Exposure,
-    /// Its gRPC services ask nobody for a password.
-    pub(crate) without_passwords: bool,
 }
 
 /// A node's gRPC services. Clones are the same services.
@@ -262,8 +250,10 @@ impl ClusterService for Services {
         &self,
         request: Request<Streaming<v1::ClientRequest>>,
     ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
-        let pass = Pass::of(&request);
-        answer(self.do_execute_stream(request.into_inner()).map(|answers| self.while_admitted(pass, answers)))
+        let permit = Permit::of(&request);
+        answer(
+            self.do_execute_stream(request.into_inner()).map(|answers| self.while_permitted(permit, answers)),
+        )
     }
 
     async fn get_entity(
@@ -279,9 +269,10 @@ impl ClusterService for Services {
         &self,
         request: Request<Streaming<v1::GetEntityRequest>>,
     ) -> Result<Response<Self::GetEntityStreamStream>, Status> {
-        let pass = Pass::of(&request);
+        let permit = Permit::of(&request);
         answer(
-            self.do_get_entity_stream(request.into_inner()).map(|answers| self.while_admitted(pass, answers)),
+            self.do_get_entity_stream(request.into_inner())
+                .map(|answers| self.while_permitted(permit, answers)),
         )
     }
 
@@ -333,14 +324,7 @@ impl ClusterService for Services {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let hop = Hop::of(request.metadata());
-        // A node may come by itself, but only a user announces one.
-        let is_admitted = self.serving().is_ok_and(|serving| serving.users.still_admit(&Pass::of(&request)));
-        if request.get_ref().incarnation.is_empty() && !is_admitted {
-            return answer(Err(users::nameless()));
-        }
-        if !request.get_ref().incarnation.is_empty()
-            && let Err(error) = users::nodes_only::check_node(request.extensions())
-        {
+        if let Err(error) = self.authorize_join(&request) {
             return answer(Err(error));
         }
         answer(self.do_join(request.into_inner(), hop).await)
@@ -432,8 +416,8 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Response<Self::BackupPartitionStream>, Status> {
-        let pass = Pass::of(&request);
-        answer(self.do_backup_partition(request).await.map(|parts| self.while_admitted(pass, parts)))
+        let permit = Permit::of(&request);
+        answer(self.do_backup_partition(request).await.map(|parts| self.while_permitted(permit, parts)))
     }
 
     async fn verify_scan(

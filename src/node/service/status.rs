@@ -63,7 +63,7 @@ impl Services {
             id: self.node_id().0.clone(),
             address: self.address().to_owned(),
             state: state.into(),
-            warnings: self.0.access.exposure.warnings(),
+            warnings: self.0.access.warnings(),
             ..v1::NodeStatus::default()
         };
         v1::StatusResponse { nodes: vec![node], waiting_for, ..v1::StatusResponse::default() }
@@ -86,7 +86,7 @@ impl Services {
             state: state_of(&coordinator.handle.shared, &groups).into(),
             feature_level: coordinator.peers.offered_level().number(),
             fsyncs: coordinator.handle.shared.log.syncs.load(Ordering::Relaxed),
-            warnings: self.0.access.exposure.warnings(),
+            warnings: self.0.access.warnings(),
             bolt: self.bolt_address(serving).unwrap_or_default(),
             ..v1::NodeStatus::default()
         };

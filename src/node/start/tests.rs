@@ -28,6 +28,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
         tuning: Tuning::default(),
         limits: ResourceLimits::default(),
         tls: None,
+        cluster_secret: None,
         zone: String::new(),
         tie_breaker: false,
         replication: ReplicationConfig::default(),

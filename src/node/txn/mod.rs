@@ -3,6 +3,7 @@
 //! Any node coordinates the transactions that its clients begin. It reads from the partitions' leaders, buffers the write set until
 //! the commit, and proposes the commit's entries to the partitions. `docs/transactions.md` has the protocol.
 
+mod administration;
 mod backoff;
 mod backup;
 mod calls;
@@ -40,7 +41,7 @@ use self::{
     read::{convoy::Convoy, read_set::Reads, shared_snapshot::SharedSnapshot},
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
-        activity::{Activity, Client},
+        activity::{Activity, Client, Protocol},
         budget::Budget,
         registry::Registry,
         reservation::{Purpose, Reservation},
@@ -50,6 +51,7 @@ use self::{
 use super::{
     probe::{self, Event},
     routing::Coordinator,
+    users::{Login, Users},
     writes::OwnSession,
 };
 use crate::{
@@ -94,6 +96,7 @@ pub(crate) struct Transactions {
     budget: Budget,
     pub(crate) scheduler: Arc<Scheduler>,
     registry: Registry,
+    pub(crate) users: Arc<Users>,
     pub(crate) drain: supervision::drain::Drain,
     /// The client of embedded and internal transactions.
     application: Arc<Client>,
@@ -120,6 +123,7 @@ impl Transactions {
         );
         let transactions = Arc::new(Self {
             registry: Registry::new(coordinator.handle.shared.peer, own),
+            users: Arc::new(Users::new(Arc::clone(&coordinator.handle.shared))),
             coordinator,
             session: OwnSession::default(),
             oracle,
@@ -139,7 +143,7 @@ impl Transactions {
             budget,
             scheduler,
             drain: supervision::drain::Drain::default(),
-            application: Arc::default(),
+            application: Arc::new(Client::new(Protocol::Embedded, Login::trusted(), None)),
             long_statements: LongStatements::default(),
         });
         tokio::spawn(timestamp::oracle::provide(Arc::downgrade(&transactions), timestamps_wanted));

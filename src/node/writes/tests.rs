@@ -213,6 +213,7 @@ fn coordinator(
         }
     });
     let peers = Peers::new(PeersConfig {
+        signature: Default::default(),
         listed: Vec::new(),
         own: PeerId(1),
         cluster_id,

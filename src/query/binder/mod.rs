@@ -16,6 +16,7 @@ mod merge;
 mod operators;
 mod paths;
 mod patterns;
+mod privilege;
 mod projection;
 mod scope;
 mod subqueries;
@@ -37,7 +38,10 @@ use super::{
     procedures::Procedures,
     schema_command::SchemaCommand,
 };
-use crate::limits::SUBQUERY_NESTING_MAX;
+use crate::{
+    limits::SUBQUERY_NESTING_MAX,
+    query::users::{Operand, Privilege, UserCommand},
+};
 
 /// Running a plan inside another takes the stack of so many levels of an expression.
 const SUBQUERY_LEVELS: usize = 4;
@@ -55,6 +59,9 @@ pub(crate) struct BoundStatement {
     /// The names of the slots before the first projection.
     pub(crate) names: Names,
     pub(crate) writes: bool,
+    pub(crate) privilege: Privilege,
+    /// What it does in place of a plan.
+    pub(crate) user_command: Option<UserCommand<Operand>>,
     pub(crate) benefit: Benefit,
     /// Slots of its widest row.
     pub(crate) width: usize,
@@ -97,6 +104,8 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
             let writes = binder.plan.iter().any(Operator::writes);
             Ok(BoundStatement {
                 benefit: Benefit::of(&binder.plan, width),
+                privilege: privilege::of_query(&binder.plan),
+                user_command: None,
                 plan: binder.plan,
                 writes,
                 columns,
@@ -115,10 +124,18 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
                 plan,
                 parameters,
                 writes: true,
+                privilege: Privilege::Schema,
                 levels: statement.levels,
                 ..BoundStatement::default()
             })
         }
+        Body::Users(command) => Ok(BoundStatement {
+            parameters,
+            writes: true,
+            privilege: command.privilege(),
+            user_command: Some((**command).clone()),
+            ..BoundStatement::default()
+        }),
     }
 }
 

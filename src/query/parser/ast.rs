@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
-use crate::query::{Direction, Value, eval::TypeSet, schema_command::SchemaCommand};
+use crate::query::{
+    Direction, Value,
+    eval::TypeSet,
+    schema_command::SchemaCommand,
+    users::{Operand, UserCommand},
+};
 
 /// A name, and where it stands.
 #[derive(Clone, Debug)]
@@ -50,6 +55,7 @@ pub(crate) enum Mode {
 pub(crate) enum Body {
     Query(Query),
     Schema(Box<SchemaCommand<Expression>>),
+    Users(Box<UserCommand<Operand>>),
 }
 
 /// Single queries that are joined by UNION.

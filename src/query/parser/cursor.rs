@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     super::{error::Error, stack},
     ast::{Body, Expression, ExpressionKind, Mode, Name, Statement},
-    lexer::{Token, tokens},
+    lexer::{Token, before_password, tokens},
 };
 use crate::limits::EXPRESSION_NESTING_MAX;
 
@@ -21,7 +21,14 @@ const ATTEMPTS_SPARE: usize = 50_000;
 
 /// The tree of one statement.
 pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
-    let tokens = tokens(text)?;
+    let tokens = tokens(text).map_err(|error| match before_password(text) {
+        // The lexer's message may quote the password.
+        Some(_) => Error {
+            message: "This cannot be read: put a password in quotes, or send it as a parameter".into(),
+            ..error
+        },
+        None => error,
+    })?;
     let attempts_left = 2 * tokens.len() + ATTEMPTS_SPARE;
     let mut cursor = Cursor {
         text,
@@ -63,6 +70,7 @@ impl Cursor<'_> {
         };
         let body = match self.schema_command()? {
             Some(command) => Body::Schema(command.into()),
+            None if let Some(command) = self.user_command()? => Body::Users(command.into()),
             None if self.is_command() => Body::Query(self.commands()?),
             None => Body::Query(self.query()?),
         };

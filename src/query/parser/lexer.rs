@@ -43,9 +43,10 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(Token, usize, usize)>, Error> {
     }
 }
 
-/// A statement in one line, without comments, and with `?` for every text and number. It ends where it cannot be read.
+/// A statement in one line, without comments, and with `?` for every text and number. It ends before a password, and where it cannot be read.
 #[cfg(feature = "node")]
-pub(crate) fn outline(text: &str) -> String {
+pub(crate) fn outline(whole: &str) -> String {
+    let text = before_password(whole).unwrap_or(whole);
     let (mut lexer, mut outline) = (Lexer { text, at: 0 }, String::new());
     loop {
         let before = lexer.at;
@@ -56,13 +57,28 @@ pub(crate) fn outline(text: &str) -> String {
             Ok(Token::Word(_) | Token::Quoted(_) | Token::Parameter(_) | Token::Symbol(_)) => {
                 &text[start..lexer.at]
             }
-            Ok(Token::End) => return outline,
-            Err(_) => return outline + " …",
+            Ok(Token::End) if text.len() == whole.len() => return outline,
+            Ok(Token::End) | Err(_) => return outline + " …",
         };
         if start > before && !outline.is_empty() {
             outline.push(' ');
         }
         outline += shown;
+    }
+}
+
+/// What may be shown of a command that sets a password: its text up to the keyword `PASSWORD`. `None`: it is no such command.
+pub(crate) fn before_password(text: &str) -> Option<&str> {
+    let (mut lexer, mut follows_verb, mut is_command) = (Lexer { text, at: 0 }, false, false);
+    loop {
+        let token =
+            lexer.skip_space().and_then(|()| lexer.token()).ok().filter(|token| *token != Token::End)?;
+        let is = |keyword: &str| matches!(&token, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
+        if is_command && is("PASSWORD") {
+            return Some(&text[..lexer.at]);
+        }
+        is_command |= follows_verb && is("USER");
+        follows_verb = ["CREATE", "REPLACE", "ALTER", "CURRENT"].into_iter().any(is);
     }
 }
 

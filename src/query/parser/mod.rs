@@ -16,7 +16,8 @@ mod primary;
 mod schema;
 mod show;
 mod special_forms;
+mod users;
 
 pub(crate) use self::cursor::parse;
 #[cfg(feature = "node")]
-pub(crate) use self::lexer::outline;
+pub(crate) use self::lexer::{before_password, outline};

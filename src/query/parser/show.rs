@@ -14,13 +14,15 @@ use crate::query::{
 };
 
 /// What `SHOW` lists, and the procedure that does.
-const LISTS: [(&[&str], &str); 7] = [
+const LISTS: [(&[&str], &str); 9] = [
     (&["INDEXES", "INDEX"], "db.indexes"),
     (&["CONSTRAINTS", "CONSTRAINT"], "db.constraints"),
     (&["DATABASES", "DATABASE"], "dbms.databases"),
     (&["PROCEDURES", "PROCEDURE"], "dbms.procedures"),
     (&["FUNCTIONS", "FUNCTION"], "dbms.functions"),
     (&["USER"], "dbms.currentUser"),
+    (&["USERS"], "dbms.users"),
+    (&["ROLES", "ROLE"], "dbms.roles"),
     (&["TRANSACTIONS", "TRANSACTION"], SHOW),
 ];
 
@@ -114,9 +116,14 @@ impl Cursor<'_> {
         let types = self.types_shown();
         let Some((_, procedure)) = LISTS.into_iter().find(|(words, _)| self.eat_any(words)) else {
             return Err(self.unexpected(
-                "INDEXES, CONSTRAINTS, DATABASES, PROCEDURES, FUNCTIONS, CURRENT USER or TRANSACTIONS",
+                "INDEXES, CONSTRAINTS, DATABASES, PROCEDURES, FUNCTIONS, CURRENT USER, USERS, ROLES or TRANSACTIONS",
             ));
         };
+        if procedure == "dbms.roles"
+            && (self.eat_words(&["WITH", "USERS"]) || self.eat_words(&["WITH", "USER"]))
+        {
+            return Ok(("dbms.roleMembers", Vec::new()));
+        }
         if self.eat_word("EXECUTABLE") {
             self.eat_words(&["BY", "CURRENT", "USER"]);
         }

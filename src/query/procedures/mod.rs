@@ -6,10 +6,12 @@
 //! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
 //! | `native` | the other bodies, which only read |
 //! | `rules` | the rows of `SHOW INDEXES` and `SHOW CONSTRAINTS` |
+//! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
 
 mod native;
 mod registry;
 mod rules;
+mod users;
 
 use std::sync::{Arc, LazyLock};
 
@@ -25,6 +27,7 @@ use super::{
         ast::{self, Query},
     },
     plan::Expr,
+    users::Privilege,
     value::Value,
 };
 
@@ -130,6 +133,15 @@ impl Procedure {
     /// Its body, if that is written in Cypher.
     pub(crate) fn query(&self) -> Option<&Query> {
         if let Body::Cypher(query) = &self.body { Some(query) } else { None }
+    }
+
+    /// What a call needs. A body in Cypher becomes a part of the plan, and counts there.
+    pub(crate) fn privilege(&self) -> Privilege {
+        match self.body {
+            Body::Native(native) => native.privilege(),
+            Body::Table(_) => Privilege::Read,
+            Body::Cypher(_) => Privilege::default(),
+        }
     }
 
     /// Whether it tells what things in the graph are called.

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Procedures, rules, text, texts};
+use super::{Procedures, rules, text, texts, users};
 use crate::query::{
-    Analyzer, Context, EntityKind, Error, Graph, NodeFilter, Schema, Value,
+    Analyzer, Context, EntityKind, Error, Graph, NodeFilter, Privilege, Schema, Value,
     eval::{
         functions::{reference, validate},
         label_names,
@@ -25,7 +25,7 @@ pub(super) enum Native {
     Databases,
     Indexes,
     Constraints,
-    CurrentUser,
+    Users(users::Listing),
     ShowTransactions,
     TerminateTransactions,
     FindNodes,
@@ -36,6 +36,24 @@ pub(super) enum Native {
 }
 
 impl Native {
+    /// No arm is a wildcard, so that a new procedure has to be classified.
+    pub(super) fn privilege(self) -> Privilege {
+        match self {
+            Self::Users(listing) => listing.privilege(),
+            // The graph limits these to the transactions that the user may see.
+            Self::ShowTransactions | Self::TerminateTransactions => Privilege::Read,
+            Self::Report(_)
+            | Self::Databases
+            | Self::Indexes
+            | Self::Constraints
+            | Self::FindNodes
+            | Self::Nearest(_)
+            | Self::SearchText(_)
+            | Self::Sleep
+            | Self::Validate => Privilege::Read,
+        }
+    }
+
     pub(super) async fn call<G: Graph>(
         self,
         arguments: &[Value],
@@ -48,11 +66,7 @@ impl Native {
             Self::Indexes | Self::Constraints => {
                 rules::rows(matches!(self, Self::Constraints), &arguments[0], &run.schema, graph)
             }
-            Self::CurrentUser => Ok(vec![vec![
-                text(&graph.username().unwrap_or_default()),
-                texts(["admin"]),
-                Value::List(Arc::default()),
-            ]]),
+            Self::Users(listing) => listing.rows(graph).await,
             Self::ShowTransactions => transactions::show(graph, &arguments[0], &run.context.database).await,
             Self::TerminateTransactions => transactions::terminate(graph, &arguments[0]).await,
             Self::FindNodes => find_nodes(&arguments[0], &arguments[1], session).await,

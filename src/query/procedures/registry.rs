@@ -3,6 +3,7 @@
 use super::{
     Body, Procedure,
     native::{self, Native, column},
+    users::Listing,
 };
 use crate::query::{EntityKind, Value};
 
@@ -242,9 +243,9 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::Report(native::components)),
     ),
     (
-        "dbms.currentUser() :: (user :: STRING, roles :: LIST<STRING>)",
+        "dbms.currentUser() :: (user :: STRING, roles :: LIST<STRING>, passwordChangeRequired :: BOOLEAN, suspended :: BOOLEAN, home :: STRING)",
         "`SHOW CURRENT USER`.",
-        Rust(Native::CurrentUser),
+        Rust(Native::Users(Listing::CurrentUser)),
     ),
     (
         "dbms.databases(name = null :: STRING) :: (name :: STRING, type :: STRING, access :: STRING, writer :: BOOLEAN, requestedStatus :: STRING, \
@@ -264,9 +265,15 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::Report(native::procedures)),
     ),
     (
+        "dbms.roleMembers() :: (role :: STRING, member :: STRING)",
+        "`SHOW ROLES WITH USERS`.",
+        Rust(Native::Users(Listing::RoleMembers)),
+    ),
+    ("dbms.roles() :: (role :: STRING)", "`SHOW ROLES`.", Rust(Native::Users(Listing::Roles))),
+    (
         "dbms.showCurrentUser() :: (username :: STRING, roles :: LIST<STRING>, flags :: LIST<STRING>)",
         "The user who runs the statement.",
-        Rust(Native::CurrentUser),
+        Rust(Native::Users(Listing::CurrentUserWithFlags)),
     ),
     (
         "dbms.transactions.show(ids :: LIST<ANY>) :: (database :: STRING, transactionId :: STRING, currentQueryId :: STRING, connectionId :: STRING, \
@@ -279,6 +286,11 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "dbms.transactions.terminate(ids :: LIST<ANY>) :: (transactionId :: STRING, username :: STRING, message :: STRING)",
         "`TERMINATE TRANSACTIONS`.",
         Rust(Native::TerminateTransactions),
+    ),
+    (
+        "dbms.users() :: (user :: STRING, roles :: LIST<STRING>, passwordChangeRequired :: BOOLEAN, suspended :: BOOLEAN, home :: STRING)",
+        "`SHOW USERS`.",
+        Rust(Native::Users(Listing::Users)),
     ),
 ];
 

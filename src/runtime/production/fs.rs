@@ -29,6 +29,32 @@ pub(crate) fn free_bytes(directory: &Path) -> io::Result<u64> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
+/// Creates a directory that only its owner can enter. An empty one that exists is closed to others, and keeps its group's rights.
+#[cfg(feature = "node")]
+pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+
+    if !path.is_dir() {
+        path.parent().map_or(Ok(()), create_dir_all)?;
+        return std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+    }
+    // The root of a new file system has this one entry.
+    if read_dir(path)?.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
+        let mode = path.metadata()?.permissions().mode();
+        // A mounted volume may have another owner, or no modes.
+        let _ = std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode & !0o007));
+    }
+    Ok(())
+}
+
+/// Whether accounts beside the owner and the group can enter a directory.
+#[cfg(feature = "node")]
+pub(crate) fn is_open_to_others(path: &Path) -> bool {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    path.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
+}
+
 /// Whether the process, or the system, has too many files open for another one. The disk is as good as before.
 fn lacks_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))

@@ -243,3 +243,8 @@ impl DirectoryClaim {
         Ok(Some(Self))
     }
 }
+
+/// Simulated files have no modes.
+pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
+    create_dir_all(path)
+}

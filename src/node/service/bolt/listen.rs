@@ -32,7 +32,10 @@ use crate::{
         serve::ServeError,
         tls::{Tls, drivers::DriversTls},
     },
-    node::service::{Services, fairness::taking_turns, users::Pass},
+    node::{
+        service::{Services, fairness::taking_turns},
+        users::Login,
+    },
     runtime::fs,
 };
 
@@ -164,7 +167,7 @@ impl BoltListener {
                 biased;
                 _ = closing.changed() => break,
                 Some(_) = connections.join_next() => continue,
-                () = async { services.opened().await.users.expiry(&Pass::Nobody).await }, if self.later.is_some() => {
+                () = async { services.opened().await.users.expiry(&Login::default(), None).await }, if self.later.is_some() => {
                     let wide = self.later.take().expect("it was looked at");
                     if wide.ip().is_unspecified() {
                         // That includes loopback, whose port has to be free for it.

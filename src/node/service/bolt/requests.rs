@@ -21,12 +21,12 @@ use crate::{
         service::{
             Serving,
             timing::{StatementClock, Stopwatch},
-            users::Pass,
         },
         txn::{
             statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
             supervision::activity::{Client, Protocol},
         },
+        users::Login,
     },
     query::{Error, Failure, Map, Summary},
     types::{QueryOptions, ReadLevel},
@@ -34,7 +34,7 @@ use crate::{
 
 /// The one database there is.
 const DATABASE: &str = "neo4j";
-/// Where tools ask which databases there are. It is the same one, for reading.
+/// Where tools ask which databases there are. It is the same one, for reading and for commands about users.
 const SYSTEM: &str = "system";
 const UNAUTHORIZED: &str = "Neo.ClientError.Security.Unauthorized";
 /// Rows that are read at a time.
@@ -43,7 +43,7 @@ const ROWS: usize = 1000;
 /// What came of a request.
 pub(super) enum Done {
     Nothing,
-    LoggedOn(Pass),
+    LoggedOn(Login),
     Route(RoutingTable),
     /// With `is_under_way` the statement still has to find its rows.
     Open {
@@ -87,11 +87,11 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn new(guest: Arc<Guest>, serving: &Serving, pass: Pass) -> Self {
+    pub(super) fn new(guest: Arc<Guest>, serving: &Serving, login: Login) -> Self {
         let client = Client {
             connection_id: guest.connection_id(),
             wants_early_uniqueness: !guest.defers_uniqueness,
-            ..guest.services.client(Protocol::Bolt, pass, guest.address)
+            ..Client::new(Protocol::Bolt, login, guest.address)
         };
         Self {
             guest,
@@ -106,7 +106,7 @@ impl Requests {
 
     pub(super) async fn answer(
         &mut self,
-        pass: &Pass,
+        login: &Login,
         routing: Routing,
         url: &Map,
         request: Request,
@@ -125,7 +125,7 @@ impl Requests {
                 Done::LoggedOn(Box::pin(log_on(&guest, serving, credentials)).await?)
             }
             // Drivers log on anew after this code.
-            _ if !serving.users.still_admit(pass) => {
+            _ if !serving.users.allows(login, None) => {
                 let message = "The users have changed since this connection logged on: log on again.";
                 return Err(refusal("Neo.ClientError.Security.AuthorizationExpired", message));
             }
@@ -252,7 +252,7 @@ impl Requests {
     }
 }
 
-async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> Result<Pass, Error> {
+async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> Result<Login, Error> {
     let credentials = match credentials {
         Credentials::None => None,
         Credentials::Basic { user, password } => Some(credentials::Credentials::new(&*user, &*password)),
@@ -261,14 +261,14 @@ async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> R
             return Err(refusal(UNAUTHORIZED, message));
         }
     };
-    let pass = serving.users.admit(credentials).await.map_err(failure)?;
-    if matches!(pass, Pass::Nobody) && !guest.is_trusted {
+    let login = serving.authenticate(credentials, guest.address).await.map_err(failure)?;
+    if login.is_anonymous() && !guest.is_trusted {
         let message = "The cluster has no users, so Bolt is served on loopback only, and beside mutual TLS only with \
                        --bolt-address: add a user with `kotoba-cluster user add NAME`.";
         return Err(refusal(UNAUTHORIZED, message));
     }
     guest.stay().map_err(failure)?;
-    Ok(pass)
+    Ok(login)
 }
 
 fn database(named: Option<&str>) -> Result<&'static str, Error> {

@@ -37,7 +37,6 @@ use crate::{
     limits::{BOLT_LOG_ON_MAX, BOLT_STALL_MAX},
     net::Socket,
     node::{
-        service::users::Pass,
         txn::{
             statement::{graph::failure, results::Batch},
             supervision::{
@@ -45,6 +44,7 @@ use crate::{
                 reservation::{LARGE_ENCODED_BYTES, Reservation},
             },
         },
+        users::Login,
     },
     query::Error,
     runtime::scheduler::Runner,
@@ -99,7 +99,7 @@ pub(super) async fn serve(
         socket,
         connection,
         guest,
-        pass: Pass::Nobody,
+        login: Login::default(),
         idle: None,
         work: None,
         runner: None,
@@ -162,7 +162,7 @@ struct Talk {
     connection: Connection,
     guest: Arc<Guest>,
     /// Who has logged on.
-    pass: Pass,
+    login: Login,
     /// What the client has open, while `work` does not have it. It is lost with a failure, as drivers expect.
     idle: Option<Box<Requests>>,
     work: Option<BoxFuture<'static, Outcome>>,
@@ -349,7 +349,7 @@ impl Talk {
             Ok(serving) => serving,
             Err(failure) => return self.connection.failure(failure.code, &failure.message),
         };
-        let (pass, routing) = (self.pass.clone(), Routing::of(self.connection.client()));
+        let (login, routing) = (self.login.clone(), Routing::of(self.connection.client()));
         let url = Arc::clone(self.connection.routing_context());
         let is_timed = matches!(request, Request::Commit)
             && routing == Routing::Full
@@ -358,14 +358,14 @@ impl Talk {
         let mut requests = self
             .idle
             .take()
-            .unwrap_or_else(|| Box::new(Requests::new(Arc::clone(&self.guest), serving, pass.clone())));
+            .unwrap_or_else(|| Box::new(Requests::new(Arc::clone(&self.guest), serving, login.clone())));
         let runner = self.runner.get_or_insert_with(|| {
             let custody = self.custody.clone();
             let on_detach = move || custody.upgrade().iter().for_each(|custody| custody.hand_over());
             serving.transactions.scheduler.runner(Some(Box::new(on_detach)))
         });
         let work = Box::pin(async move {
-            requests.answer(&pass, routing, &url, request).await.map(|done| (requests, done))
+            requests.answer(&login, routing, &url, request).await.map(|done| (requests, done))
         });
         self.work = Some(Box::pin(runner.handle().run(work)));
     }
@@ -409,8 +409,8 @@ impl Talk {
         self.idle = Some(idle);
         match done {
             Done::Nothing => self.connection.success(Success::Done),
-            Done::LoggedOn(pass) => {
-                (self.pass, self.idle) = (pass, None);
+            Done::LoggedOn(login) => {
+                (self.login, self.idle) = (login, None);
                 self.connection.success(Success::Done);
             }
             Done::Route(table) => self.connection.success(Success::Route(&table)),

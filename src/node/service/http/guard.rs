@@ -13,7 +13,8 @@ use crate::{
         self,
         credentials::{AUTHORIZATION, Caller},
     },
-    node::service::{Serving, users::Pass},
+    node::{service::Serving, users::Login},
+    types::Role,
 };
 
 /// What proxies add: the browser is not where the connection comes from.
@@ -30,7 +31,7 @@ const NO_USERS: &str = "The cluster has no users, so queries are served on loopb
 /// Somebody who may see the status.
 pub(super) struct Viewer<'a> {
     pub(super) serving: &'a Serving,
-    pub(super) pass: Pass,
+    pub(super) login: Login,
     /// Why it may see neither data nor statements.
     pub(super) closed: Option<&'static str>,
 }
@@ -68,9 +69,10 @@ impl Http {
             Some(Caller::User(credentials)) => Some(credentials),
             Some(Caller::Member(_)) | None => None,
         };
-        let pass = serving.users.admit(credentials).await?;
-        let closed = (!is_local && !matches!(pass, Pass::User(_))).then_some(NO_USERS);
-        Ok(Viewer { serving, pass, closed })
+        let login = serving.authenticate(credentials, net::client_address(&request.extensions)).await?;
+        serving.users.authorize(&login, Some(Role::Reader), "the page")?;
+        let closed = (!is_local && login.is_anonymous()).then_some(NO_USERS);
+        Ok(Viewer { serving, login, closed })
     }
 }
 

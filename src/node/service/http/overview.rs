@@ -10,14 +10,16 @@ use crate::{
         handle::calls::{Call, Ending},
         service::slow::{SLOW, SlowStatement},
     },
-    types::HealthProblem,
+    types::{HealthProblem, Role},
 };
 
 impl Http {
     pub(super) async fn overview(&self, request: &Parts) -> Result<Json, Refusal> {
-        let Viewer { serving, closed, .. } = self.admit(request).await?;
+        let Viewer { serving, login, closed } = self.admit(request).await?;
         let status = self.services.do_status(v1::StatusRequest::default()).await?.into_inner();
-        let slow = if closed.is_none() { serving.slow.latest() } else { Vec::new() };
+        // They are of all users.
+        let shows_slow = closed.is_none() && serving.users.allows(&login, Some(Role::Admin));
+        let slow = if shows_slow { serving.slow.latest() } else { Vec::new() };
         let problems = serving.coordinator.handle.health_problems();
         Ok(json!({
             "node": self.services.node_id().0,
@@ -29,6 +31,7 @@ impl Http {
             "replication_factor": status.replication_factor,
             "nodes": status.nodes.iter().map(node).collect::<Json>(),
             "closed": closed,
+            "shows_slow": shows_slow,
             "slow_ms": SLOW.as_millis(),
             "slow": slow.iter().map(statement).collect::<Json>(),
         }))

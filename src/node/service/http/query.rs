@@ -20,10 +20,10 @@ use crate::{
     net,
     node::{
         handle::calls::{Call, Ending},
-        service::{timing::StatementClock, transact, users::nameless},
+        service::{timing::StatementClock, transact},
         txn::{
             statement::{options::BeginOptions, session::Session},
-            supervision::activity::Protocol,
+            supervision::activity::{Client, Protocol},
         },
     },
     query::{Error, Map},
@@ -43,18 +43,16 @@ struct Question {
 
 impl Http {
     pub(super) async fn query(&self, request: &Parts, body: Body) -> Result<Json, Refusal> {
-        let Viewer { serving, pass, closed } = self.admit(request).await?;
+        let Viewer { serving, login, closed } = self.admit(request).await?;
         if let Some(why) = closed {
             return Err(forbidden(why));
         }
         let question = read(body).await?;
         // Its sender may have taken its time.
-        if !serving.users.still_admit(&pass) {
-            return Err(nameless().into());
-        }
+        serving.users.authorize(&login, None, "the page")?;
         let mut clock = StatementClock::new(serving, Call::PageRun);
         clock.begin(&question.statement);
-        let client = self.services.client(Protocol::Http, pass, net::client_address(&request.extensions));
+        let client = Client::new(Protocol::Http, login, net::client_address(&request.extensions));
         let session = Session::new(Arc::clone(&serving.transactions), client);
         let limit = serving
             .transactions

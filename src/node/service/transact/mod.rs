@@ -14,9 +14,9 @@ use tonic::{Request, Status, Streaming};
 pub(super) use self::route::TransactionRoutes;
 use super::{
     Answers, Services,
+    access::Permit,
     fairness::taking_turns,
     timing::{StatementClock, Stopwatch},
-    users::Pass,
 };
 use crate::{
     error::ClusterError,
@@ -30,7 +30,11 @@ use crate::{
         txn::{
             Transactions,
             statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
-            supervision::{activity::Protocol, drain::stopping, reservation::LARGE_ENCODED_BYTES},
+            supervision::{
+                activity::{Client, Protocol},
+                drain::stopping,
+                reservation::LARGE_ENCODED_BYTES,
+            },
         },
     },
     query::{Description, Error, Failure, Map, Share, Summary, Value},
@@ -63,10 +67,11 @@ enum Command {
 
 impl Services {
     fn do_transact(&self, request: Request<Streaming<Bytes>>) -> Result<Answers<Encoded>, ClusterError> {
-        let (serving, pass) = (self.serving()?, Pass::of(&request));
+        let (serving, permit) = (self.serving()?, Permit::of(&request));
         serving.transactions.drain.admit()?;
         let options = read_level::read_options(request.metadata())?;
-        let client = self.client(Protocol::Grpc, pass.clone(), net::client_address(request.extensions()));
+        let client =
+            Client::new(Protocol::Grpc, permit.login.clone(), net::client_address(request.extensions()));
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.coordinator.handle.commands.clone();
         let requests = Box::pin(request.into_inner().take_until(async move { commands.closed().await }));
@@ -88,7 +93,7 @@ impl Services {
             let _job = &job;
             waiting.poll_recv(context)
         });
-        Ok(self.while_admitted(pass, Box::pin(answers)))
+        Ok(self.while_permitted(permit, Box::pin(answers)))
     }
 }
 

@@ -116,7 +116,7 @@ impl Transaction {
         let mut memory = Reservation::new(&self.activity, Purpose::Commit);
         let writes = self.writes(&mut memory).await?;
         memory.before_use()?;
-        self.activity.authorize();
+        self.activity.reauthorize(&self.shell.users);
         self.activity.check()?;
         let terms = Terms { version: catalogue.version, operations: Vec::new() };
         Ok(Some(Prepared { writes, terms, _memory: memory }))

@@ -34,7 +34,11 @@ impl Transaction {
         let Some(hot) = self.shell.locks.hot_keys() else { return Ok(None) };
         let may_queue =
             !statement.is_read_only() || hot.0.values().any(|is_read_for_update| *is_read_for_update);
-        if !may_queue || self.is_read_only() || statement.terminates() || self.activity.contention.has_lock()
+        if !may_queue
+            || self.is_read_only()
+            || statement.terminates()
+            || statement.changes_users()
+            || self.activity.contention.has_lock()
         {
             return Ok(None);
         }

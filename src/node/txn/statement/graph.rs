@@ -19,10 +19,11 @@ use crate::{
     query::{
         Counted, EntityKind, Error, Expansion, Failure, Fragment, Graph, Hop, Index, IndexKey, Map, Monitor,
         Node, NodeFilter, NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned,
-        Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Unread, Value,
+        Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand,
+        UserInfo, Value,
     },
     runtime::{Step, sleep_until},
-    types::resources::NoProjection,
+    types::{Role, resources::NoProjection},
 };
 
 /// Converts an error to the failure that a driver gets.
@@ -49,7 +50,7 @@ impl Transaction {
         Ok(())
     }
 
-    async fn change_catalogue(&self, change: BoxFuture<'_, Result<bool, Failure>>) -> Result<bool, Failure> {
+    async fn change_catalogue<T>(&self, change: BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
         self.activity.checkpoint(Step::Irreversible)?;
         self.activity.set_changing_schema(true);
         let changed = change.await;
@@ -190,12 +191,12 @@ impl Graph for Transaction {
     }
 
     async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
-        Ok(self.shell.list().await)
+        Ok(self.shell.list(&self.activity.client.login).await)
     }
 
     async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
         self.activity.checkpoint(Step::Irreversible)?;
-        Ok(self.shell.terminate(ids, &self.activity.client.username).await)
+        Ok(self.shell.terminate(ids, &self.activity.client.login).await)
     }
 
     fn expect_changes(&mut self) {
@@ -381,7 +382,21 @@ impl Graph for Transaction {
         self.change_catalogue(Box::pin(self.shell.create_search_index(index, if_missing))).await
     }
 
-    fn username(&self) -> Option<String> {
-        Some(self.activity.client.username.clone()).filter(|name| !name.is_empty())
+    fn current_user(&self) -> Result<UserInfo, Failure> {
+        self.shell.current_user(&self.activity.client.login).map_err(failure)
+    }
+
+    fn roles(&self) -> Vec<String> {
+        Vec::from(Role::ALL.map(|role| role.to_string()))
+    }
+
+    async fn users(&mut self) -> Result<Vec<UserInfo>, Failure> {
+        Box::pin(self.shell.list_users(&self.activity.client.login)).await.map_err(failure)
+    }
+
+    async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {
+        let (shell, login) = (&self.shell, &self.activity.client.login);
+        let change = async move { shell.run_user_command(login, command).await.map_err(failure) };
+        self.change_catalogue(Box::pin(change)).await
     }
 }

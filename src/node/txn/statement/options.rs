@@ -19,7 +19,7 @@ pub(crate) struct BeginOptions {
     pub(crate) timeout: Option<Duration>,
     /// The transaction is read-only.
     pub(crate) only_reads: bool,
-    /// The transaction may terminate other transactions although it only reads: tools do so in the database `system`.
+    /// The transaction may terminate other transactions and change users although it only reads: tools do so in the database `system`.
     pub(crate) is_administrative: bool,
     /// The lowest snapshot that includes the client's earlier transactions, from a bookmark.
     pub(crate) after: Option<Timestamp>,
@@ -51,8 +51,12 @@ impl BeginOptions {
 
     /// Refuses a statement that may not run.
     pub(crate) fn allow(&self, statement: &Statement) -> Result<(), Failure> {
-        if self.only_reads && (!statement.is_read_only() || statement.terminates() && !self.is_administrative)
+        let is_refused = match statement.changes_users() || statement.is_read_only() && statement.terminates()
         {
+            true => !self.is_administrative,
+            false => !statement.is_read_only(),
+        };
+        if self.only_reads && is_refused {
             let message =
                 "The statement writes, and its transaction was begun for reading: begin one for writing.";
             return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });

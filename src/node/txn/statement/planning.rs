@@ -8,19 +8,21 @@ use std::{
 
 use tokio::time::Instant;
 
+use super::graph::failure;
 use crate::{
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::Kind,
     hashed::HashMap,
     limits::{LABEL_BYTES_MAX, STATEMENT_BYTES_MAX},
     node::txn::{
         Transactions,
         supervision::{
-            activity::Activity,
+            activity::{Abort, Activity},
             reservation::{Purpose, Reservation},
         },
     },
     query::{Counted, EntityKind, Error, Index, Monitor as _, Share, Statement},
+    types::Role,
 };
 
 /// The cached statements, and the cached estimates, at most.
@@ -48,13 +50,31 @@ struct Kept {
 }
 
 impl Transactions {
-    /// Makes a statement the activity's current one, and parses it unless it is cached. Also returns the memory of its plan.
+    /// Makes a statement the activity's current one, if its client may run it. Also returns the memory of its plan.
     pub(crate) fn prepare(
         &self,
         activity: &Arc<Activity>,
         text: &str,
     ) -> Result<(Arc<Statement>, Option<Share>), Error> {
         activity.begin_statement(text);
+        let (statement, memory) = self.parse(activity, text)?;
+        let needed = Role::with(statement.privilege());
+        // A command about users is authorized again when it takes effect, and may revoke the role that it needs.
+        if !statement.changes_users() {
+            let mut current = activity.statement();
+            current.needed = current.needed.max(needed);
+        }
+        self.users.authorize(&activity.client.login, needed, "the statement").map_err(|error| match error
+            .code()
+        {
+            ErrorCode::PermissionDenied => failure(error),
+            _ => activity.failure(activity.abort(Abort::Unauthorized)),
+        })?;
+        Ok((statement, memory))
+    }
+
+    /// Parses a statement unless it is cached.
+    fn parse(&self, activity: &Arc<Activity>, text: &str) -> Result<(Arc<Statement>, Option<Share>), Error> {
         if text.len() > TEXT_BYTES_MAX {
             let memory = reserve_plan(activity, text)?;
             return Ok((Arc::new(Statement::parse(text)?), memory));
@@ -63,6 +83,10 @@ impl Transactions {
             return Ok((Arc::clone(statement), None));
         }
         let statement = Arc::new(Statement::parse(text)?);
+        if statement.changes_users() {
+            // It may hold a password.
+            return Ok((statement, None));
+        }
         let mut kept = self.kept();
         if kept.statements.len() >= bound!(KEPT_MAX, 4)
             || kept.statement_bytes >= self.budget.query_bytes / 16

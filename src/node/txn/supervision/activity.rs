@@ -1,7 +1,6 @@
 //! The supervision of one client transaction, across its retries and batches: its client, deadline, memory and termination.
 
 use std::{
-    fmt,
     future::poll_fn,
     net::SocketAddr,
     pin::{Pin, pin},
@@ -20,40 +19,41 @@ use crate::{
     error::{UNAVAILABLE, UNKNOWN_OUTCOME},
     graph::conflict,
     limits::LISTED_BYTES_MAX,
-    node::txn::{Transactions, contention::Contention},
+    node::{
+        txn::{Transactions, contention::Contention},
+        users::{Login, Users},
+    },
     query::{Error, Failure, Map, Monitor, Pool},
     runtime::{Interrupt, Step, scheduler::checkpoint, sleep_until},
     txn::PropertySet,
+    types::Role,
 };
 
 const TERMINATED: &str = "Neo.ClientError.Transaction.Terminated";
 
 /// How a client reaches the node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Bolt,
     Grpc,
     Http,
-    #[default]
     Embedded,
 }
 
-/// Who runs a transaction. The default is the application that embeds the node.
-#[derive(Default)]
+/// Who runs a transaction.
+#[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) protocol: Protocol,
-    pub(crate) username: String,
+    pub(crate) login: Login,
     pub(crate) connection_id: String,
     pub(crate) address: Option<SocketAddr>,
     /// Creating a duplicate fails the statement, as Neo4j's clients expect, and not only the commit.
     pub(crate) wants_early_uniqueness: bool,
-    /// Tells whether the client's credentials are still valid.
-    pub(crate) is_authorized: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
-impl fmt::Debug for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("username", &self.username).finish_non_exhaustive()
+impl Client {
+    pub(crate) fn new(protocol: Protocol, login: Login, address: Option<SocketAddr>) -> Self {
+        Self { protocol, login, connection_id: String::new(), address, wants_early_uniqueness: false }
     }
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct Activity {
     aborted: Notify,
     /// The final commit has begun and cannot be stopped.
     is_committing: AtomicBool,
-    /// The activity has begun a change of the schema, which an abort does not undo.
+    /// The activity has begun a change of the schema or the users, which an abort does not undo.
     is_changing_schema: AtomicBool,
     statement: Mutex<CurrentStatement>,
 }
@@ -149,6 +149,8 @@ pub(crate) struct CurrentStatement {
     pub(crate) count: u64,
     /// The start of the running statement's text, and when it began.
     pub(crate) running: Option<(String, Instant)>,
+    /// The role that the statements so far need until the transaction ends.
+    pub(crate) needed: Option<Role>,
 }
 
 impl Transactions {
@@ -172,7 +174,7 @@ impl Transactions {
         }
         let activity = self.registry.register(activity);
         // The users may have changed before the activity was listed.
-        activity.authorize();
+        activity.reauthorize(&self.users);
         if self.drain.is_refusing() {
             activity.abort(Abort::Stopping);
         }
@@ -244,9 +246,10 @@ impl Activity {
         !self.is_committing()
     }
 
-    /// Aborts the transaction if its client's credentials have expired.
-    pub(crate) fn authorize(&self) {
-        if self.client.is_authorized.as_ref().is_some_and(|is_authorized| !is_authorized()) {
+    /// Aborts the transaction if its client's login has expired, or has lost a role that the transaction has used.
+    pub(crate) fn reauthorize(&self, users: &Users) {
+        let needed = self.statement().needed;
+        if !users.allows(&self.client.login, needed) {
             self.abort(Abort::Unauthorized);
         }
     }
@@ -318,11 +321,11 @@ impl Activity {
         self.is_changing_schema.store(is_changing, Relaxed);
     }
 
-    fn failure(&self, reason: Abort) -> Failure {
+    pub(crate) fn failure(&self, reason: Abort) -> Failure {
         let (code, cause, advice) = reason.parts();
         if self.is_changing_schema.load(Relaxed) {
             let message = format!(
-                "The statement {cause}. The cluster completes a change of the schema once it is begun: see SHOW CONSTRAINTS."
+                "The statement {cause}. Its change of the schema or the users may still be made: see SHOW CONSTRAINTS or SHOW USERS."
             );
             return Failure { code: UNKNOWN_OUTCOME, message };
         }

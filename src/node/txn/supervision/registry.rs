@@ -3,7 +3,7 @@
 //! An id is `neo4j-transaction-N`. The last digits of N name the coordinating member, so termination asks only that one.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -20,16 +20,18 @@ use crate::{
         Transactions,
         read::{pushdown::RemoteRequest, value_codec::WireValues},
     },
-    query::{Termination, TransactionInfo, Value},
+    node::users::Login,
+    query::{Termination, TransactionInfo, Value, before_password},
     raft::PeerId,
     runtime::clock,
+    types::Role,
 };
 
 const ID_PREFIX: &str = "neo4j-transaction-";
 /// More than the members that a cluster can remember.
 const PEERS: u64 = 10_000;
 /// How long another node may take to respond.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const SHARDS: usize = 16;
 
 #[derive(Debug)]
@@ -102,7 +104,7 @@ impl Registry {
     pub(crate) fn terminate(&self, ids: &[u64]) -> Terminations {
         let terminate = |id: &u64| {
             let activity = self.shard(*id).lock().get(id)?.upgrade()?;
-            Some((*id, (activity.client.username.clone(), activity.terminate(Abort::Terminated))))
+            Some((*id, (activity.client.login.name(), activity.terminate(Abort::Terminated))))
         };
         ids.iter().filter_map(terminate).collect()
     }
@@ -122,14 +124,14 @@ fn suffix(peer: PeerId) -> u64 {
     peer.0 % PEERS
 }
 
-/// Aborts transactions whose credentials expire, as long as the node runs.
+/// Aborts transactions whose login expires or loses its role, as long as the node runs.
 pub(crate) async fn watch_users(transactions: Weak<Transactions>) {
     let subscribe =
         |transactions: Arc<Transactions>| transactions.coordinator.handle.shared.registers.subscribe();
     let Some(mut changes) = transactions.upgrade().map(subscribe) else { return };
     while changes.changed().await.is_ok() {
         let Some(transactions) = transactions.upgrade() else { return };
-        transactions.registry.all().for_each(|(_, activity)| activity.authorize());
+        transactions.registry.all().for_each(|(_, activity)| activity.reauthorize(&transactions.users));
     }
 }
 
@@ -138,7 +140,7 @@ impl Listing {
         let (client, elapsed, statement) = (&activity.client, activity.began.elapsed(), activity.statement());
         Self {
             id,
-            username: client.username.clone(),
+            username: client.login.name(),
             protocol: format!("{:?}", client.protocol).to_lowercase(),
             connection_id: client.connection_id.clone(),
             address: client.address.map(|address| address.to_string()).unwrap_or_default(),
@@ -153,7 +155,7 @@ impl Listing {
             statement: statement
                 .running
                 .as_ref()
-                .map(|(text, began)| (statement.count, text.clone(), began.elapsed())),
+                .map(|(text, began)| (statement.count, without_password(text), began.elapsed())),
             memory_bytes: activity.pool.held_bytes() as u64,
         }
     }
@@ -181,9 +183,13 @@ impl Listing {
     }
 }
 
+fn without_password(text: &str) -> String {
+    before_password(text).map_or_else(|| text.to_owned(), |start| format!("{start} ******"))
+}
+
 impl Transactions {
-    /// The transactions of all nodes that respond, oldest first.
-    pub(crate) async fn list(&self) -> Vec<TransactionInfo> {
+    /// The transactions of all nodes that respond, oldest first. Only admins see those of other users.
+    pub(crate) async fn list(&self, login: &Login) -> Vec<TransactionInfo> {
         let asking = self.members().into_iter().map(|(peer, node)| async move {
             let listings = match peer == self.peer() {
                 true => self.registry.list(),
@@ -194,13 +200,27 @@ impl Transactions {
             listings.into_iter().map(|listing| listing.into_info(&node)).collect::<Vec<_>>()
         });
         let mut all: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
+        if !self.users.allows(login, Some(Role::Admin)) {
+            let name = login.name();
+            all.retain(|info| !name.is_empty() && info.username == name);
+        }
         all.sort_by_key(|info| info.start_time);
         all
     }
 
-    /// Terminates transactions at the nodes that coordinate them.
-    pub(crate) async fn terminate(&self, ids: &[Arc<str>], by: &str) -> Vec<Termination> {
-        let ids: Vec<Option<u64>> = ids.iter().map(|id| id.strip_prefix(ID_PREFIX)?.parse().ok()).collect();
+    /// Terminates transactions at the nodes that coordinate them. Those that the login cannot list are not found.
+    pub(crate) async fn terminate(&self, ids: &[Arc<str>], login: &Login) -> Vec<Termination> {
+        let own: Option<BTreeSet<String>> = match self.users.allows(login, Some(Role::Admin)) {
+            true => None,
+            false => Some(self.list(login).await.into_iter().map(|info| info.id).collect()),
+        };
+        let number = |id: &Arc<str>| {
+            id.strip_prefix(ID_PREFIX)?
+                .parse()
+                .ok()
+                .filter(|_| own.as_ref().is_none_or(|own| own.contains(&**id)))
+        };
+        let (ids, by): (Vec<Option<u64>>, _) = (ids.iter().map(number).collect(), login.name());
         let asking = self.members().into_iter().map(|(peer, node)| {
             let ids: Vec<u64> =
                 ids.iter().flatten().copied().filter(|id| id % PEERS == suffix(peer)).collect();

@@ -26,7 +26,8 @@ function show(overview) {
   showCluster(overview);
   showSlow(overview);
   fill("closed", closed ?? "");
-  byId("query").hidden = byId("slow-card").hidden = Boolean(closed);
+  byId("query").hidden = Boolean(closed);
+  byId("slow-card").hidden = !overview.shows_slow;
   byId("cluster").classList.remove("stale");
   byId("log-off").hidden = !isLoggedOn();
   byId("board").hidden = false;
