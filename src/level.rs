@@ -43,6 +43,9 @@ impl FeatureLevel {
     /// Users that are no admins.
     #[cfg(feature = "node")]
     pub(crate) const ROLES: Self = Self(9);
+    /// `CREATE` allocates numeric ids, and partitions look them up.
+    #[cfg(feature = "graph")]
+    pub(crate) const NUMERIC_IDS: Self = Self::CHANGE_ROWS;
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[cfg(feature = "node")]
     pub(crate) const RELEASE_0_2: Self = Self::NEW_NODES;

@@ -58,6 +58,8 @@ pub mod cli;
 pub mod client;
 #[cfg(feature = "node")]
 pub mod error;
+#[cfg(all(feature = "node", not(madsim)))]
+mod files;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -115,11 +117,11 @@ pub use self::{
     placement::manager::{DistributionStats, KeyRange, PartitionManager, RebalancePlan},
     raft::ReadMode,
     types::{
-        Answer, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency, Direction,
-        DistributedQuery, Entity, EntityKind, FullCopy, LogEntry, LogTuning, MembershipConfig, Neighbor,
-        NetworkTuning, NodeId, NodeInfo, NodeRole, PartitionId, Query, QueryResult, RaftTuning, ReadOptions,
-        ReadPlace, Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken, Staleness,
-        StoreTuning, Table, TlsConfig, Tuning, Version,
+        AllowedHost, Answer, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency,
+        Direction, DistributedQuery, Entity, EntityKind, FullCopy, LogEntry, LogTuning, MembershipConfig,
+        Neighbor, NetworkTuning, NodeId, NodeInfo, NodeRole, PartitionId, Query, QueryResult, RaftTuning,
+        ReadOptions, ReadPlace, Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken,
+        Staleness, StoreTuning, Table, TlsConfig, Tuning, Version,
     },
 };
 #[cfg(feature = "node")]

@@ -57,6 +57,8 @@ pub const SIFTED_VALUES_MAX: usize = 458_752;
 pub const NAMED_VALUES_MAX: usize = 14_336;
 /// Bytes of one line of an import: escapes make a text up to six times as long.
 pub const IMPORT_LINE_BYTES_MAX: u64 = 8 << 20;
+/// Cells of one row of a CSV file.
+pub const CSV_COLUMNS_MAX: usize = 65_536;
 /// Memory of one external sort. Beyond it, sorted runs are spilled to disk.
 pub const SORT_BUFFER_BYTES: usize = 16 << 20;
 /// Runs that an external sort merges at once. More take another pass.

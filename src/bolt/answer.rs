@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::query::{Position, Summary};
+use crate::query::{Notification, Summary};
 
 /// What a request that worked is answered with.
 #[derive(Clone, Copy, Debug)]
@@ -54,31 +54,4 @@ pub struct RoutingTable {
     pub readers: Vec<Arc<str>>,
     /// Who takes the others.
     pub writers: Vec<Arc<str>>,
-}
-
-/// What a client's developers should know about a statement.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notification {
-    /// Such as `Neo.ClientNotification.Statement.UnknownLabelWarning`.
-    pub code: Arc<str>,
-    /// In a few words.
-    pub title: Arc<str>,
-    /// In a sentence or two.
-    pub description: Arc<str>,
-    /// How bad it is.
-    pub severity: Severity,
-    /// Such as `UNRECOGNIZED`: clients leave some categories out.
-    pub category: Arc<str>,
-    /// Where in the statement.
-    pub position: Option<Position>,
-}
-
-/// How bad something is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// It can stay.
-    #[default]
-    Information,
-    /// It should be seen to.
-    Warning,
 }

@@ -19,7 +19,7 @@ use super::{
     version::Version,
     waiting::Waiting,
 };
-use crate::query::{Failure, Map, Value};
+use crate::query::{Failure, Map, NumericIds, Value};
 
 /// What a connection is to know from the start.
 #[derive(Clone, Debug)]
@@ -159,8 +159,16 @@ impl Connection {
     ///
     /// If the last request was not [`Request::Pull`].
     pub fn record(&mut self, values: &[Value]) {
+        self.record_with_ids(values, &NumericIds::default());
+    }
+
+    /// The same, where the graph assigns numeric ids of its own.
+    pub(crate) fn record_with_ids(&mut self, values: &[Value], ids: &NumericIds) {
         assert!(matches!(self.asked, Some(Asked::Pull(_))), "a row that nobody has asked for");
-        self.write(tag::RECORD, |packer| packer.values(values));
+        self.write(tag::RECORD, |packer| {
+            let Packer { dialect, element_id, .. } = *packer;
+            Packer { output: packer.output, dialect, element_id, ids, text: packer.text }.values(values);
+        });
     }
 
     /// Answers the last request: it worked.
@@ -397,7 +405,7 @@ impl Connection {
         let Self { output, text, .. } = self;
         output.begin_message();
         output.structure(tag, 1);
-        field(&mut Packer { output, dialect, element_id, text });
+        field(&mut Packer { output, dialect, element_id, ids: &NumericIds::default(), text });
         self.output.end_message();
     }
 }

@@ -2,12 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    answer::{Notification, RoutingTable, Severity},
-    chunks::Chunker,
-    pack::strings,
-};
-use crate::query::{Counters, Description, Summary};
+use super::{answer::RoutingTable, chunks::Chunker, pack::strings};
+use crate::query::{Counters, Description, Notification, Severity, Summary};
 
 /// A map whose length is known when it is written: 15 entries at most.
 #[derive(Debug)]

@@ -55,7 +55,7 @@ mod version;
 mod waiting;
 
 pub use self::{
-    answer::{Notification, RoutingTable, Severity, Success},
+    answer::{RoutingTable, Success},
     connection::{Connection, Settings},
     greeting::ProtocolError,
     limits::Limits,
@@ -65,6 +65,7 @@ pub use self::{
     },
     version::Version,
 };
+pub use crate::query::{Notification, Severity};
 
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{chunks::Chunker, tag, version::Version};
-use crate::query::{DateTime, Map, Node, Path, Point, Relationship, Value, Zone, temporal};
+use crate::query::{DateTime, Map, Node, NumericIds, Path, Point, Relationship, Value, Zone, temporal};
 
 /// How structures look, which differs from version to version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,18 +104,13 @@ impl Chunker {
 /// Appends to a text what `elementId()` tells of a node's or relationship's name.
 pub(super) type ElementId = fn(&[u8; 32], &mut String);
 
-/// What `id()` tells of it: the first 63 bits.
-fn integer_id(name: &[u8; 32]) -> i64 {
-    let (first, _) = name.split_first_chunk().expect("a name has more than 8 bytes");
-    (u64::from_be_bytes(*first) >> 1).cast_signed()
-}
-
 /// Writes the values of queries.
 #[derive(Debug)]
 pub(super) struct Packer<'a> {
     pub(super) output: &'a mut Chunker,
     pub(super) dialect: Dialect,
     pub(super) element_id: ElementId,
+    pub(super) ids: &'a NumericIds,
     /// Memory for names of elements.
     pub(super) text: &'a mut String,
 }
@@ -210,7 +205,7 @@ impl Packer<'_> {
     fn node(&mut self, node: &Node) {
         let id = &node.id.0;
         self.output.structure(tag::NODE, if self.dialect.version.has_element_ids() { 4 } else { 3 });
-        self.output.integer(integer_id(id));
+        self.output.integer(self.ids.of(id));
         self.output.list(node.labels.len());
         for label in &node.labels {
             self.output.string(label);
@@ -223,7 +218,7 @@ impl Packer<'_> {
         let ids = [&relationship.id.0, &relationship.start.0, &relationship.end.0];
         self.output.structure(tag::RELATIONSHIP, if self.dialect.version.has_element_ids() { 8 } else { 5 });
         for id in ids {
-            self.output.integer(integer_id(id));
+            self.output.integer(self.ids.of(id));
         }
         self.output.string(&relationship.kind);
         self.map(&relationship.properties);
@@ -235,7 +230,7 @@ impl Packer<'_> {
         let id = &relationship.id.0;
         self.output
             .structure(tag::UNBOUND_RELATIONSHIP, if self.dialect.version.has_element_ids() { 4 } else { 3 });
-        self.output.integer(integer_id(id));
+        self.output.integer(self.ids.of(id));
         self.output.string(&relationship.kind);
         self.map(&relationship.properties);
         self.element_ids(&[id]);

@@ -118,6 +118,19 @@ pub struct NotificationFilter {
     pub disabled_categories: Vec<Arc<str>>,
 }
 
+impl NotificationFilter {
+    /// Whether the client wants a notification.
+    #[must_use]
+    pub fn admits(&self, notification: &crate::query::Notification) -> bool {
+        let is_severe_enough = match self.minimum_severity.as_deref() {
+            Some("OFF") => false,
+            Some("WARNING") => notification.severity >= crate::query::Severity::Warning,
+            _ => true,
+        };
+        is_severe_enough && !self.disabled_categories.contains(&notification.category)
+    }
+}
+
 /// A statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Run {

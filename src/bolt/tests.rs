@@ -39,7 +39,13 @@ fn message(tag: u8, fields: &[Value]) -> Vec<u8> {
     output.begin_message();
     output.structure(tag, u8::try_from(fields.len()).unwrap());
     let dialect = Dialect::of(Version::NEWEST);
-    let mut packer = Packer { output: &mut output, dialect, element_id, text: &mut String::new() };
+    let mut packer = Packer {
+        output: &mut output,
+        dialect,
+        element_id,
+        ids: &Default::default(),
+        text: &mut String::new(),
+    };
     for field in fields {
         packer.value(field);
     }

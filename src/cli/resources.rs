@@ -1,19 +1,19 @@
-//! The settings that limit the memory and time of statements.
+//! The settings that limit the memory, time and files of statements.
 
-use std::str::FromStr;
+use std::{path::PathBuf, str::FromStr};
 
 use clap::Args;
 use serde::{Deserialize, Deserializer, de};
 
 use super::settings::{Span, number};
 use crate::{
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     runtime::process,
-    types::{FullCopy, ResourceLimits, Tuning},
+    types::{AllowedHost, FullCopy, ResourceLimits, Tuning},
 };
 
 /// The flags, and the table `[limits]` of the file.
-#[derive(Args, Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct ResourceArgs {
     /// The memory that the node sizes itself for, such as 4GiB [default: the limit of the machine, cgroup or process].
@@ -37,6 +37,12 @@ pub(super) struct ResourceArgs {
     /// The timeout of transactions whose clients set none, such as 60s [default: none].
     #[arg(long, value_name = "TIME")]
     transaction_timeout: Option<Span>,
+    /// The directory that LOAD CSV reads file:/// URLs from [default: none].
+    #[arg(long, value_name = "DIR")]
+    load_csv_dir: Option<PathBuf>,
+    /// The hosts that LOAD CSV may download from, separated by commas [default: none].
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    load_csv_hosts: Option<Vec<AllowedHost>>,
 }
 
 impl ResourceArgs {
@@ -54,6 +60,10 @@ impl ResourceArgs {
             "KOTOBA_TRANSACTION_TIMEOUT",
             file.transaction_timeout,
         )?;
+        let hosts = variable("KOTOBA_LOAD_CSV_HOSTS").map(|hosts| hosts.split(',').map(str::parse).collect());
+        let hosts = hosts.transpose().map_err(|why: String| {
+            ClusterError::new(ErrorCode::Usage, format!("KOTOBA_LOAD_CSV_HOSTS: {why}"))
+        })?;
         let limits = ResourceLimits {
             memory_bytes: size(self.memory, "KOTOBA_MEMORY", file.memory)?,
             query_memory_bytes: size(self.query_memory, "KOTOBA_QUERY_MEMORY", file.query_memory)?,
@@ -75,6 +85,11 @@ impl ResourceArgs {
             full_copy: number(self.full_copy, variable, "KOTOBA_FULL_COPY", file.full_copy)?
                 .unwrap_or_default(),
             transaction_timeout: timeout.map(Into::into),
+            load_csv_dir: self
+                .load_csv_dir
+                .or_else(|| variable("KOTOBA_LOAD_CSV_DIR").map(PathBuf::from))
+                .or(file.load_csv_dir),
+            load_csv_hosts: self.load_csv_hosts.or(hosts).or(file.load_csv_hosts).unwrap_or_default(),
         };
         limits.check()?;
         Ok(limits)

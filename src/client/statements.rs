@@ -16,7 +16,7 @@ use crate::{
     query::{Map, Statement, Value},
     types::{Freshness, QueryOptions, ReadLevel},
     wire::{
-        read_level,
+        notifications, read_level,
         statements::{datum, value},
     },
 };
@@ -56,6 +56,7 @@ pub struct Statements {
     level: ReadLevel,
     /// Of the last statement.
     freshness: Freshness,
+    notifications: Vec<String>,
     /// The last answer has parts that were not read.
     is_answering: bool,
     /// The node is gone.
@@ -229,6 +230,7 @@ impl Client {
         let mut service = self.shared.channels.transactions(address)?;
         let mut request = Request::new(ReceiverStream::new(stream));
         read_level::write_options(&options, request.metadata_mut());
+        notifications::ask(request.metadata_mut());
         let call = service.transact(request);
         match timeout(self.shared.options.attempt_timeout, call).await {
             Err(_) => Err(Purpose::Read.no_answer(address)),
@@ -243,6 +245,7 @@ impl Client {
                     client: self.clone(),
                     level: options.level,
                     freshness: Freshness::default(),
+                    notifications: Vec::new(),
                     is_answering: false,
                     is_lost: false,
                     is_managed: false,
@@ -333,6 +336,7 @@ impl Statements {
             }
             Some(Answer::Summary(mut summary)) => {
                 self.freshness = read_level::take_freshness(&mut summary, self.level);
+                self.notifications = notifications::take(&mut summary);
                 self.client.hear_of_number(summary.number);
                 Ok(Part::Done(summary))
             }
@@ -351,6 +355,12 @@ impl Statements {
     #[must_use]
     pub const fn freshness(&self) -> Freshness {
         self.freshness
+    }
+
+    /// The last statement's warnings and notes, such as for a misspelt label, once it is [done](Part::Done). Each is a line for people.
+    #[must_use]
+    pub fn notifications(&self) -> &[String] {
+        &self.notifications
     }
 
     /// Else the rest of it would be taken for the next answer.

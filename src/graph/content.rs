@@ -175,7 +175,7 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
     }
     expected.close();
     let mut found = 0_u128;
-    for tables in [NODE..=rows::ENDED, OUT..=rows::RETIRED] {
+    for tables in [NODE..=rows::ENDED, OUT..=rows::NUMERIC_ID] {
         _ = plain(view, group, tables, None, &mut |key, row| {
             found = found.wrapping_add(row_sum(key, row));
             ControlFlow::Continue(())

@@ -139,6 +139,10 @@ impl GraphMachine {
             State::Rows | State::Content => applied.digest,
         };
         let level = level::level_of(store, group)?;
+        // Only below that level can a released program have written to the store.
+        if level < FeatureLevel::NUMERIC_IDS {
+            super::numeric_id::backfill(store, group)?;
+        }
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
         let (living, answers) = (Living::default(), Vec::new());
         let locked = transaction::count_locked(store, group)?;

@@ -35,6 +35,8 @@ mod living;
 mod machine;
 #[doc(hidden)]
 pub mod mvcc;
+#[doc(hidden)]
+pub mod numeric_id;
 mod operate;
 mod operation;
 mod outcome;

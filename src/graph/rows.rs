@@ -47,6 +47,8 @@ pub(crate) const KEYED: u8 = 0x2c;
 pub(crate) const CHANGE: u8 = 0x2d;
 /// Former rows of [`LABELLED`] and [`VALUED`]: see `index`.
 pub(crate) const RETIRED: u8 = 0x2e;
+/// Entities by their allocated ids: see `numeric_id`.
+pub(crate) const NUMERIC_ID: u8 = 0x2f;
 /// Sessions by client.
 pub(crate) const SESSION: u8 = 0x30;
 /// Outcomes by client and request.
@@ -101,7 +103,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
 
 /// Whether a row is one of an entity's.
 pub(crate) fn is_of_graph(key: &[u8]) -> bool {
-    matches!(table_of(key), Some(NODE..=ENDED | OUT..=RETIRED))
+    matches!(table_of(key), Some(NODE..=ENDED | OUT..=NUMERIC_ID))
 }
 
 /// Whether a row is a live one of the label or the property index.

@@ -12,7 +12,7 @@ use crate::{
         block::{EdgeBlock, NodeBlock, VersionBlock},
         changes::{Activation, ChangeRow},
         digest::version_sum,
-        index, keys, level, released,
+        index, keys, level, numeric_id, released,
         rows::{self, FarEnd, Head, When},
     },
     limits::LABEL_BYTES_MAX,
@@ -211,7 +211,7 @@ impl Stored {
         sums: &mut Sums,
     ) {
         let key = rows::cid_key(group, rows::NODE, identity);
-        Self::begin(identity, &key, &Head::first(when, None), block, rows, sums);
+        Self::begin(group, identity, &key, &Head::first(when, None), block, rows, sums);
         if let Ok(Some(key)) = NodeBlock::key_of(block) {
             rows.add(&keys::row_key(group, key, identity), &[]);
         }
@@ -240,12 +240,23 @@ impl Stored {
         rows.add(&rows::cid_key(group, rows::EDGE, identity), &rows::edge_row(&edge.source, &edge.label));
         let source = rows::in_row(&FarEnd { node: edge.source, ..target }, false);
         rows.set(&rows::in_key(group, edge.target, &edge.label, identity), &[&source], true);
-        Self::begin(identity, &key, &head, &block, rows, sums);
+        Self::begin(group, identity, &key, &head, &block, rows, sums);
         Self { identity, key, head, block }
     }
 
-    fn begin(identity: Cid, key: &[u8], head: &Head, block: &[u8], rows: &mut impl Rows, sums: &mut Sums) {
+    fn begin(
+        group: GroupId,
+        identity: Cid,
+        key: &[u8],
+        head: &Head,
+        block: &[u8],
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) {
         rows.set(key, &head.row(block, &mut [0; _]), true);
+        if let Some(id) = numeric_id::in_block(block) {
+            rows.add(&numeric_id::row_key(group, id, identity), &[]);
+        }
         sums.content = sums.content.wrapping_add(version_sum(identity, head.when()));
         sums.add_released(|| {
             let (key, head, block) = (key.to_vec(), head.clone(), Bytes::copy_from_slice(block));

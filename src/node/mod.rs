@@ -6,6 +6,8 @@ pub(crate) mod bootstrap;
 pub(crate) mod data_dir;
 pub(crate) mod driver;
 pub(crate) mod handle;
+#[cfg(not(madsim))]
+mod load_csv;
 pub(crate) mod monitor;
 pub(crate) mod peers;
 pub(crate) mod probe;

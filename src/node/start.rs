@@ -675,13 +675,16 @@ impl<S: GraphStore> Loaded<S> {
         // In a cluster one CPU is left to replication.
         let scheduler = Scheduler::new(budget.threads, usize::from(!node.config.peers.is_empty()));
         #[cfg(not(madsim))]
-        let files = Some(Arc::new(super::txn::statement::spill::SpillDirectory::new(
-            node.config.data_dir.clone(),
-            tuning.log.disk_reserve_bytes,
-            budget.spill_bytes(),
-        )) as _);
+        let files = super::txn::StatementFiles {
+            temporary: Some(Arc::new(super::txn::statement::spill::SpillDirectory::new(
+                node.config.data_dir.clone(),
+                tuning.log.disk_reserve_bytes,
+                budget.spill_bytes(),
+            ))),
+            csv: Some(Arc::new(super::load_csv::AllowedSources::new(&node.config.limits))),
+        };
         #[cfg(madsim)]
-        let files = None;
+        let files = super::txn::StatementFiles::default();
         let transactions = Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler, files)?;
         node.services.open(Serving::new(
             coordinator,

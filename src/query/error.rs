@@ -41,6 +41,14 @@ pub struct Position {
     pub column: usize,
 }
 
+impl Position {
+    pub(crate) fn in_text(text: &str, offset: usize) -> Self {
+        let before = text.get(..offset).unwrap_or(text);
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        Self { offset, line: before.matches('\n').count() + 1, column: line.chars().count() + 1 }
+    }
+}
+
 impl Error {
     pub(crate) const ARGUMENT: &'static str = "Neo.ClientError.Statement.ArgumentError";
     pub(crate) const ARITHMETIC: &'static str = "Neo.ClientError.Statement.ArithmeticError";
@@ -94,10 +102,7 @@ impl Error {
     /// Counts lines and columns, and tells them in the message.
     pub(crate) fn locate(mut self, text: &str) -> Self {
         let Some(position) = &mut self.position else { return self };
-        let before = text.get(..position.offset).unwrap_or(text);
-        let line = before.rsplit('\n').next().unwrap_or_default();
-        position.line = before.matches('\n').count() + 1;
-        position.column = line.chars().count() + 1;
+        *position = Position::in_text(text, position.offset);
         self.message = format!("{} (line {}, column {})", self.message, position.line, position.column);
         self
     }

@@ -3,11 +3,14 @@
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
 
 use super::{
+    csv::CsvFiles,
     error::Error,
     fragment::{Fragment, Scanned},
     monitor::Monitor,
+    notification::NameKind,
+    numeric_id::{EntityRef, derived_id, scan_for_ids},
     pool::Pool,
-    projection::{IndexKey, Projection},
+    projection::{EntityKind, IndexKey, Projection},
     search::SearchIndex,
     temporary::TemporaryFiles,
     transactions::{Termination, TransactionInfo},
@@ -75,6 +78,16 @@ pub trait Graph: Send {
     /// Where a statement may put rows that do not fit in its memory. Without, it is refused.
     fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
         None
+    }
+
+    /// What `LOAD CSV` reads. Without, it is refused.
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        None
+    }
+
+    /// Whether a name is or was in use, for a warning about one that is not. `None`: that cannot be told cheaply.
+    fn knows_name(&mut self, _kind: NameKind, _name: &Arc<str>) -> impl Future<Output = Option<bool>> + Send {
+        async { None }
     }
 
     /// The memory that a statement shares with others.
@@ -197,6 +210,24 @@ pub trait Graph: Send {
         ids: &[(NodeId, RelationshipId)],
     ) -> impl Future<Output = Result<Vec<Option<Arc<Relationship>>>, Failure>> + Send {
         async move { self.relationships(&Vec::from_iter(ids.iter().map(|(_, id)| *id))).await }
+    }
+
+    /// What `id()` returns for each entity, also for one that the transaction has deleted. By default that is the first 63 bits of
+    /// its identity. A [`Projection`] must have the same ids.
+    fn numeric_ids(
+        &mut self,
+        entities: &[EntityRef],
+    ) -> impl Future<Output = Result<Vec<i64>, Failure>> + Send {
+        async { Ok(entities.iter().map(|entity| derived_id(entity.identity())).collect()) }
+    }
+
+    /// For each of some distinct numeric ids, the nodes or the relationships that have it. By default this is a scan.
+    fn seek_numeric_ids(
+        &mut self,
+        kind: EntityKind,
+        ids: &[i64],
+    ) -> impl Future<Output = Result<Vec<Vec<Value>>, Failure>> + Send {
+        scan_for_ids(self, kind, ids)
     }
 
     /// The relationships of many nodes, and where they lead.
@@ -379,6 +410,14 @@ impl<G: Graph> Graph for &mut G {
         (**self).relationships_from(ids).await
     }
 
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        (**self).csv_files()
+    }
+
+    async fn knows_name(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
+        (**self).knows_name(kind, name).await
+    }
+
     fn pool(&self) -> Pool {
         (**self).pool()
     }
@@ -472,6 +511,14 @@ impl<G: Graph> Graph for &mut G {
         ids: &[RelationshipId],
     ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
         (**self).relationships(ids).await
+    }
+
+    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
+        (**self).numeric_ids(entities).await
+    }
+
+    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
+        (**self).seek_numeric_ids(kind, ids).await
     }
 
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {

@@ -19,6 +19,7 @@
 
 mod binder;
 mod context;
+mod csv;
 mod error;
 mod eval;
 mod excerpt;
@@ -28,6 +29,8 @@ mod graph;
 mod memory;
 mod meter;
 mod monitor;
+mod notification;
+mod numeric_id;
 mod parser;
 mod plan;
 mod planned;
@@ -54,8 +57,12 @@ pub(crate) use self::eval::functions::functions;
 pub(crate) use self::eval::{Key, show};
 #[cfg(feature = "node")]
 pub(crate) use self::excerpt::excerpt;
+pub(crate) use self::numeric_id::NumericIds;
+#[cfg(feature = "node")]
+pub(crate) use self::numeric_id::{derived_id, scan_for_ids};
 pub use self::{
     context::Context,
+    csv::{CsvFiles, CsvFormat, CsvPage, CsvReader},
     error::{Error, Phase, Position},
     eval::equal as is_equal,
     fragment::{Fragment, Scanned},
@@ -65,6 +72,8 @@ pub use self::{
     },
     memory::MemoryGraph,
     monitor::Monitor,
+    notification::{NameKind, Notification, Severity},
+    numeric_id::EntityRef,
     plan::Description,
     pool::Pool,
     procedures::{Procedure, Procedures},

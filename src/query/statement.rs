@@ -9,6 +9,7 @@ use super::{
     executor::{Pipeline, Row, Run, Session, rows_bytes},
     graph::{Counted, Graph},
     meter::{Holding, Meter},
+    notification::{Checks, Notification},
     parser::{self, ast::Mode},
     plan::{Benefit, Operator, Statistics, describe, estimate_rows},
     planned::{Known, Latest, Planned},
@@ -30,6 +31,7 @@ pub struct Statement {
     bound: Arc<BoundStatement>,
     mode: Mode,
     latest: Latest,
+    checks: Option<Arc<Checks>>,
 }
 
 impl Statement {
@@ -57,8 +59,10 @@ impl Statement {
         let parse = || {
             let tree = parser::parse(text)?;
             stack::with_levels(tree.levels, move || {
+                let mut bound = bind(&tree, procedures)?;
                 Ok(Self {
-                    bound: Arc::new(bind(&tree, procedures)?),
+                    checks: Checks::new(text, std::mem::take(&mut bound.findings)).map(Arc::new),
+                    bound: Arc::new(bound),
                     mode: tree.mode,
                     latest: Latest::default(),
                 })
@@ -162,6 +166,9 @@ impl Statement {
             graph.expect_changes();
         }
         let mut session = Session { run: Run::new(context, parameters, *width, meter)?, graph };
+        if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {
+            session.run.notifications = Box::pin(checks.run(&mut session.graph, &schema)).await;
+        }
         (session.run.schema, session.run.temporary_files) = (schema, session.graph.temporary_files());
         if let Some(projection) = projection {
             session.use_projection(projection, Arc::clone(&planned.annotations), plan);
@@ -280,6 +287,11 @@ impl<G: Graph> Cursor<G> {
         self.session.run.after_batches(error)
     }
 
+    #[cfg(feature = "node")]
+    pub(crate) fn graph_mut(&mut self) -> &mut G {
+        &mut self.session.graph
+    }
+
     /// Whether all rows were taken.
     pub fn is_complete(&self) -> bool {
         self.is_complete && self.ready.is_empty()
@@ -335,10 +347,21 @@ impl<G: Graph> Cursor<G> {
     ///
     /// Where that does not work.
     pub async fn finish(mut self) -> Result<(Summary, G), Error> {
+        self.discard_rows().await?;
+        Ok((self.summary(), self.session.graph))
+    }
+
+    /// Runs a statement that writes to its end.
+    pub(crate) async fn discard_rows(&mut self) -> Result<(), Error> {
         while !self.is_complete && self.kind != Kind::Read {
             self.next_batch(usize::MAX).await?;
         }
-        Ok((self.summary(), self.session.graph))
+        Ok(())
+    }
+
+    /// What its author should know about the statement, so far.
+    pub fn notifications(&self) -> &[Notification] {
+        &self.session.run.notifications
     }
 
     /// What the statement did so far.

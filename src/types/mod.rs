@@ -26,7 +26,7 @@ pub use self::{
     query::{Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult, Version},
     read_level::{Bookmark, Freshness, QueryOptions, ReadLevel},
     receipt::Receipt,
-    resources::{FullCopy, ResourceLimits},
+    resources::{AllowedHost, FullCopy, ResourceLimits},
     role::Role,
     table::Table,
 };

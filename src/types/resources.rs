@@ -1,6 +1,6 @@
-//! Limits on the memory and time of statements.
+//! Limits on the memory, time and files of statements.
 
-use std::{fmt, str::FromStr, time::Duration};
+use std::{fmt, path::PathBuf, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +31,10 @@ pub struct ResourceLimits {
     pub full_copy: FullCopy,
     /// The timeout of transactions whose clients set none. `None` or zero: no timeout.
     pub transaction_timeout: Option<Duration>,
+    /// The directory that `LOAD CSV` reads `file:///` URLs from. `None`: it reads no files.
+    pub load_csv_dir: Option<PathBuf>,
+    /// The hosts that `LOAD CSV` may download from.
+    pub load_csv_hosts: Vec<AllowedHost>,
 }
 
 impl ResourceLimits {
@@ -49,6 +53,43 @@ impl ResourceLimits {
         sizes
             .into_iter()
             .try_for_each(|(name, bytes, min)| in_bytes(name, bytes.unwrap_or(min), min, 1 << 50))
+    }
+}
+
+/// A host that `LOAD CSV` may download from: `HOST` for the default ports of HTTP and HTTPS, or `HOST:PORT`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct AllowedHost {
+    pub(crate) host: String,
+    pub(crate) port: Option<u16>,
+}
+
+impl FromStr for AllowedHost {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong =
+            || format!("{text:?} is not HOST or HOST:PORT, such as data.example.com or 10.0.0.5:8000");
+        let (host, port) = match text.trim().rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
+            Some((host, port)) => (host, Some(port.parse().map_err(|_| wrong())?)),
+            None => (text.trim(), None),
+        };
+        let is_name = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        if host.is_empty()
+            || !is_name && address.is_none_or(|address| address.parse::<std::net::Ipv6Addr>().is_err())
+        {
+            return Err(wrong());
+        }
+        Ok(Self { host: host.to_ascii_lowercase(), port })
+    }
+}
+
+impl TryFrom<String> for AllowedHost {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
     }
 }
 

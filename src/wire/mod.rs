@@ -14,6 +14,8 @@ pub(crate) mod errors;
 #[cfg(feature = "node")]
 pub(crate) mod marks;
 #[cfg(feature = "node")]
+pub(crate) mod notifications;
+#[cfg(feature = "node")]
 pub(crate) mod projection;
 #[cfg(feature = "node")]
 pub(crate) mod read_level;

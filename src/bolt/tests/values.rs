@@ -25,7 +25,8 @@ const NEW: Dialect = Dialect { version: Version::NEWEST, has_utc: true };
 fn pack(value: &Value, dialect: Dialect) -> Vec<u8> {
     let mut output = Chunker::default();
     output.begin_message();
-    Packer { output: &mut output, dialect, element_id, text: &mut String::new() }.value(value);
+    Packer { output: &mut output, dialect, element_id, ids: &Default::default(), text: &mut String::new() }
+        .value(value);
     output.end_message();
     let sent = output.take();
     let Some(Received::Whole(bytes)) = Dechunker::default().next(&mut &*sent, usize::MAX) else {

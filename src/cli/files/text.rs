@@ -6,30 +6,18 @@ use std::{
     path::Path,
 };
 
-use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
-use super::{at, no_room, unreadable, wrong};
+use super::{at, no_room, unreadable};
 use crate::{
     cli::output,
     error::{ClusterError, ErrorCode},
+    files::{
+        encoding::{Decoder, HEAD_BYTES, check_is_text, detect, has_only_returns, is_western},
+        read_error, too_long,
+    },
     limits::IMPORT_LINE_BYTES_MAX,
 };
-
-/// Bytes by which a format is told.
-const HEAD: u64 = 64 << 10;
-/// How files begin that are no text, or not only the data.
-const OTHERS: [(&[u8], &str); 10] = [
-    (b"\x1f\x8b", "gzip: unpack it with gunzip"),
-    (b"\xfd7zXZ", "xz: unpack it with unxz"),
-    (b"\x28\xb5\x2f\xfd", "Zstandard: unpack it with unzstd"),
-    (b"BZh91AY", "bzip2: unpack it with bunzip2"),
-    (b"PK\x03\x04", "a ZIP archive or a workbook: unpack it, or save each sheet as CSV"),
-    (b"\xd0\xcf\x11\xe0", "a workbook of Excel: save each sheet as CSV"),
-    (b"PAR1", "Parquet: convert it to CSV"),
-    (b"SQLite format", "a database of SQLite: write its tables as CSV"),
-    (b"KDBSNAP", "a part of a backup: `restore` reads its directory"),
-    (b"```", "Markdown: remove the lines with the code fence (```)"),
-];
 
 #[derive(Debug)]
 pub(in crate::cli) struct Text(File);
@@ -45,23 +33,17 @@ impl Text {
             if file.metadata().map_err(unreadable)?.is_file() { Self(file) } else { Self::of(&mut file)? }
         };
         let head = saved.first_bytes()?;
-        if let Some((_, what)) = OTHERS.iter().find(|(magic, _)| head.starts_with(magic)) {
-            return Err(wrong(format!("this looks like {what}")));
-        }
+        check_is_text(&head)?;
         let unknown = |name| ClusterError::new(ErrorCode::Usage, format!("there is no encoding {name:?}"));
         let named = encoding
             .map(|name| Encoding::for_label(name.as_bytes()).ok_or_else(|| unknown(name)))
             .transpose()?;
-        let known = Encoding::for_bom(&head).map(|(marked, _)| marked).or(named).or_else(|| told_by(&head));
-        // In UTF-16 the bytes of line ends also occur in other characters.
-        let (start, _) = known.unwrap_or(UTF_8).decode_without_bom_handling(&head);
-        let only_returns = start.contains('\r') && !start.contains('\n');
-        let encoding = match known {
+        let encoding = match detect(&head, named) {
             Some(encoding) => encoding,
-            None => match saved.decode(UTF_8, false, &mut io::sink()) {
-                Ok(()) if only_returns => UTF_8,
+            None => match saved.decode(&head, UTF_8, &mut io::sink()) {
+                Ok(()) if has_only_returns(&head, UTF_8) => UTF_8,
                 Ok(()) => return Ok(saved),
-                Err(error) if !saved.is_western()? => return Err(error),
+                Err(error) if !is_western(saved.reader()?)? => return Err(error),
                 Err(_) => {
                     output::message(&format!(
                         "{} is read as windows-1252; --encoding names another one",
@@ -72,7 +54,7 @@ impl Text {
             },
         };
         let mut file = tempfile::tempfile().map_err(no_room)?;
-        saved.decode(encoding, only_returns, &mut file)?;
+        saved.decode(&head, encoding, &mut file)?;
         Ok(Self(file))
     }
 
@@ -117,58 +99,27 @@ impl Text {
 
     fn first_bytes(&self) -> Result<Vec<u8>, ClusterError> {
         let mut head = Vec::new();
-        self.reader()?.take(HEAD).read_to_end(&mut head).map_err(unreadable)?;
+        self.reader()?.take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
         Ok(head)
     }
 
     fn decode(
         &self,
+        head: &[u8],
         encoding: &'static Encoding,
-        only_returns: bool,
         to: &mut dyn Write,
     ) -> Result<(), ClusterError> {
-        let (mut reader, mut decoder) = (self.reader()?, encoding.new_decoder_with_bom_removal());
-        let (mut room, mut line) = (vec![0; 1 << 17], 1);
+        let mut decoder =
+            Decoder::new(self.reader()?, head, encoding, "name its encoding, like --encoding windows-1251");
         loop {
-            let bytes = reader.fill_buf().map_err(unreadable)?;
-            let is_last = bytes.is_empty();
-            let (result, read, written) =
-                decoder.decode_to_utf8_without_replacement(bytes, &mut room, is_last);
-            reader.consume(read);
-            let text = &mut room[..written];
-            if only_returns {
-                text.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
-            }
-            line += memchr::memchr_iter(b'\n', text).count();
-            to.write_all(text).map_err(no_room)?;
-            if let DecoderResult::Malformed(..) = result {
-                let name = encoding.name();
-                return Err(wrong(format!(
-                    "line {line}: the text is not {name}: name its encoding, like --encoding windows-1251"
-                )));
-            }
-            if is_last {
+            let text = decoder.fill_buf().map_err(read_error)?;
+            let length = text.len();
+            if length == 0 {
                 return Ok(());
             }
+            to.write_all(text).map_err(no_room)?;
+            decoder.consume(length);
         }
-    }
-
-    /// Whether all that is not ASCII stands among ASCII like the accents and signs of western languages do. Other scripts have
-    /// longer runs, and eastern ones have letters where these have rare signs.
-    fn is_western(&self) -> Result<bool, ClusterError> {
-        let (mut run, mut before) = (0, b' ');
-        for byte in self.reader()?.bytes() {
-            match byte.map_err(unreadable)? {
-                0x80 | 0x85 | 0x91..=0x94 | 0x96 | 0x97 | 0xa0 | 0xa7 | 0xb0 | 0xb5 | 0xc0.. if run < 2 => {
-                    run += 1;
-                }
-                byte @ 1..0x80 if run < 2 || before.is_ascii_alphabetic() || byte.is_ascii_alphabetic() => {
-                    (run, before) = (0, byte);
-                }
-                _ => return Ok(false),
-            }
-        }
-        Ok(true)
     }
 }
 
@@ -182,22 +133,4 @@ pub(in crate::cli) fn read(path: &Path, encoding: Option<&str>) -> Result<String
     let text =
         Text::open(path, encoding).and_then(|text| io::read_to_string(text.reader()?).map_err(unreadable));
     text.map_err(at(name_of(path)))
-}
-
-/// UTF-16 without its mark, or what a declaration of XML names.
-fn told_by(head: &[u8]) -> Option<&'static Encoding> {
-    match head {
-        [1..=255, 0, 1..=255, 0, ..] => Some(UTF_16LE),
-        [0, 1..=255, 0, 1..=255, ..] => Some(UTF_16BE),
-        _ => {
-            let declaration = head.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
-            let (_, name) = std::str::from_utf8(declaration).ok()?.split_once("encoding")?;
-            let named = Encoding::for_label(name.split(['"', '\'']).nth(1)?.as_bytes());
-            named.filter(|named| named.is_ascii_compatible() && *named != UTF_8)
-        }
-    }
-}
-
-pub(super) fn too_long() -> ClusterError {
-    ClusterError::new(ErrorCode::TooLarge, format!("longer than {IMPORT_LINE_BYTES_MAX} bytes"))
 }

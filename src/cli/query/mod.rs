@@ -111,6 +111,7 @@ async fn print(
         printed.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))??;
         progress.rows = printer.rows;
         if let Part::Done(summary) = part {
+            node.notifications().iter().for_each(|line| output::message(line));
             if form == QueryOutput::Table {
                 output::message(&show::footer(printer.rows, &summary, progress.began.elapsed()));
             }

@@ -150,6 +150,7 @@ impl<V: ReadView> Executor<'_, V> {
                 self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
             }
             ReadOp::Changes(query) => self.changes(*query)?,
+            ReadOp::NumericIds(query) => self.numeric_ids(query)?,
             ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
         }
         Ok(())

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Identity, ReadOp, ends_life, executor::Executor, passes};
+use super::{IdQuery, Identity, ReadOp, ends_life, executor::Executor, passes};
 use crate::{
     graph::{
-        Block, Cid,
+        Block, Cid, Kind,
         cursor::Cursor,
         rows::{self, INTENT, KEY_PREFIX, NODE, OUT},
         stored::Stored,
@@ -25,13 +25,18 @@ impl<V: ReadView> Executor<'_, V> {
             |table| asked.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
         let all = |table| (Vec::new(), vec![rows::key(self.group, INTENT, &[&[table]])]);
         match self.look.question {
-            ReadOp::Nodes(_) => (of_named(NODE), Vec::new()),
+            ReadOp::Nodes(_) | ReadOp::NumericIds(IdQuery::OfNodes(_)) => (of_named(NODE), Vec::new()),
+            ReadOp::NumericIds(IdQuery::Nodes(_)) => all(NODE),
+            ReadOp::NumericIds(IdQuery::OfEdges(_) | IdQuery::Edges(_)) => all(OUT),
             ReadOp::Out(_) => (of_named(NODE), of_named(OUT)),
             ReadOp::NodesLike(_) | ReadOp::Names { of_edges: false } => all(NODE),
             ReadOp::Edges(_) | ReadOp::EdgesLike(_) | ReadOp::In(_) | ReadOp::Names { of_edges: true } => {
                 all(OUT)
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) => (Vec::new(), Vec::new()),
+            ReadOp::Record(_)
+            | ReadOp::Conflicts(_)
+            | ReadOp::Changes(_)
+            | ReadOp::NumericIds(IdQuery::AnyIn(_)) => (Vec::new(), Vec::new()),
         }
     }
 
@@ -44,7 +49,10 @@ impl<V: ReadView> Executor<'_, V> {
         if let ReadOp::Changes(_) = self.look.question {
             return self.all_met();
         }
-        let asked = NamedEntities::of(self.look.question);
+        let asked = match self.look.question {
+            ReadOp::NumericIds(query) => NamedEntities(self.named_by(query)?.into_iter().collect()),
+            question => NamedEntities::of(question),
+        };
         let mut examine = |key: &[u8], row: &[u8]| {
             let intent = Intent::parse(row)?;
             let holder = intent.holder;
@@ -85,6 +93,10 @@ impl<V: ReadView> Executor<'_, V> {
         Ok(match self.look.question {
             ReadOp::Nodes(_) => is_node && asked.0.contains(identity),
             ReadOp::Edges(_) => !is_node && asked.0.contains(identity),
+            ReadOp::NumericIds(query) => {
+                is_node == (query.kind() == Kind::Node)
+                    && (asked.0.contains(identity) || query.seeks(identity, &intent.block))
+            }
             ReadOp::NodesLike(filters) => {
                 let becomes = intent.then.as_ref().unwrap_or(&intent.block);
                 is_node
@@ -136,6 +148,7 @@ impl NamedEntities {
             | ReadOp::Record(_)
             | ReadOp::Conflicts(_)
             | ReadOp::Changes(_)
+            | ReadOp::NumericIds(_)
             | ReadOp::Names { .. } => BTreeSet::new(),
         })
     }

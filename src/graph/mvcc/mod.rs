@@ -6,6 +6,7 @@
 mod changes;
 mod executor;
 mod intents;
+mod numeric_ids;
 mod pages;
 pub mod reader;
 
@@ -13,8 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::changes::{ChangeQuery, Entities};
 pub(super) use self::executor::read_with;
+pub use self::{
+    changes::{ChangeQuery, Entities},
+    numeric_ids::IdQuery,
+};
 pub use super::index::{Brief, brief};
 use crate::{
     graph::{Block, Marks, block_contents::BlockContents, validation::ConflictQuery},
@@ -57,6 +61,8 @@ pub enum ReadOp {
     Conflicts(ConflictQuery),
     /// The entities that have changed since an earlier snapshot. From feature level 9.
     Changes(ChangeQuery),
+    /// The numeric ids of entities, or the entities with numeric ids. From feature level 9.
+    NumericIds(IdQuery),
 }
 
 /// A filter on nodes.

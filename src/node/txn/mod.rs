@@ -38,7 +38,7 @@ use self::{
     commit::write_set::WriteSet,
     contention::LockService,
     projection::{ProjectionService, Slot},
-    read::{convoy::Convoy, read_set::Reads, shared_snapshot::SharedSnapshot},
+    read::{convoy::Convoy, numeric_ids::RecentIds, read_set::Reads, shared_snapshot::SharedSnapshot},
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
         activity::{Activity, Client, Protocol},
@@ -57,7 +57,7 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     level::FeatureLevel,
-    query::{Map, Pool, TemporaryFiles},
+    query::{CsvFiles, Map, Pool, TemporaryFiles},
     raft::{GroupId, GroupMap, Index, Term},
     runtime::{random, scheduler::Scheduler},
     txn::{AppendCounts, Attempt, Timestamp},
@@ -69,6 +69,13 @@ const LOCK_TIMEOUT_MS: u64 = 3000;
 const PAGES_IN_FLIGHT: usize = 4;
 /// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(5);
+
+/// The files that statements may use. A simulated node has none.
+#[derive(Debug, Default)]
+pub(crate) struct StatementFiles {
+    pub(crate) temporary: Option<Arc<dyn TemporaryFiles>>,
+    pub(crate) csv: Option<Arc<dyn CsvFiles>>,
+}
 
 /// A node's transactions.
 #[derive(Debug)]
@@ -84,10 +91,12 @@ pub(crate) struct Transactions {
     page_permits: Semaphore,
     cleanup_schedule: commit::cleanup_schedule::CleanupSchedule,
     window: timestamp::leader_window::Latest,
+    id_allocator: commit::id_allocator::IdAllocator,
     locks: LockService,
     planning: Planning,
+    known_labels: read::names::KnownLabels,
     projection: ProjectionService,
-    temporary_files: Option<Arc<dyn TemporaryFiles>>,
+    files: StatementFiles,
     shared_snapshot: SharedSnapshot,
     convoy: Convoy,
     closing: ClosingService,
@@ -113,7 +122,7 @@ impl Transactions {
         timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
         budget: Budget,
         scheduler: Arc<Scheduler>,
-        temporary_files: Option<Arc<dyn TemporaryFiles>>,
+        files: StatementFiles,
     ) -> Result<Arc<Self>, ClusterError> {
         let (oracle, asked) = mpsc::unbounded_channel();
         tokio::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
@@ -132,10 +141,12 @@ impl Transactions {
             cleanup_schedule: commit::cleanup_schedule::CleanupSchedule::default(),
             page_permits: Semaphore::new(PAGES_IN_FLIGHT),
             window: timestamp::leader_window::Latest::default(),
+            id_allocator: commit::id_allocator::IdAllocator::default(),
             locks: LockService::default(),
             planning: Planning::default(),
+            known_labels: read::names::KnownLabels::default(),
             projection: ProjectionService::default(),
-            temporary_files,
+            files,
             shared_snapshot: SharedSnapshot::default(),
             convoy: Convoy::default(),
             closing: ClosingService::default(),
@@ -223,6 +234,7 @@ impl Transactions {
                 bound!(self.budget.transaction_bytes, 3 << 10),
                 self.coordinator.handle.shared.level(),
             ),
+            recent_ids: RecentIds::default(),
             input: None,
             write_set: WriteSet::new(activity.pool.clone(), self.budget.transaction_bytes),
             access: Access::Reading,
@@ -297,6 +309,7 @@ pub(crate) struct Transaction {
     /// Each partition's admission index: a replica that has applied it can serve the reads.
     admitted: GroupMap<Index>,
     reads: Reads,
+    recent_ids: RecentIds,
     /// In a statement with `IN TRANSACTIONS`: the snapshot that its input comes from, or the next batch while that is read.
     input: Option<Box<Self>>,
     write_set: WriteSet,

@@ -108,7 +108,10 @@ impl Binder<'_> {
         let names = match imports {
             Some(Imports::All) => self.scope.names.clone(),
             Some(Imports::These(names)) => {
-                let mut imported = BTreeMap::new();
+                let position = self.scope.names.get_key_value(&super::load_csv::position_variable().text);
+                let mut imported = BTreeMap::from_iter(
+                    position.map(|(name, variable)| (Arc::clone(name), variable.clone())),
+                );
                 for name in names {
                     imported.insert(Arc::clone(&name.text), self.variable(&name.text, name.at)?.clone());
                 }

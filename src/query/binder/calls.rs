@@ -128,7 +128,9 @@ impl Binder<'_> {
         columns: Vec<(usize, Slot)>,
     ) -> Result<(), Error> {
         if let Some(query) = procedure.query() {
+            let was_muted = self.usage.is_muted.replace(true);
             self.inline(procedure, query, arguments, columns)?;
+            self.usage.is_muted.set(was_muted || procedure.writes);
         } else {
             let is_void = procedure.columns.is_empty();
             self.plan.push(Operator::Procedure {

@@ -47,6 +47,7 @@ impl Binder<'_> {
             }
             ClauseKind::Match { .. }
             | ClauseKind::Unwind { .. }
+            | ClauseKind::LoadCsv(_)
             | ClauseKind::With(_)
             | ClauseKind::Let(_)
             | ClauseKind::Filter(_)
@@ -65,6 +66,7 @@ impl Binder<'_> {
             let message = "A subquery in an expression only reads: write in CALL { }, or behind it";
             return Err(Error::syntax("InvalidClauseComposition", clause.at, message));
         }
+        self.usage.is_muted.update(|is_muted| is_muted || is_write(clause));
         match &clause.kind {
             ClauseKind::Match { is_optional: false, patterns, condition } => {
                 self.find(patterns, condition.as_ref(), NewNames::Allowed)
@@ -81,6 +83,7 @@ impl Binder<'_> {
                 Ok(())
             }
             ClauseKind::Unwind { list, variable } => self.unwind(list, variable),
+            ClauseKind::LoadCsv(load) => self.load_csv(load),
             ClauseKind::With(projection) => self.with(projection, clause.at),
             ClauseKind::Return(projection) => self.projection(projection, clause.at, 0).map(|_| ()),
             ClauseKind::Create(patterns) => self.create(patterns),
@@ -115,7 +118,7 @@ impl Binder<'_> {
             let message = "What WITH passes on needs a name: add AS";
             return Err(Error::syntax("NoExpressionAlias", item.expression.at, message));
         }
-        self.projection(projection, at, self.scope.keep).map(|_| ())
+        self.projection(&self.with_csv_position(projection), at, self.scope.keep).map(|_| ())
     }
 
     /// `LET`. Its values do not see one another.
@@ -170,7 +173,7 @@ impl Binder<'_> {
         let (mut plan, ()) = self.capture(|binder| binder.set_at_once(items))?;
         let is_more_than_subquery = |operator: &Operator| match operator {
             Operator::Rollup { plan, .. } => matches!(plan.first(), Some(Operator::Unwind { .. })),
-            _ => !matches!(operator, Operator::FindEndpoint { .. } | Operator::Set(_)),
+            _ => !operator.is_immutable_lookup() && !matches!(operator, Operator::Set(_)),
         };
         if plan.iter().any(is_more_than_subquery) && reads_own_writes(items) {
             let is_assignment = |item: &ast::SetItem| {

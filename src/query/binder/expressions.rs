@@ -14,6 +14,7 @@ use super::{
     },
     Binder, Type,
     budget::EXPRESSION_UNITS,
+    numeric_ids::is_id,
     patterns::is_endpoint,
     subqueries::unless_null,
 };
@@ -244,6 +245,12 @@ impl Binder<'_> {
         if *is_distinct {
             let message = format!("DISTINCT goes with functions over many rows, which {name}() is not");
             return Err(Error::syntax("UnexpectedSyntax", expression.at, message));
+        }
+        if let Some(bound) = self.csv_function(name, arguments, expression.at)? {
+            return Ok(bound);
+        }
+        if is_id(name) {
+            return self.numeric_id(arguments, expression.at);
         }
         if let [argument] = &arguments[..] {
             if is_endpoint(name) {

@@ -58,9 +58,7 @@ impl Binder<'_> {
         }
         merge.plan.extend(seek_by_dynamic_label(&mut sought, first));
         merge.plan.push(Operator::Match(sought));
-        // The ends of a relationship never change, whatever the earlier rows write.
-        let is_batched =
-            only_sets && subqueries.iter().all(|operator| matches!(operator, Operator::FindEndpoint { .. }));
+        let is_batched = only_sets && subqueries.iter().all(Operator::is_immutable_lookup);
         let before = subqueries.into_iter().chain(stores);
         if is_batched {
             self.plan.extend(before.chain([Operator::Merge(Box::new(merge))]));

@@ -12,7 +12,9 @@ mod creates;
 mod expressions;
 mod grouping;
 mod labels;
+mod load_csv;
 mod merge;
+mod numeric_ids;
 mod operators;
 mod paths;
 mod patterns;
@@ -20,6 +22,7 @@ mod privilege;
 mod projection;
 mod scope;
 mod subqueries;
+mod usage;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,9 +33,11 @@ use self::{
     budget::{Budget, VARIABLE_UNITS},
     grouping::Grouping,
     scope::{Scope, Type},
+    usage::Usage,
 };
 use super::{
     error::Error,
+    notification::Findings,
     parser::ast::{Body, Expression, Query, Statement},
     plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots},
     procedures::Procedures,
@@ -58,6 +63,7 @@ pub(crate) struct BoundStatement {
     pub(crate) properties: Vec<Arc<str>>,
     /// The names of the slots before the first projection.
     pub(crate) names: Names,
+    pub(crate) findings: Findings,
     pub(crate) writes: bool,
     pub(crate) privilege: Privilege,
     /// What it does in place of a plan.
@@ -72,11 +78,11 @@ pub(crate) struct BoundStatement {
 }
 
 pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
-    let mut parameters = statement.parameters.clone();
+    let (mut parameters, usage) = (statement.parameters.clone(), Usage::default());
     match &statement.body {
         Body::Query(query) => {
             let budget = Budget::default();
-            let mut binder = Binder::new(procedures, &budget, Scope::default());
+            let mut binder = Binder::new(procedures, &budget, &usage, Scope::default());
 
             let columns = binder.query(query)?;
             binder.check_budget(query.at)?;
@@ -112,6 +118,7 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
                 parameters,
                 properties: statement.properties.clone(),
                 names: binder.first_names,
+                findings: usage.findings.take(),
                 width,
                 planning_work: budget.work(),
                 levels,
@@ -119,7 +126,8 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
         }
         Body::Schema(command) => {
             let budget = Budget::default();
-            let plan = vec![Binder::new(procedures, &budget, Scope::default()).schema_command(command)?];
+            let plan =
+                vec![Binder::new(procedures, &budget, &usage, Scope::default()).schema_command(command)?];
             Ok(BoundStatement {
                 plan,
                 parameters,
@@ -166,6 +174,7 @@ fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
 struct Binder<'a> {
     procedures: &'a Procedures,
     budget: &'a Budget,
+    usage: &'a Usage,
     /// Subqueries around this one.
     depth: usize,
     /// The names of the slots before the first projection.
@@ -183,10 +192,11 @@ struct Binder<'a> {
 }
 
 impl<'a> Binder<'a> {
-    fn new(procedures: &'a Procedures, budget: &'a Budget, scope: Scope) -> Self {
+    fn new(procedures: &'a Procedures, budget: &'a Budget, usage: &'a Usage, scope: Scope) -> Self {
         Self {
             procedures,
             budget,
+            usage,
             depth: 0,
             imports_by_with: false,
             first_names: scope.slot_names.clone(),
@@ -209,7 +219,7 @@ impl<'a> Binder<'a> {
         Self {
             only_reads: self.only_reads,
             depth: self.depth + 1,
-            ..Self::new(self.procedures, self.budget, scope)
+            ..Self::new(self.procedures, self.budget, self.usage, scope)
         }
     }
 

@@ -6,6 +6,7 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
+        notification::NameKind,
         parser::ast::{Arithmetic, Expression, ExpressionKind},
         plan::Expr,
         value::Value,
@@ -55,6 +56,11 @@ impl Binder<'_> {
                 if !kind.kind.meets(Kind::NODE.or(Kind::RELATIONSHIP)) {
                     let message = format!("Nodes have labels, {} has none", kind.name());
                     return Err(Error::syntax("InvalidArgumentType", inner.at, message));
+                }
+                match kind.kind {
+                    Kind::NODE => self.usage.add_labels(NameKind::Label, labels, inner.at),
+                    Kind::RELATIONSHIP => self.usage.add_labels(NameKind::Type, labels, inner.at),
+                    _ => {}
                 }
                 (self.label_test(&bound, labels)?, BOOLEAN)
             }
@@ -115,6 +121,9 @@ impl Binder<'_> {
 
     fn property(&mut self, inner: &Expression, name: &Arc<str>) -> Result<(Expr, Type), Error> {
         let (bound, kind) = self.expression(inner)?;
+        if matches!(kind.kind, Kind::NODE | Kind::RELATIONSHIP) {
+            self.usage.add_name(NameKind::Property, name, inner.at);
+        }
         if kind.kind.meets(Kind::NODE.or(Kind::RELATIONSHIP).or(Kind::MAP).or(Kind::OTHER)) {
             return Ok((Expr::Property(bound.into(), Arc::clone(name)), Type::ANY));
         }

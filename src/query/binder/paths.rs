@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{
     Binder, Type,
-    patterns::{NewNames, already_bound, asks_graph, conjuncts},
+    patterns::{NewNames, already_bound, conjuncts, reads_graph},
     scope::Variable,
 };
 use crate::query::{
@@ -197,12 +197,31 @@ impl Binder<'_> {
                 .any(|end| *end.text == *name)
         };
         let is_known = |name: &str| self.scope.names.contains_key(name) || is_end(name);
-        let early = conditions.extract_if(.., |condition| reads_only(condition, &is_known)).collect();
+        let early: Vec<_> = conditions.extract_if(.., |condition| reads_only(condition, &is_known)).collect();
         let mut pattern = written.clone();
         let is_one_hop =
             matches!(&pattern.steps[..], [(step, _)] if step.repeated.is_none() && step.length.is_some());
-        if is_one_hop && selector.count == 1 {
-            pattern.shortest = Some(if selector.is_grouped { Shortest::All } else { Shortest::One });
+        // A search for each pair of ends pays where they are few, or where there is no end to the paths.
+        let is_anchored = |node: &NodePattern| {
+            let is_restricted = |name: &Name| {
+                let is_own = |part: &Expression| *part == name.variable();
+                self.scope.names.contains_key(&name.text)
+                    || early.iter().any(|condition| condition.any(&is_own))
+            };
+            node.properties.is_some() || node.condition.is_some() || node.variable.iter().any(is_restricted)
+        };
+        let is_unbounded =
+            pattern.steps.iter().any(|(step, _)| step.length.is_some_and(|length| length.max.is_none()));
+        if is_one_hop
+            && (selector.count == 1
+                || is_unbounded
+                || is_anchored(&pattern.start) && is_anchored(pattern.end()))
+        {
+            pattern.shortest = Some(match selector {
+                Selector { count: 1, is_grouped: false } => Shortest::One,
+                Selector { count: 1, is_grouped: true } => Shortest::All,
+                _ => Shortest::Several(selector),
+            });
             self.find_plain(&[pattern], early, NewNames::Allowed)?;
         } else {
             self.select_from_all(pattern, selector, early)?;
@@ -301,7 +320,7 @@ fn variables(pattern: &Pattern) -> Vec<Name> {
 
 /// Whether a condition is sure to read no other variables than some.
 fn reads_only(condition: &Expression, is_known: &dyn Fn(&str) -> bool) -> bool {
-    !asks_graph(condition)
+    !reads_graph(condition)
         && !condition.any(&|part| match &part.kind {
             ExpressionKind::Variable(name) => !is_known(name),
             ExpressionKind::Function { name, .. } => {

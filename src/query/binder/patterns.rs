@@ -9,6 +9,7 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
+        notification::NameKind,
         parser::ast::{self, Comparison, Expression, ExpressionKind, Labels, Name, Quantifier},
         plan::{
             Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot,
@@ -19,6 +20,7 @@ use super::{
     branches::Operand,
     budget::{RANK_UNITS, VARIABLE_UNITS},
     labels::seek_by_dynamic_label,
+    numeric_ids::is_id,
     slots_read,
 };
 
@@ -99,6 +101,7 @@ impl Binder<'_> {
         let reads_pattern = |(plan, value): &Operand| slots_read(plan, value, width).last() >= Some(&first);
         for (node, map) in nodes {
             for (name, value) in entries(map)? {
+                self.usage.add_name(NameKind::Property, name, map.at);
                 let (name, operand) = (Arc::clone(name), self.operand(value)?);
                 if !operand.0.is_empty() && reads_pattern(&operand) {
                     let condition = Expr::property_equals(pattern.nodes[node].slot, name, operand.1);
@@ -111,6 +114,7 @@ impl Binder<'_> {
         }
         for (edge, map) in edges {
             for (name, value) in entries(map)? {
+                self.usage.add_name(NameKind::Property, name, map.at);
                 let (name, operand) = (Arc::clone(name), self.operand(value)?);
                 if reads_pattern(&operand) || operand.1.is_volatile() {
                     let condition = self.each_has_property(&pattern.relationships[edge], name, operand.1);
@@ -122,6 +126,7 @@ impl Binder<'_> {
             }
         }
         conditions.extend(outer);
+        self.seek_by_numeric_ids(&mut pattern, &mut conditions, first..width)?;
         let has_shortest = patterns.iter().any(|pattern| pattern.shortest.is_some());
         for condition in conditions {
             let operand = self.capture(|binder| binder.condition(condition))?;
@@ -133,6 +138,9 @@ impl Binder<'_> {
             add_condition(&mut pattern, operand, width, step);
         }
         self.spend_on_pattern(&pattern, patterns.first().map_or(0, |pattern| pattern.at))?;
+        if let [first, _, ..] = patterns {
+            self.usage.add_pattern(&pattern, first.at);
+        }
         self.plan.extend(seek_by_dynamic_label(&mut pattern, first));
         self.plan.push(Operator::Match(pattern));
         Ok(())
@@ -257,6 +265,7 @@ impl Binder<'_> {
             builder.pattern.nodes.push(PatternNode { slot, is_bound, labels: Vec::new(), equal: Vec::new() });
             builder.pattern.nodes.len() - 1
         });
+        node.labels.iter().for_each(|labels| self.usage.add_labels(NameKind::Label, labels, node.at));
         for term in node.labels.iter().flat_map(Labels::conjuncts) {
             match term {
                 Labels::Label(label) => builder.pattern.nodes[place].labels.push(Arc::clone(label)),
@@ -309,6 +318,10 @@ impl Binder<'_> {
         };
         let edge = builder.pattern.relationships.len();
         builder.edges.extend(relationship.properties.iter().map(|properties| (edge, properties)));
+        relationship
+            .kinds
+            .iter()
+            .for_each(|kinds| self.usage.add_labels(NameKind::Type, kinds, relationship.at));
         let kinds = relationship.kinds.as_ref().and_then(Labels::alternatives);
         if let (Some(written), None) = (&relationship.kinds, &kinds) {
             if written.conjuncts().iter().all(|term| matches!(term, Labels::Label(_))) {
@@ -369,6 +382,13 @@ pub(super) fn conjuncts<'p>(condition: &'p Expression, found: &mut Vec<&'p Expre
 
 /// Whether operators must go before it.
 pub(super) fn asks_graph(expression: &Expression) -> bool {
+    let calls_id =
+        |part: &Expression| matches!(&part.kind, ExpressionKind::Function { name, .. } if is_id(name));
+    reads_graph(expression) || expression.any(&calls_id)
+}
+
+/// Whether it reads other entities than those in its variables.
+pub(super) fn reads_graph(expression: &Expression) -> bool {
     expression.any(&|part| match &part.kind {
         ExpressionKind::Pattern(_)
         | ExpressionKind::Subquery(..)

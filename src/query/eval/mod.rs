@@ -16,7 +16,6 @@ mod overlay;
 mod reference_tests;
 mod regex;
 mod text;
-mod type_set;
 mod value_type;
 
 use std::sync::Arc;
@@ -33,7 +32,7 @@ pub(crate) use self::{
     list_builder::ListBuilder,
     overlay::Overlay,
     text::{kind_name, show, test as test_text, truncate},
-    type_set::{TypeName, TypeSet},
+    value_type::{TypeUnion, ValueType},
 };
 use super::{
     error::Error,

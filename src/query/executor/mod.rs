@@ -24,9 +24,12 @@ mod expand_many;
 mod gather;
 mod groups;
 mod inbox;
+mod k_shortest;
 mod keys;
+mod load_csv;
 mod memory;
 mod merge;
+mod numeric_ids;
 mod ordering;
 mod pipeline;
 mod procedure;
@@ -135,6 +138,7 @@ enum State {
     Expand(expand::Expanding),
     ExpandMany(expand_many::Walking),
     Unwind(rows::Unwinding),
+    LoadCsv(Box<load_csv::Loading>),
     Projected(Box<projected::Cursor>),
     OuterJoin(Box<projected::OuterJoin>),
     Sort(Box<sort::Sorting>),
@@ -244,6 +248,10 @@ impl Stage {
             Operator::Gather(gather) => self.gather_rows(gather, session).await,
             Operator::Batches(batches) => Box::pin(self.batches(batches, session)).await,
             Operator::FindNodes { slot, ids } => self.find_nodes(*slot, ids, session).await,
+            Operator::SeekNumericIds { kind, slot, ids } => {
+                Box::pin(self.seek_numeric_ids(*kind, *slot, ids, session)).await
+            }
+            Operator::NumericId { entity, slot } => Box::pin(self.numeric_id(entity, *slot, session)).await,
             Operator::ScanRelationships(expand) => self.scan_relationships(expand, session).await,
             Operator::Expand(expand) => self.expand(expand, session).await,
             Operator::ExpandMany { expand, length } => self.expand_many(expand, *length, session).await,
@@ -279,6 +287,7 @@ impl Stage {
             Operator::Procedure { procedure, arguments, columns, is_void } => {
                 self.call(procedure, arguments, columns, *is_void, session).await
             }
+            Operator::LoadCsv(load) => Box::pin(self.load_csv(load, session)).await,
             Operator::Create(patterns) => self.create(patterns, session).await,
             Operator::Merge(merge) => self.merge(merge, session).await,
             Operator::Set(items) => self.set(items, session).await,
@@ -317,6 +326,7 @@ impl Stage {
                 | State::Expand(_)
                 | State::ExpandMany(_)
                 | State::Unwind(_)
+                | State::LoadCsv(_)
                 | State::Inner(_)
         )
     }

@@ -26,7 +26,7 @@ const NAME: &str = "A look-up by values";
 const SCAN_BATCHES: usize = 16;
 
 /// Pairs of a row and a key after which further rows wait: each row may bring a long list of keys.
-const REQUESTS_MAX: usize = 64 * BATCH;
+pub(super) const REQUESTS_MAX: usize = 64 * BATCH;
 
 /// Values that the graph is asked for one by one where no index is known to help: it may still find them faster than somebody
 /// who looks through all nodes.
@@ -41,20 +41,26 @@ pub(super) struct Seek<'a> {
 }
 
 /// The distinct keys that some rows want.
-struct Requests<K> {
+pub(super) struct Requests<K> {
     /// The number of each key, and the last row that wanted it.
     keys: BTreeMap<K, (usize, Option<usize>)>,
     /// A row and a key's number, in the order of the output.
-    pairs: VecDeque<(usize, usize)>,
+    pub(super) pairs: VecDeque<(usize, usize)>,
 }
 
 impl<K: Ord> Requests<K> {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { keys: BTreeMap::new(), pairs: VecDeque::new() }
     }
 
     /// Returns whether no row has wanted this key before.
-    fn add(&mut self, row: usize, key: K, held: &mut Holding, meter: &Meter) -> Result<bool, Error> {
+    pub(super) fn add(
+        &mut self,
+        row: usize,
+        key: K,
+        held: &mut Holding,
+        meter: &Meter,
+    ) -> Result<bool, Error> {
         meter.tick(4 * ROW_WORK)?;
         let count = self.keys.len();
         let (number, last) = self.keys.entry(key).or_insert((count, None));
@@ -67,15 +73,21 @@ impl<K: Ord> Requests<K> {
     }
 }
 
-/// Nodes that were found, and the rows that want them: their pairs may be many more than both.
+/// Entities that were found, and the rows that want them: their pairs may be many more than both.
 #[derive(Debug)]
 pub(super) struct Joining {
     rows: Vec<Row>,
     pairs: VecDeque<(usize, usize)>,
     /// By the number of their key.
-    nodes: Vec<Vec<Arc<Node>>>,
-    /// The next node for the first pair.
+    found: Vec<Vec<Value>>,
+    /// The next entity for the first pair.
     next: usize,
+}
+
+impl Joining {
+    pub(super) fn new<K>(rows: Vec<Row>, requests: Requests<K>, found: Vec<Vec<Value>>) -> Self {
+        Self { rows, pairs: requests.pairs, found, next: 0 }
+    }
 }
 
 /// The nodes that pass a filter.
@@ -179,7 +191,8 @@ impl Stage {
             } else {
                 self.look_through(seek, &requests, &filters, session).await?
             };
-            self.state = State::Seek(Joining { rows, pairs: requests.pairs, nodes, next: 0 });
+            let found = nodes.into_iter().map(|nodes| nodes.into_iter().map(Value::Node).collect()).collect();
+            self.state = State::Seek(Joining::new(rows, requests, found));
         }
         Ok(self.join_found(seek.slot, &session.run))
     }
@@ -271,25 +284,23 @@ impl Stage {
                 session.run.count_hits(self.place, ids.len());
                 for node in session.nodes(ids).await? {
                     self.held.add(node.as_deref().map_or(0, node_bytes), NAME, &session.run.meter)?;
-                    nodes.push(Vec::from_iter(node));
+                    nodes.push(Vec::from_iter(node.map(Value::Node)));
                 }
             }
-            self.state = State::Seek(Joining { rows, pairs: requests.pairs, nodes, next: 0 });
+            self.state = State::Seek(Joining::new(rows, requests, nodes));
         }
         Ok(self.join_found(slot, &session.run))
     }
 
-    fn join_found(&mut self, slot: Slot, run: &Run) -> Output {
-        let State::Seek(Joining { rows, pairs, nodes, next }) = &mut self.state else {
+    pub(super) fn join_found(&mut self, slot: Slot, run: &Run) -> Output {
+        let State::Seek(Joining { rows, pairs, found: entities, next }) = &mut self.state else {
             return Output::Finished;
         };
         let mut found = Vec::new();
         while let Some(&(row, key)) = pairs.front().filter(|_| found.len() < run.batch) {
-            found.extend(
-                nodes[key].get(*next).map(|node| with(&rows[row], [(slot, Value::Node(Arc::clone(node)))])),
-            );
+            found.extend(entities[key].get(*next).map(|entity| with(&rows[row], [(slot, entity.clone())])));
             *next += 1;
-            if *next >= nodes[key].len() {
+            if *next >= entities[key].len() {
                 pairs.pop_front();
                 *next = 0;
             }

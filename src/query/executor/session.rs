@@ -9,6 +9,7 @@ use super::{
         eval::{Environment, Memo, Overlay},
         graph::{Graph, Schema},
         meter::{Holding, Meter},
+        notification::{NOTIFICATIONS_MAX, Notification},
         plan::{Annotation, Operator},
         projection::Projection,
         summary::Counters,
@@ -38,6 +39,7 @@ pub(crate) struct Run {
     pub(crate) parameters: Map,
     pub(crate) schema: Schema,
     pub(crate) counters: Counters,
+    pub(crate) notifications: Vec<Notification>,
     pub(crate) overlay: Overlay,
     pub(super) overlay_memory: Holding,
     pub(super) pending: PendingDeletes,
@@ -75,6 +77,7 @@ impl Run {
             parameters,
             schema: Schema::default(),
             counters: Counters::default(),
+            notifications: Vec::new(),
             overlay: Overlay::default(),
             overlay_memory: Holding::default(),
             pending: PendingDeletes::default(),
@@ -104,6 +107,12 @@ impl Run {
             overlay: &self.overlay,
             meter: &self.meter,
             memo: &self.memo,
+        }
+    }
+
+    pub(super) fn notify(&mut self, notification: Notification) {
+        if self.notifications.len() < NOTIFICATIONS_MAX && !self.notifications.contains(&notification) {
+            self.notifications.push(notification);
         }
     }
 

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use crate::query::{
-    Direction, Value,
-    eval::TypeSet,
+    CsvFormat, Direction, Value,
+    eval::TypeUnion,
     schema_command::SchemaCommand,
     users::{Operand, UserCommand},
 };
@@ -84,6 +84,7 @@ pub(crate) enum ClauseKind {
         list: Expression,
         variable: Name,
     },
+    LoadCsv(Box<LoadCsv>),
     With(Projection),
     Return(Projection),
     Create(Vec<Pattern>),
@@ -121,6 +122,21 @@ pub(crate) enum ClauseKind {
         query: Query,
         follows_next: bool,
     },
+}
+
+/// `LOAD CSV FROM url AS variable`
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LoadCsv {
+    pub(crate) url: Expression,
+    pub(crate) variable: Name,
+    pub(crate) format: CsvFormat,
+    /// The statement may call one of [`Self::FUNCTIONS`].
+    pub(crate) needs_position: bool,
+}
+
+impl LoadCsv {
+    /// The functions that tell where the current row is from.
+    pub(crate) const FUNCTIONS: [&str; 2] = ["file", "linenumber"];
 }
 
 /// `IN TRANSACTIONS OF 100 ROWS`
@@ -263,6 +279,8 @@ pub(crate) struct Selector {
 pub(crate) enum Shortest {
     One,
     All,
+    /// `SHORTEST k` or `SHORTEST k GROUPS`, with k above 1.
+    Several(Selector),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -357,7 +375,7 @@ pub(crate) enum ExpressionKind {
     Slice(Box<Expression>, Option<Box<Expression>>, Option<Box<Expression>>),
     Labels(Box<Expression>, Labels),
     /// `IS :: INTEGER`
-    IsType(Box<Expression>, TypeSet),
+    IsType(Box<Expression>, TypeUnion),
     Or(Vec<Expression>),
     Xor(Vec<Expression>),
     And(Vec<Expression>),

@@ -79,10 +79,7 @@ impl Cursor<'_> {
             {
                 ClauseKind::With(self.order_and_page(Projection { has_star: true, ..Projection::default() })?)
             }
-            () if self.is_word("LOAD") => {
-                let message = "LOAD CSV is not supported: send the rows as a parameter, and UNWIND it";
-                return Err(Error::syntax("UnexpectedSyntax", at, message));
-            }
+            () if self.eat_word("LOAD") => self.load_csv()?,
             () => return Err(self.unexpected("a clause (MATCH, CREATE, RETURN, ..)")),
         };
         Ok(Clause { at, kind })

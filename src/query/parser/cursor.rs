@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{error::Error, stack},
-    ast::{Body, Expression, ExpressionKind, Mode, Name, Statement},
+    ast::{Body, Expression, ExpressionKind, LoadCsv, Mode, Name, Statement},
     lexer::{Token, before_password, tokens},
 };
 use crate::limits::EXPRESSION_NESTING_MAX;
@@ -40,6 +40,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
         tallest: 0,
         attempts_left,
         bar_ends_labels: false,
+        calls_csv_function: None,
     };
     cursor.statement()
 }
@@ -56,6 +57,7 @@ pub(super) struct Cursor<'a> {
     attempts_left: usize,
     /// In `[n IN list WHERE n:A | n.name]` the bar is no part of the labels.
     pub(super) bar_ends_labels: bool,
+    calls_csv_function: Option<bool>,
 }
 
 impl Cursor<'_> {
@@ -100,6 +102,17 @@ impl Cursor<'_> {
             _ => None,
         });
         names.collect()
+    }
+
+    /// Whether the statement may call `file()` or `linenumber()`.
+    pub(super) fn calls_csv_function(&mut self) -> bool {
+        let is_call = |two: &[(Token, usize, usize)]| match (&two[0].0, &two[1].0) {
+            (Token::Word(name) | Token::Quoted(name), Token::Symbol("(")) => {
+                LoadCsv::FUNCTIONS.iter().any(|own| own.eq_ignore_ascii_case(name))
+            }
+            _ => false,
+        };
+        *self.calls_csv_function.get_or_insert_with(|| self.tokens.windows(2).any(is_call))
     }
 
     /// Taken from the tokens, so that no kind of expression can be overlooked. A name too many is harmless.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::super::error::Error;
+use super::super::{error::Error, notification::NameKind};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {
@@ -26,6 +26,25 @@ const SYMBOLS: [&str; 32] = [
     "<=", ">=", "<>", "=~", "+=", "..", "||", "!=", "(", ")", "[", "]", "{", "}", ",", ".", ":", ";", "|",
     "+", "-", "*", "/", "%", "^", "=", "<", ">", "&", "!", "$", "?",
 ];
+
+/// Where a label, type or property is first named from an offset on. That offset, if it is not.
+pub(crate) fn offset_of_name(text: &str, from: usize, name: &str, kind: NameKind) -> usize {
+    let (mut lexer, mut previous) = (Lexer { text, at: from }, Token::End);
+    while text.is_char_boundary(lexer.at) && lexer.skip_space().is_ok() {
+        let start = lexer.at;
+        let Some(token) = lexer.token().ok().filter(|token| *token != Token::End) else { break };
+        // A variable may have the same name.
+        let can_follow = match kind {
+            NameKind::Label | NameKind::Type => !matches!(previous, Token::End | Token::Symbol("(" | "[")),
+            NameKind::Property => matches!(previous, Token::Symbol("." | "{" | ",")),
+        };
+        if can_follow && matches!(&token, Token::Word(own) | Token::Quoted(own) if **own == *name) {
+            return start;
+        }
+        previous = token;
+    }
+    from
+}
 
 /// The tokens, and where each begins and ends. The last one is `End`.
 pub(crate) fn tokens(text: &str) -> Result<Vec<(Token, usize, usize)>, Error> {

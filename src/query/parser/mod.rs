@@ -10,6 +10,7 @@ mod cursor;
 mod expressions;
 mod labels;
 mod lexer;
+mod load_csv;
 mod patterns;
 mod predicates;
 mod primary;
@@ -19,5 +20,6 @@ mod special_forms;
 mod users;
 
 pub(crate) use self::cursor::parse;
+pub(crate) use self::lexer::offset_of_name;
 #[cfg(feature = "node")]
 pub(crate) use self::lexer::{before_password, outline};

@@ -3,7 +3,7 @@
 use super::{
     super::{
         error::Error,
-        eval::{TypeName, TypeSet},
+        eval::{TypeUnion, ValueType},
         value::Value,
     },
     ast::{Expression, ExpressionKind},
@@ -62,7 +62,7 @@ impl Cursor<'_> {
         Some(Expression { at, height: 1, kind: ExpressionKind::Literal(Value::String(form.into())) })
     }
 
-    fn type_set(&mut self) -> Result<TypeSet, Error> {
+    fn type_set(&mut self) -> Result<TypeUnion, Error> {
         let mut union = self.type_term()?;
         // In `[x IN list WHERE x IS :: INTEGER | x]` no type follows the bar.
         while self.is("|") {
@@ -82,7 +82,7 @@ impl Cursor<'_> {
         Ok(union)
     }
 
-    fn type_term(&mut self) -> Result<TypeSet, Error> {
+    fn type_term(&mut self) -> Result<TypeUnion, Error> {
         let mut term = self.nested(Self::type_name)?;
         // A suffix nests without recursion.
         for _ in 0..8 {
@@ -90,34 +90,34 @@ impl Cursor<'_> {
             if !self.eat_any(&["LIST", "ARRAY"]) {
                 break;
             }
-            term = TypeName::List(term).into();
+            term = ValueType::list(term).into();
         }
         Ok(term)
     }
 
-    fn type_name(&mut self) -> Result<TypeSet, Error> {
-        let mut names = SYNONYMS.into_iter().chain(TypeName::SIMPLE.map(|name| (name, name)));
+    fn type_name(&mut self) -> Result<TypeUnion, Error> {
+        let mut names = SYNONYMS.into_iter().chain(ValueType::NAMES.map(|name| (name, name)));
         if let Some((_, name)) = names.find(|(words, _)| self.eat_words(&Vec::from_iter(words.split(' ')))) {
-            return Ok(TypeName::Simple(name).into());
+            return Ok(ValueType::named(name).into());
         }
         let is_list = self.eat_any(&["LIST", "ARRAY"]);
         Ok(match () {
-            () if is_list => TypeName::List(self.type_argument()?).into(),
+            () if is_list => ValueType::list(self.type_argument()?).into(),
             () if self.eat_words(&["ANY", "PROPERTY", "VALUE"]) || self.eat_words(&["PROPERTY", "VALUE"]) => {
-                TypeName::Property.into()
+                ValueType::Property.into()
             }
-            () if self.eat_word("NULL") => TypeSet { members: Vec::new(), is_nullable: true },
-            () if self.eat_word("NOTHING") => TypeSet { members: Vec::new(), is_nullable: false },
+            () if self.eat_word("NULL") => TypeUnion::NULL,
+            () if self.eat_word("NOTHING") => TypeUnion::NOTHING,
             () if self.eat_word("ANY") => {
                 self.eat_word("VALUE");
                 let has_members = self.is("<") && matches!(self.peek_at(1), Token::Word(_));
-                if has_members { self.type_argument()? } else { TypeName::Any.into() }
+                if has_members { self.type_argument()? } else { ValueType::Any.into() }
             }
             () => return Err(self.unexpected("a type, such as INTEGER or LIST<STRING>")),
         })
     }
 
-    fn type_argument(&mut self) -> Result<TypeSet, Error> {
+    fn type_argument(&mut self) -> Result<TypeUnion, Error> {
         self.expect("<")?;
         let argument = self.unbarred(Self::type_set)?;
         self.expect(">").map(|()| argument)

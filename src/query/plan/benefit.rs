@@ -30,6 +30,7 @@ impl Benefit {
         }
         let is_lookup = |operator: &Operator| match operator {
             Operator::Match(pattern) => pattern.relationships.is_empty() && pattern.subqueries.is_empty(),
+            Operator::SeekNumericIds { .. } => true,
             _ => matches!(operator, Operator::Filter(_) | Operator::Extend(_) | Operator::Project { .. }),
         };
         let blocks =

@@ -178,6 +178,8 @@ impl Describer {
             | Operator::SeekNodes { slot, .. }
             | Operator::FindNodes { slot, .. }
             | Operator::FindEndpoint { slot, .. }
+            | Operator::NumericId { slot, .. }
+            | Operator::SeekNumericIds { slot, .. }
             | Operator::Unwind { slot, .. }
             | Operator::Rollup { slot, .. } => vec![*slot],
             Operator::ScanRelationships(expand)
@@ -187,6 +189,7 @@ impl Describer {
             Operator::ShortestPath(search) => vec![search.expand.relationship],
             Operator::Projected(projected) => projected.outputs(),
             Operator::BindPath(path) => vec![path.slot],
+            Operator::LoadCsv(load) => vec![load.slot],
             Operator::Extend(values) => values.iter().map(|(slot, _)| *slot).collect(),
             Operator::Call { columns, .. } => columns.clone(),
             Operator::Procedure { columns, .. } => columns.iter().map(|(_, slot)| *slot).collect(),
@@ -232,6 +235,16 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::FindNodes { slot, ids } => {
             ("NodeByElementIdSeek", format!("elementId({}) IN {}", print.slot(*slot), print.expr(ids)))
         }
+        Operator::SeekNumericIds { kind, slot, ids } => (
+            match kind {
+                crate::query::EntityKind::Node => "NodeByIdSeek",
+                crate::query::EntityKind::Relationship => "RelationshipByIdSeek",
+            },
+            format!("id({}) IN {}", print.slot(*slot), print.expr(ids)),
+        ),
+        Operator::NumericId { entity, slot } => {
+            ("NumericId", column((*slot, format!("id({})", print.expr(entity)))))
+        }
         Operator::ScanRelationships(expand) => ("RelationshipTypeScan", hop(print, expand, None)),
         Operator::Expand(expand) => {
             (if expand.into { "Expand(Into)" } else { "Expand(All)" }, hop(print, expand, None))
@@ -241,7 +254,11 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
             (name, hop(print, expand, Some(*length)))
         }
         Operator::ShortestPath(search) => (
-            if search.kind == Shortest::One { "ShortestPath" } else { "AllShortestPaths" },
+            match search.kind {
+                Shortest::One => "ShortestPath",
+                Shortest::All => "AllShortestPaths",
+                Shortest::Several(_) => "KShortestPaths",
+            },
             hop(print, &search.expand, Some(search.length)),
         ),
         Operator::Endpoints(expand) => ("ProjectEndpoints", hop(print, expand, None)),
@@ -251,6 +268,7 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Projected(projected) => super::describe_projected::words(projected, print),
         Operator::BindPath(path) => ("BindPath", print.slot(path.slot)),
         Operator::Filter(conditions) => ("Filter", print.connective(conditions, " AND ")),
+        Operator::LoadCsv(load) => ("LoadCSV", column((load.slot, print.expr(&load.url)))),
         Operator::Unwind { list, slot } => ("Unwind", column((*slot, print.expr(list)))),
         Operator::Extend(values) => {
             ("Projection", join(values.iter().map(|(slot, value)| column((*slot, print.expr(value)))), ", "))

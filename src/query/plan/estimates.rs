@@ -6,6 +6,9 @@ use super::{
     Expand, Expr, Operator, Plan, Projected, Properties, Scan, Slot,
     statistics::{PREFIX_SELECTIVITY, RANGE_SELECTIVITY, Statistics, Subject, float, list_items},
 };
+
+/// Rows that a file is taken to have.
+const CSV_ROWS: f64 = 1000.0;
 use crate::query::{graph::Direction, parser::ast::Length, projection::EntityKind, value::Value};
 
 /// The rows that each operator passes on, in the order of the plan's description.
@@ -51,8 +54,11 @@ impl Estimator<'_> {
                 let keys = Vec::from_iter(equal.iter().chain(one_of).cloned());
                 rows * self.nodes(*slot, labels) * self.equal(*slot, &keys) * items
             }
+            Operator::LoadCsv(_) => rows * CSV_ROWS,
             Operator::Gather(gather) => self.nodes(0, &gather.labels),
-            Operator::FindNodes { ids: list, .. } | Operator::Unwind { list, .. } => rows * list_items(list),
+            Operator::FindNodes { ids: list, .. }
+            | Operator::SeekNumericIds { ids: list, .. }
+            | Operator::Unwind { list, .. } => rows * list_items(list),
             Operator::ScanRelationships(expand) => {
                 rows * self.statistics.hops(None, &expand.kinds, expand.direction, None)
             }

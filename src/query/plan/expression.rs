@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     super::{
-        eval::{Function, TypeSet},
+        eval::{Function, TypeUnion},
         parser::ast::{Arithmetic, Comparison, LabelExpression, Quantifier, TextTest},
         value::Value,
     },
@@ -33,7 +33,7 @@ pub(crate) enum Expr {
         names: Box<Expr>,
         is_any: bool,
     },
-    IsType(Box<Expr>, TypeSet),
+    IsType(Box<Expr>, TypeUnion),
     Or(Vec<Expr>),
     Xor(Vec<Expr>),
     And(Vec<Expr>),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Creation, Expr, Operator, Pattern, Rollup, SetItem, Slot};
+use super::{Creation, Expr, LoadCsv, Operator, Pattern, Rollup, SetItem, Slot};
 
 /// The slots below `width` that a plan reads or returns in one of its `columns`. Its patterns must not be solved yet.
 pub(crate) fn live_slots(plan: &[Operator], width: usize, columns: usize) -> BTreeSet<Slot> {
@@ -40,6 +40,9 @@ impl Analysis {
             | Operator::Procedure { arguments: items, .. }
             | Operator::Delete { entities: items, .. } => self.evaluate(items),
             Operator::FindEndpoint { relationship: value, .. }
+            | Operator::NumericId { entity: value, .. }
+            | Operator::SeekNumericIds { ids: value, .. }
+            | Operator::LoadCsv(LoadCsv { url: value, .. })
             | Operator::Unwind { list: value, .. }
             | Operator::Reduce { list: value, .. }
             | Operator::Conditional { condition: value, .. } => self.evaluate([value]),

@@ -48,11 +48,13 @@ pub(crate) use self::{
     statistics::{Statistics, near_ends},
 };
 use super::{
+    csv::CsvFormat,
     eval::{Aggregate, AggregateKind},
     fragment::Fragment,
     graph::{Direction, Index, Unread},
     parser::ast::{Length, OnError, Shortest},
     procedures::Procedure,
+    projection::EntityKind,
     schema_command::SchemaCommand,
 };
 
@@ -92,6 +94,17 @@ pub(crate) enum Operator {
         slot: Slot,
         ids: Expr,
     },
+    /// The nodes or the relationships with these numeric ids, which are a list.
+    SeekNumericIds {
+        kind: EntityKind,
+        slot: Slot,
+        ids: Expr,
+    },
+    /// `id(entity)`
+    NumericId {
+        entity: Expr,
+        slot: Slot,
+    },
     /// For each row, all relationships of these types, with both their ends.
     ScanRelationships(Expand),
     /// One step from a node that is known.
@@ -121,6 +134,7 @@ pub(crate) enum Operator {
         list: Expr,
         slot: Slot,
     },
+    LoadCsv(LoadCsv),
     /// Adds values to each row.
     Extend(Vec<(Slot, Expr)>),
     /// Makes new rows, which begin with the first values of the old ones.
@@ -228,6 +242,15 @@ pub(crate) struct Gather {
     pub(crate) slots: Vec<Slot>,
     /// The names after the last projection in the fragment.
     pub(crate) names: Option<Names>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct LoadCsv {
+    pub(crate) url: Expr,
+    pub(crate) format: CsvFormat,
+    pub(crate) slot: Slot,
+    /// Gets the URL and the line number, as a list.
+    pub(crate) position: Option<Slot>,
 }
 
 /// `CALL { } IN TRANSACTIONS`
@@ -521,6 +544,11 @@ impl Operator {
                 | Self::Skip(_)
                 | Self::Limit { .. }
         )
+    }
+
+    /// Whether it looks up something that no write can change.
+    pub(crate) fn is_immutable_lookup(&self) -> bool {
+        matches!(self, Self::FindEndpoint { .. } | Self::NumericId { .. })
     }
 
     /// Whether it changes the graph.

@@ -1,6 +1,6 @@
 //! What an operator that only reads takes from its input rows.
 
-use super::{Expand, Expr, Operator, Projected, Segment, Slot};
+use super::{Expand, Expr, LoadCsv, Operator, Projected, Segment, Slot};
 
 impl Operator {
     /// The expressions that it evaluates for its own rows.
@@ -19,6 +19,9 @@ impl Operator {
             }
             Self::FindNodes { ids: value, .. }
             | Self::FindEndpoint { relationship: value, .. }
+            | Self::NumericId { entity: value, .. }
+            | Self::SeekNumericIds { ids: value, .. }
+            | Self::LoadCsv(LoadCsv { url: value, .. })
             | Self::Unwind { list: value, .. }
             | Self::Reduce { list: value, .. }
             | Self::Conditional { condition: value, .. } => vec![value],

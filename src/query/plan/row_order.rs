@@ -101,9 +101,12 @@ fn mark_operator(operator: &mut Operator, input: Rows, wanted: RowOrder) -> Rows
             *is_input_ordered = input == Rows::Ordered || wanted == RowOrder::Any;
             input
         }
-        Operator::Sort { .. } | Operator::Unwind { .. } | Operator::Union(_) | Operator::Procedure { .. } => {
-            Rows::Ordered
-        }
+        Operator::Sort { .. }
+        | Operator::Unwind { .. }
+        | Operator::LoadCsv(_)
+        | Operator::Union(_)
+        | Operator::Procedure { .. } => Rows::Ordered,
+        Operator::SeekNumericIds { .. } => input.max(Rows::Unordered),
         Operator::Merge(_) | Operator::Batches(_) => joined,
         _ => input,
     }

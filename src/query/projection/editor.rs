@@ -91,20 +91,28 @@ impl ProjectionEditor {
 
     /// Adds a node, or replaces its labels and properties.
     pub fn put_node(&mut self, node: &Node) {
+        self.put_node_with_id(node, None);
+    }
+
+    /// The same, with the numeric id that the graph has allocated. Without one a node keeps its id, or gets the derived one.
+    pub fn put_node_with_id(&mut self, node: &Node, allocated: Option<i64>) {
         let tag_set = self.nodes.tag_set(&node.labels);
         let Some(id) = self.find_node(node.id) else {
             let id = self.nodes.insert(node.id.0, tag_set, None);
             let (entry, identities) =
                 (identity_hash(node.id) | u64::from(id), &mut self.projection.by_identity);
             identities.insert(identities.partition_point(|other| *other < entry), entry, self.size);
-            return self
-                .reindexing(EntityKind::Node, id, |this| this.nodes.set_properties(id, &node.properties));
+            return self.reindexing(EntityKind::Node, id, |this| {
+                this.nodes.assign_numeric_id(id, allocated);
+                this.nodes.set_properties(id, &node.properties);
+            });
         };
         self.reindexing(EntityKind::Node, id, |this| {
             let (page, slot) = this.nodes.table.page(id);
             if page.tag_set_of(slot) != tag_set {
                 this.relabel(id, tag_set);
             }
+            this.nodes.assign_numeric_id(id, allocated);
             this.nodes.set_properties(id, &node.properties);
         });
     }
@@ -134,7 +142,7 @@ impl ProjectionEditor {
                 }
             }
         }
-        self.reindexing(EntityKind::Node, id, |this| this.nodes.set_properties(id, &[].into()));
+        self.reindexing(EntityKind::Node, id, |this| this.nodes.clear(id));
         let (entry, identities) = (identity_hash(node) | u64::from(id), &mut self.projection.by_identity);
         identities.remove(identities.partition_point(|other| *other < entry));
         self.nodes.remove(id);
@@ -143,9 +151,15 @@ impl ProjectionEditor {
 
     /// Adds a relationship, or replaces its properties. Returns false, and changes nothing, if one of its nodes is missing.
     pub fn put_relationship(&mut self, relationship: &Relationship) -> bool {
+        self.put_relationship_with_id(relationship, None)
+    }
+
+    /// The same, with a numeric id like that of [`Self::put_node_with_id`].
+    pub fn put_relationship_with_id(&mut self, relationship: &Relationship, allocated: Option<i64>) -> bool {
         let Some(ends) = self.ends_of(relationship) else { return false };
         let id = self.find_between(ends, relationship).unwrap_or_else(|| self.link(ends, relationship));
         self.reindexing(EntityKind::Relationship, id, |this| {
+            this.relationships.assign_numeric_id(id, allocated);
             this.relationships.set_properties(id, &relationship.properties);
         });
         true
@@ -173,9 +187,7 @@ impl ProjectionEditor {
     }
 
     fn unlink(&mut self, id: DenseId) {
-        self.reindexing(EntityKind::Relationship, id, |this| {
-            this.relationships.set_properties(id, &[].into());
-        });
+        self.reindexing(EntityKind::Relationship, id, |this| this.relationships.clear(id));
         let table = &self.relationships.table;
         let (ends, tag, identity) = (table.ends(id), table.tags_of(id)[0], *table.identity(id));
         for end in [End::Source, End::Target] {

@@ -6,7 +6,7 @@ use super::{
     DenseId, EntityKind, PageSize,
     cells::Cell,
     sequence::Sequence,
-    table::{Table, Tag},
+    table::{NO_NUMERIC_ID, Table, Tag},
 };
 use crate::query::{
     eval::{order, type_rank},
@@ -21,7 +21,7 @@ pub struct IndexKey {
     pub kind: EntityKind,
     /// Their label or type. `None`: all of them.
     pub tag: Option<Arc<str>>,
-    /// The properties to sort by. The index has the entities that have the first one.
+    /// The properties to sort by. The index has the entities that have the first one. Without any it sorts by numeric id.
     pub properties: Vec<Arc<str>>,
 }
 
@@ -95,6 +95,10 @@ impl Entry {
 }
 
 impl IndexKey {
+    pub(crate) fn of_numeric_ids(kind: EntityKind) -> Self {
+        Self { kind, tag: None, properties: Vec::new() }
+    }
+
     /// The entities that the index is over. `None`: no entity has ever had the tag.
     fn tag_in(&self, table: &Table) -> Option<Option<Tag>> {
         self.tag.as_ref().map_or(Some(None), |name| table.tags.number(name).map(Some))
@@ -106,13 +110,18 @@ impl IndexKey {
 
     /// Whether the projection has all values that the index would sort.
     pub(crate) fn is_buildable(&self, table: &Table) -> bool {
-        !self.properties.is_empty() && !self.properties.iter().any(|name| table.has_stored_values(name))
+        !self.properties.iter().any(|name| table.has_stored_values(name))
     }
 
     /// The entry of an entity, if the index has one for it.
     pub(super) fn entry(&self, table: &Table, id: DenseId) -> Option<Entry> {
         if !table.has_tags(id, self.tag_in(table)?.as_slice()) {
             return None;
+        }
+        if self.properties.is_empty() {
+            let numeric_id = table.numeric_id(id);
+            return (numeric_id != NO_NUMERIC_ID)
+                .then_some(Entry { values: Values::Integer(numeric_id), id });
         }
         let value = |name: &Arc<str>| match table.properties.number(name).map(|name| table.cell(id, name)) {
             Some(Cell::Value(value)) => value,

@@ -190,6 +190,39 @@ impl Projection {
         entries.map(|entry| *self.table(key.kind).identity(entry.id)).collect()
     }
 
+    /// For each numeric id, the entities that have it. `None`: the index for that is not built.
+    pub(crate) fn with_numeric_ids(&self, kind: EntityKind, ids: &[i64]) -> Option<Vec<Vec<DenseId>>> {
+        let index = self.index(&IndexKey::of_numeric_ids(kind))?;
+        let ranges = index.seek_each(&Vec::from_iter(ids.iter().copied().map(super::Value::Integer)));
+        let entities = |ranks: std::ops::Range<usize>| {
+            index.entries.iter_from(ranks.start).take(ranks.len()).map(|entry| entry.id).collect()
+        };
+        Some(ranges.into_iter().map(entities).collect())
+    }
+
+    /// Whether an entity has had the name since the projection was built.
+    #[cfg(feature = "node")]
+    pub(crate) fn knows_name(&self, kind: super::NameKind, name: &str) -> bool {
+        match kind {
+            super::NameKind::Label => self.nodes.tags.number(name).is_some(),
+            super::NameKind::Type => self.relationships.tags.number(name).is_some(),
+            super::NameKind::Property => {
+                [&self.nodes, &self.relationships].iter().any(|table| table.properties.number(name).is_some())
+            }
+        }
+    }
+
+    /// `None`: the projection lacks the entity.
+    #[cfg(feature = "node")]
+    pub(crate) fn numeric_id(&self, entity: &super::EntityRef) -> Option<i64> {
+        Some(match entity {
+            super::EntityRef::Node(node) => self.nodes.numeric_id(self.find_node(*node)?),
+            super::EntityRef::Relationship(edge) => {
+                self.relationships.numeric_id(self.find_relationship(edge)?)
+            }
+        })
+    }
+
     pub(crate) fn relationship_type(&self, tag: Tag) -> &RelationshipType {
         self.types.get(tag).expect("every type has had a relationship")
     }

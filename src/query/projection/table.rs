@@ -15,6 +15,8 @@ use super::{
 use crate::query::value::{Map, Value};
 
 pub(super) const PAGE_SLOTS: usize = 256;
+/// Keeps an entity out of the index of numeric ids.
+pub(super) const NO_NUMERIC_ID: i64 = -1;
 /// Entities on different pages whose values are read together.
 const GATHERED_IDS: usize = 64;
 
@@ -63,6 +65,8 @@ pub(super) struct Page {
     /// The tag set of each slot, once one differs.
     pub(super) tag_sets: Option<Arc<[u32; PAGE_SLOTS]>>,
     pub(super) identities: Arc<Vec<[u8; 32]>>,
+    /// [`NO_NUMERIC_ID`] while an entity is being added or removed.
+    pub(super) numeric_ids: Arc<Vec<i64>>,
     /// The source and target of each relationship.
     pub(super) ends: Arc<Vec<[DenseId; 2]>>,
     /// Sorted by property.
@@ -148,6 +152,12 @@ impl Table {
     pub(crate) fn identity(&self, id: DenseId) -> &[u8; 32] {
         let (page, slot) = self.page(id);
         &page.identities[slot]
+    }
+
+    #[inline]
+    pub(crate) fn numeric_id(&self, id: DenseId) -> i64 {
+        let (page, slot) = self.page(id);
+        page.numeric_ids[slot]
     }
 
     /// The source and target of a relationship.

@@ -8,9 +8,12 @@ use std::{
 use super::{
     DenseId, PageSize,
     cells::{Cell, Cells},
-    table::{Members, PAGE_SLOTS, Page, PropertyId, Table, Tag, locate},
+    table::{Members, NO_NUMERIC_ID, PAGE_SLOTS, Page, PropertyId, Table, Tag, locate},
 };
-use crate::query::value::{Map, Value};
+use crate::query::{
+    numeric_id::derived_id,
+    value::{Map, Value},
+};
 
 /// Columns of a page beyond which values stay in the store: a sparse column takes as much room as a full one.
 const PAGE_COLUMNS_MAX: usize = 64;
@@ -72,6 +75,7 @@ impl TableEditor {
         let (slot, before) = (page.live.first_missing().expect("the page is open"), bytes_of(page));
         page.live.set(slot, true);
         put(&mut page.identities, slot, identity);
+        put(&mut page.numeric_ids, slot, NO_NUMERIC_ID);
         if let Some(ends) = ends {
             put(&mut page.ends, slot, ends);
         }
@@ -113,6 +117,27 @@ impl TableEditor {
         }
         self.leave(number, None);
         self.tags(own_set).iter().for_each(|tag| self.leave(number, Some(*tag)));
+    }
+
+    /// Without an `allocated` id an entity keeps the one that it has, or else gets the derived one.
+    pub(super) fn assign_numeric_id(&mut self, id: DenseId, allocated: Option<i64>) {
+        let is_new = self.table.numeric_id(id) == NO_NUMERIC_ID;
+        if let Some(numeric_id) = allocated.or_else(|| is_new.then(|| derived_id(self.table.identity(id)))) {
+            self.set_numeric_id(id, numeric_id);
+        }
+    }
+
+    /// Removes all that indexes sort an entity by.
+    pub(super) fn clear(&mut self, id: DenseId) {
+        self.set_properties(id, &Map::new());
+        self.set_numeric_id(id, NO_NUMERIC_ID);
+    }
+
+    fn set_numeric_id(&mut self, id: DenseId, numeric_id: i64) {
+        if self.table.numeric_id(id) != numeric_id {
+            let (number, slot) = locate(id);
+            Arc::make_mut(&mut self.table.pages.page_mut(number).numeric_ids)[slot] = numeric_id;
+        }
     }
 
     /// Changes the labels of a node.
@@ -254,7 +279,7 @@ impl Members {
 fn bytes_of(page: &Page) -> usize {
     let slots = |length: usize| if length == 0 { 0 } else { length.next_power_of_two() };
     PAGE_BYTES
-        + slots(page.identities.len()) * size_of::<[u8; 32]>()
+        + slots(page.identities.len()) * size_of::<([u8; 32], i64)>()
         + slots(page.ends.len()) * size_of::<[DenseId; 2]>()
         + page.tag_sets.as_deref().map_or(0, size_of_val)
 }

@@ -122,3 +122,41 @@ Feature: Where a pattern begins
       NodeByLabelScan (a:Person) ⇒ a ≈ 100
       NodeValueSeek (b:Person {age: a.age + 1}) ⇒ a, b ≈ 100
       """
+
+  Scenario: A numeric id
+    When executing query:
+      """
+      EXPLAIN MATCH (p:Person)-->(t) WHERE id(p) = $id RETURN id(t)
+      """
+    Then the plan should be:
+      """
+      NodeByIdSeek id(p) IN [$id] ⇒ p ≈ 1
+      Filter p IS NOT NULL AND p:Person ⇒ p ≈ 1
+      Expand(All) (p)-[anon_1]->(t) ⇒ p, t ≈ 1
+      NumericId id(t) ⇒ p, t, `id(t)` ≈ 1
+      Projection `id(t)` ⇒ `id(t)` ≈ 1
+      """
+
+  Scenario: Numeric ids of relationships
+    When executing query:
+      """
+      EXPLAIN MATCH (p)-[r]->() WHERE id(r) IN $ids RETURN p
+      """
+    Then the plan should be:
+      """
+      RelationshipByIdSeek id(r) IN $ids ⇒ r ≈ 10
+      ProjectEndpoints (p)-[r]->(anon_2) ⇒ p, r ≈ 10
+      Projection p ⇒ p ≈ 10
+      """
+
+  Scenario: A file
+    When executing query:
+      """
+      EXPLAIN LOAD CSV WITH HEADERS FROM $url AS row MATCH (t:Town {name: row.name}) RETURN t
+      """
+    Then the plan should be:
+      """
+      LoadCSV $url AS row ⇒ row ≈ 1000
+      NodeIndexSeek (t:Town {name: row.name}) by names ⇒ row, t ≈ 20
+      Projection t ⇒ t ≈ 20
+      """

@@ -197,3 +197,16 @@ Feature: Plans on a projection
       Expand(All) (p)<-[anon_1]-(q) ⇒ p, q ≈ 10
       Projection q ⇒ q ≈ 10
       """
+
+  Scenario: A numeric id
+    When executing query:
+      """
+      EXPLAIN MATCH (p)-->(t) WHERE id(p) = $id RETURN id(t)
+      """
+    Then the plan should be:
+      """
+      NodeByIdSeek id(p) IN [$id] ⇒ p ≈ 1
+      Expand(All) (p)-[anon_1]->(t) ⇒ p, t ≈ 1
+      NumericId id(t) ⇒ p, t, `id(t)` ≈ 1
+      Projection `id(t)` ⇒ `id(t)` ≈ 1
+      """

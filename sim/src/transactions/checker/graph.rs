@@ -107,7 +107,7 @@ impl Graph {
                     names.properties.extend(content.properties.keys().map(|&name| name.to_owned()));
                 }
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) => {
+            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) | ReadOp::NumericIds(_) => {
                 unreachable!("clients do not ask this")
             }
         }

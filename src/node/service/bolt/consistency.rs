@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    bolt::{Notification, NotificationFilter, Severity},
+    bolt::{Notification, Severity},
     node::txn::statement::options::INVALID_BOOKMARK,
     query::{Failure, Map, Value},
     types::{Bookmark, Freshness, QueryOptions, ReadLevel},
@@ -57,12 +57,6 @@ pub(super) fn add_bookmarks(
 /// Nodes of earlier versions refuse an inclusive bookmark.
 pub(super) fn bookmark_text(prefix: &str, bookmark: Bookmark, is_inclusive: bool) -> String {
     format!("{prefix}{}{bookmark}", if is_inclusive { INCLUSIVE } else { "" })
-}
-
-/// Whether a client wants to be told the age of its reads.
-pub(super) fn is_reported(filter: &NotificationFilter) -> bool {
-    filter.minimum_severity.as_deref().is_none_or(|severity| severity == "INFORMATION")
-        && filter.disabled_categories.iter().all(|category| **category != *CATEGORY)
 }
 
 /// JavaScript's driver drops unknown fields of a summary, so a weak read is reported as a notification.

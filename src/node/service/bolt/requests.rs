@@ -13,7 +13,10 @@ use super::{
     routes::{self, Routing},
 };
 use crate::{
-    bolt::{Access, Credentials, Fetch, Notification, Request, RoutingTable, Run, TransactionOptions},
+    bolt::{
+        Access, Credentials, Fetch, Notification, NotificationFilter, Request, RoutingTable, Run,
+        TransactionOptions,
+    },
     level::FeatureLevel,
     net::credentials,
     node::{
@@ -68,7 +71,7 @@ pub(super) enum Rest {
         took: Duration,
         database: &'static str,
         bookmark: Option<String>,
-        notification: Option<Box<Notification>>,
+        notifications: Vec<Notification>,
     },
 }
 
@@ -78,8 +81,8 @@ pub(super) struct Requests {
     pub(super) session: Session,
     database: &'static str,
     bookmark_prefix: OnceLock<String>,
-    /// The transaction's notification filter admits the report of a weak read.
-    reports_age: bool,
+    /// Of the latest transaction.
+    notification_filter: NotificationFilter,
     /// When the latest result became available.
     opened: Instant,
     /// From the first request on.
@@ -98,7 +101,7 @@ impl Requests {
             session: Session::new(Arc::clone(&serving.transactions), client),
             database: DATABASE,
             bookmark_prefix: OnceLock::new(),
-            reports_age: false,
+            notification_filter: NotificationFilter::default(),
             opened: Instant::now(),
             clock: None,
         }
@@ -207,11 +210,13 @@ impl Requests {
         Ok((batch, rest))
     }
 
-    fn end(&self, serving: &Serving, summary: Summary) -> Rest {
+    fn end(&mut self, serving: &Serving, summary: Summary) -> Rest {
         let (took, bookmark) = (self.opened.elapsed(), self.bookmark(serving));
-        let freshness = self.session.freshness.as_ref().filter(|_| self.reports_age);
-        let notification = freshness.and_then(consistency::notification).map(Box::new);
-        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark, notification }
+        let mut notifications =
+            Vec::from_iter(self.session.freshness.as_ref().and_then(consistency::notification));
+        notifications.append(&mut self.session.notifications);
+        notifications.retain(|notification| self.notification_filter.admits(notification));
+        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark, notifications }
     }
 
     /// Checks the options of a new transaction, and whether it is better run at another node.
@@ -224,7 +229,7 @@ impl Requests {
     ) -> Result<BeginOptions, Error> {
         refuse_impersonation(options.impersonated_user.as_deref())?;
         self.database = database(options.database.as_deref())?;
-        self.reports_age = consistency::is_reported(&options.notifications);
+        self.notification_filter.clone_from(&options.notifications);
         let chosen = consistency::choose(QueryOptions::default(), url, "")?;
         let mut chosen = consistency::choose(chosen, &options.metadata, "kotoba.")?;
         consistency::add_bookmarks(&mut chosen, &options.bookmarks, self.bookmark_prefix(serving))?;

@@ -424,15 +424,20 @@ impl Talk {
             Done::Committed { bookmark } => {
                 self.connection.success(Success::Committed { bookmark: bookmark.as_deref() });
             }
-            Done::Rows(Batch { mut rows, is_large, memory: _memory }, rest) => {
+            Done::Rows(Batch { mut rows, ids, is_large, memory: _memory }, rest) => {
                 if is_large {
-                    let rows = std::mem::take(&mut rows);
-                    self.offload(move |connection| rows.into_iter().for_each(|row| connection.record(&row)))
-                        .await?;
+                    let (rows, ids) = (std::mem::take(&mut rows), ids.clone().unwrap_or_default());
+                    self.offload(move |connection| {
+                        rows.into_iter().for_each(|row| connection.record_with_ids(&row, &ids))
+                    })
+                    .await?;
                     self.send().await?;
                 }
                 for row in rows {
-                    self.connection.record(&row);
+                    match &ids {
+                        Some(ids) => self.connection.record_with_ids(&row, ids),
+                        None => self.connection.record(&row),
+                    }
                     if self.connection.output_bytes() >= OUTPUT_BYTES {
                         self.send().await?;
                     }
@@ -440,14 +445,14 @@ impl Talk {
                 match rest {
                     Rest::Wanted(request) => self.begin(request),
                     Rest::Waits => self.connection.success(Success::More),
-                    Rest::None { summary, took, database, bookmark, notification } => {
+                    Rest::None { summary, took, database, bookmark, notifications } => {
                         let (summary, bookmark) = (&summary, bookmark.as_deref());
                         self.connection.success(Success::End {
                             summary,
                             took,
                             database,
                             bookmark,
-                            notifications: notification.as_deref().map_or(&[], std::slice::from_ref),
+                            notifications: &notifications,
                         });
                     }
                 }

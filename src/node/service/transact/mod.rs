@@ -41,7 +41,7 @@ use crate::{
     runtime::scheduler::RunnerHandle,
     types::{QueryOptions, ReadLevel},
     wire::{
-        errors, read_level,
+        errors, notifications, read_level,
         statements::{list, values},
     },
 };
@@ -70,6 +70,7 @@ impl Services {
         let (serving, permit) = (self.serving()?, Permit::of(&request));
         serving.transactions.drain.admit()?;
         let options = read_level::read_options(request.metadata())?;
+        let wants_notifications = notifications::are_wanted(request.metadata());
         let client =
             Client::new(Protocol::Grpc, permit.login.clone(), net::client_address(request.extensions()));
         // A client that keeps its stream open does not keep the node from stopping.
@@ -82,6 +83,7 @@ impl Services {
             transactions: Arc::clone(&serving.transactions),
             session: Session::new(Arc::clone(&serving.transactions), client),
             options,
+            wants_notifications,
             answers,
         });
         let job = serving
@@ -105,6 +107,7 @@ struct Dialogue {
     session: Session,
     /// Its bookmark includes the statements so far.
     options: QueryOptions,
+    wants_notifications: bool,
     answers: mpsc::Sender<Result<Encoded, Status>>,
 }
 
@@ -210,7 +213,7 @@ impl Dialogue {
         let names = columns.iter().map(ToString::to_string).collect();
         self.send(encode(Answer::Columns(v1::Columns { names })), None).await;
         loop {
-            let (Batch { rows, is_large, memory }, end) = self.session.next(RESULT, ROWS_MAX).await?;
+            let (Batch { rows, is_large, memory, .. }, end) = self.session.next(RESULT, ROWS_MAX).await?;
             self.clock.pause();
             for message in
                 self.transactions.step(is_large, move || encode_rows(&rows)).await.map_err(failure)?
@@ -218,7 +221,11 @@ impl Dialogue {
                 self.send(message, memory.clone()).await;
             }
             if let Some(end) = end {
-                return Ok(summary(&end));
+                let mut summary = summary(&end);
+                if self.wants_notifications {
+                    notifications::write(&self.session.notifications, &mut summary);
+                }
+                return Ok(summary);
             }
             self.clock.resume();
         }

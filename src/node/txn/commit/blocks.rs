@@ -13,6 +13,7 @@ use crate::{
     graph::{
         Cid, EdgeBlock, Generation, Marks, NodeBlock, VersionBlock,
         mvcc::Identity,
+        numeric_id,
         transaction::{Place, Write},
     },
     limits::LABEL_BYTES_MAX,
@@ -32,14 +33,14 @@ const COMMIT_COPIES: usize = 6;
 const COPIED_BYTES_MAX: usize = 4 << 20;
 
 impl Transaction {
-    pub(crate) fn new_node(
+    pub(crate) async fn new_node(
         &mut self,
         labels: BTreeSet<Arc<str>>,
         properties: Map,
     ) -> Result<Arc<Node>, ClusterError> {
         let (stored, types) = to_properties(&properties)?;
         check_names(labels.iter())?;
-        let block = NodeBlock { key: Some(fresh_key()?), properties: stored };
+        let block = NodeBlock { key: Some(self.fresh_key().await?), properties: stored };
         let block = encoded(block.encode_with(&values::marks(&labels, types)))?;
         let id = NodeId(*Cid::of(&block).digest());
         let node = Arc::new(Node { id, labels, properties });
@@ -65,12 +66,20 @@ impl Transaction {
             target_generation: lives[1],
             properties: stored,
         };
-        let marks = Marks { edge_key: Some(fresh_key()?), types, ..Marks::default() };
+        let marks = Marks { edge_key: Some(self.fresh_key().await?), types, ..Marks::default() };
         let block = encoded(block.encode_with(&marks))?;
         let id = RelationshipId(*Cid::of(&block).digest());
         let edge = Arc::new(Relationship { id, kind, start, end, properties });
         self.write_set.create_edge(&edge, block);
         Ok(edge)
+    }
+
+    /// A key that tells otherwise equal entities apart, and carries the numeric id.
+    async fn fresh_key(&self) -> Result<String, ClusterError> {
+        if self.has_allocated_ids() {
+            return Ok(numeric_id::generated_key(self.shell.allocate_numeric_id().await?, random_bytes()?));
+        }
+        Ok(data_encoding::BASE32_NOPAD.encode(&random_bytes::<15>()?).to_ascii_lowercase())
     }
 
     /// The generations of a new edge's endpoints.
@@ -199,12 +208,6 @@ impl Transaction {
             }
         }
     }
-}
-
-/// A random key, which tells otherwise equal entities apart.
-fn fresh_key() -> Result<String, ClusterError> {
-    let bytes: [u8; 15] = random_bytes()?;
-    Ok(data_encoding::BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
 }
 
 fn encoded(block: Result<Bytes, crate::graph::ValueError>) -> Result<Bytes, ClusterError> {

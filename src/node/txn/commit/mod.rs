@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `write_set` | the buffered writes, with savepoints |
 //! | `blocks` | encodes them as versions |
+//! | `id_allocator` | the numeric ids of new entities |
 //! | `prepare` | checks them, and chooses the kind of commit |
 //! | `two_phase` | drives the coordinator |
 //! | `cleanup_schedule` | lets commits share the flushes of their cleanup |
@@ -13,6 +14,7 @@
 
 pub(crate) mod blocks;
 pub(super) mod cleanup_schedule;
+pub(super) mod id_allocator;
 pub(crate) mod prepare;
 pub(crate) mod proposal;
 mod single_node;

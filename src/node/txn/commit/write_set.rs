@@ -9,7 +9,10 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    graph::mvcc::{Found, Identity},
+    graph::{
+        mvcc::{Found, Identity},
+        numeric_id,
+    },
     hashed::{Fixed, HashMap},
     node::txn::statement::values::{self, node_bytes, relationship_bytes},
     query::{
@@ -64,6 +67,8 @@ pub(crate) struct WriteSet {
     by_value: BTreeMap<Arc<str>, BTreeSet<(u64, Identity)>>,
     /// The live nodes of `nodes` by label, for the labels that were scanned.
     by_label: BTreeMap<Arc<str>, BTreeSet<Identity>>,
+    /// New entities by numeric id, including those that a rollback has removed. Built for the first seek.
+    by_numeric_id: Option<HashMap<i64, Identity>>,
     bases: HashMap<Identity, Base>,
     bases_max: usize,
     /// The source and label of each edge that was read.
@@ -97,6 +102,7 @@ impl WriteSet {
             touching: BTreeMap::new(),
             by_value: BTreeMap::new(),
             by_label: BTreeMap::new(),
+            by_numeric_id: None,
             bases: HashMap::default(),
             places: HashMap::default(),
             memory: Share::new(pool, "a transaction", bytes_max),
@@ -203,6 +209,27 @@ impl WriteSet {
         self.nodes.get(node).is_some_and(|changed| changed.first.is_some())
     }
 
+    /// The first block of an entity that this transaction has created.
+    pub(crate) fn first_block(&self, identity: &Identity) -> Option<&Bytes> {
+        let node = self.nodes.get(identity).and_then(|changed| changed.first.as_ref());
+        node.or_else(|| self.edges.get(identity)?.first.as_ref())
+    }
+
+    /// The live entity that this transaction has created with a numeric id.
+    pub(crate) fn created_with_id(&mut self, id: i64) -> Option<Value> {
+        let index = self.by_numeric_id.get_or_insert_with(|| {
+            let nodes = self.nodes.iter().map(|(identity, changed)| (identity, &changed.first));
+            let all = nodes.chain(self.edges.iter().map(|(identity, changed)| (identity, &changed.first)));
+            all.filter_map(|(identity, first)| Some((numeric_id::in_block(first.as_ref()?)?, *identity)))
+                .collect()
+        });
+        let identity = index.get(&id)?;
+        match self.nodes.get(identity) {
+            Some(changed) => changed.now.clone().map(Value::Node),
+            None => self.edges.get(identity)?.now.clone().map(Value::Relationship),
+        }
+    }
+
     /// Nodes that the transaction has created or changed, and that pass a filter.
     pub(crate) fn nodes_like(&mut self, filter: &NodeFilter) -> Vec<Arc<Node>> {
         if let ([], [label, ..]) = (&filter.equal[..], &filter.labels[..])
@@ -290,8 +317,7 @@ impl WriteSet {
     }
 
     pub(crate) fn create_node(&mut self, node: &Arc<Node>, first: Bytes) {
-        self.grown += first.len();
-        self.note_creation(node.id.0);
+        self.note_creation(node.id.0, &first);
         let changed = self.put_node(node.id, Some(Arc::clone(node)));
         (changed.first, changed.is_first) = (Some(first), true);
     }
@@ -300,8 +326,7 @@ impl WriteSet {
         for end in [edge.start, edge.end] {
             self.touching.entry(end.0).or_default().insert(edge.id.0);
         }
-        self.grown += first.len();
-        self.note_creation(edge.id.0);
+        self.note_creation(edge.id.0, &first);
         let changed = self.put_edge(edge.id, Some(Arc::clone(edge)));
         (changed.first, changed.is_first) = (Some(first), true);
     }
@@ -337,7 +362,11 @@ impl WriteSet {
         self.nodes.keys().chain(self.edges.keys()).all(|identity| entities.contains(identity))
     }
 
-    fn note_creation(&mut self, identity: Identity) {
+    fn note_creation(&mut self, identity: Identity, first: &[u8]) {
+        self.grown += first.len();
+        if let Some(index) = &mut self.by_numeric_id {
+            index.extend(numeric_id::in_block(first).map(|id| (id, identity)));
+        }
         if let Some(unchecked) = &mut self.unchecked {
             unchecked.insert(identity);
         }

@@ -19,10 +19,11 @@ use super::{
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
-        Cid,
+        Cid, Generation,
         feed::{Expired, Feed, Request},
-        mvcc::ReadResponse,
+        mvcc::{Found, Identity, ReadResponse},
     },
+    hashed::HashMap,
     node::{
         handle::fence::FenceCommand,
         txn::{
@@ -35,7 +36,7 @@ use crate::{
         },
     },
     placement::PartitionId,
-    query::{IndexKey, ProjectionBytes},
+    query::{IndexKey, NodeId, Projection, ProjectionBytes},
     raft::{GroupId, GroupMap, Index},
     runtime::left,
     txn::Timestamp,
@@ -58,8 +59,12 @@ const QUIET_MICROS: u64 = 1_000_000;
 /// How often a long build reports its progress.
 const REPORT: Duration = Duration::from_secs(10);
 
-/// Requests with their responses.
-type Batch = Vec<(Request, ReadResponse)>;
+/// Requests with their responses, and the allocated ids that the blocks in those lack.
+#[derive(Default)]
+struct Batch {
+    responses: Vec<(Request, ReadResponse)>,
+    allocated_ids: HashMap<Identity, i64>,
+}
 
 /// Why a round has ended early.
 enum Interruption {
@@ -288,18 +293,19 @@ impl Builder {
         admitted: &mut GroupMap<Index>,
     ) -> Result<(), Interruption> {
         self.feed().begin(timestamp, changed.iter().copied());
-        let (mut report, mut batch) = (Instant::now() + REPORT, Batch::new());
+        let (mut report, mut batch) = (Instant::now() + REPORT, Batch::default());
+        let known = self.latest.as_ref().map(|latest| Arc::clone(&latest.projection));
         loop {
-            if batch.is_empty() {
+            if batch.responses.is_empty() {
                 let requests = self
                     .feed()
                     .next_requests(|node| shell.partition_of_node(&Cid::from_digest(*node)).group());
                 if requests.is_empty() {
                     return Ok(());
                 }
-                batch = read(shell, requests, timestamp, admitted).await?;
+                batch = read(shell, requests, timestamp, admitted, known.as_deref()).await?;
             }
-            let reading = read(shell, self.feed().requests_ahead(), timestamp, admitted);
+            let reading = read(shell, self.feed().requests_ahead(), timestamp, admitted, known.as_deref());
             let (applied, next) = join(self.apply(shell, batch), reading).await;
             batch = applied.and(next.map_err(Interruption::Failed))?;
             if left(report).is_zero() {
@@ -313,14 +319,19 @@ impl Builder {
     }
 
     async fn apply(&mut self, shell: &Transactions, batch: Batch) -> Result<(), Interruption> {
-        let found = || batch.iter().flat_map(|(_, response)| &response.found);
+        let found = || batch.responses.iter().flat_map(|(_, response)| &response.found);
         // A deleted node may take many edges with it.
         let is_large =
             found().count() > ENTITIES_IN_PLACE || found().any(|found| found.deleted && found.edge.is_none());
         let bytes_max = shell.budget.projection_bytes;
         let apply = move |feed: &mut Feed<ProjectionSink>| {
-            for (request, response) in batch {
+            feed.sink.allocated_ids.extend(batch.allocated_ids);
+            for (request, response) in batch.responses {
                 feed.on_response(request, response).map_err(|Expired| Interruption::Expired)?;
+            }
+            // A parked edge still needs its id.
+            if !feed.sink.allocated_ids.is_empty() && feed.awaited_targets().is_empty() {
+                feed.sink.allocated_ids.clear();
             }
             feed.sink.damage.clone().map_or(Ok(()), Err)?;
             let bytes_max = bytes_max.saturating_sub(feed.bytes());
@@ -419,17 +430,31 @@ impl Builder {
     }
 }
 
+/// The ids of the nodes in `known` are not read again.
 async fn read(
     shell: &Transactions,
     requests: Vec<Request>,
     timestamp: Timestamp,
     admitted: &mut GroupMap<Index>,
+    known: Option<&Projection>,
 ) -> Result<Batch, ClusterError> {
     let read = |Request { partition, question, after, limit }: &Request| {
         let read = PartitionRead::new(partition_of(*partition)?, Arc::clone(question));
         Ok(PartitionRead { after: after.clone(), limit: *limit, ..read })
     };
     let reads: Vec<_> = requests.iter().map(read).collect::<Result<_, ClusterError>>()?;
-    let view = View { activity: &shell.internal_activity(), timestamp, committing: None, admitted };
-    Ok(requests.into_iter().zip(shell.ask(&reads, view).await?).collect())
+    let activity = &shell.internal_activity();
+    let responses = shell.ask(&reads, View { activity, timestamp, committing: None, admitted }).await?;
+    // A node of a later generation may be removed and added again.
+    let is_known = |found: &Found| {
+        found.edge.is_none()
+            && found.generation == Generation::FIRST.0
+            && known.is_some_and(|known| known.find_node(NodeId(found.identity)).is_some())
+    };
+    let found = responses.iter().flat_map(|response| &response.found);
+    let later = found.filter(|found| !found.deleted && found.version != found.identity && !is_known(found));
+    let later = later.map(|found| (found.identity, found.edge.as_ref().map(|edge| edge.source))).collect();
+    let allocated_ids =
+        shell.allocated_ids(later, View { activity, timestamp, committing: None, admitted }).await?;
+    Ok(Batch { responses: requests.into_iter().zip(responses).collect(), allocated_ids })
 }

@@ -401,6 +401,12 @@ impl Transaction {
         Some(Arc::clone(&snapshot.projection))
     }
 
+    /// The transaction's projection or else the node's latest, for what does not depend on time.
+    pub(crate) fn any_projection(&self) -> Option<Arc<Projection>> {
+        let snapshot = self.snapshot().cloned().or_else(|| self.shell.projection.latest())?;
+        Some(Arc::clone(&snapshot.projection))
+    }
+
     fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.projection.as_ref()?.snapshot.get()
     }

@@ -5,7 +5,9 @@ use crate::{
     graph::{
         feed::Sink,
         mvcc::{Found, Identity},
+        numeric_id,
     },
+    hashed::HashMap,
     node::txn::statement::values,
     query::{NodeId, ProjectionEditor},
 };
@@ -13,6 +15,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct ProjectionSink {
     pub(super) editor: ProjectionEditor,
+    /// The allocated ids of the later versions that are about to be put. Only a first block has the id.
+    pub(super) allocated_ids: HashMap<Identity, i64>,
     /// Entities that were written or removed so far.
     pub(super) changes: u64,
     /// A block could not be decoded, so the projection lacks an entity.
@@ -20,6 +24,10 @@ pub(super) struct ProjectionSink {
 }
 
 impl ProjectionSink {
+    fn take_id(&mut self, entity: &Found) -> Option<i64> {
+        numeric_id::in_block(&entity.block).or_else(|| self.allocated_ids.remove(&entity.identity))
+    }
+
     fn change<T>(&mut self, entity: Result<T, ClusterError>, change: impl FnOnce(&mut ProjectionEditor, &T)) {
         self.changes += 1;
         match entity {
@@ -35,7 +43,8 @@ impl Sink for ProjectionSink {
     }
 
     fn put_node(&mut self, node: &Found) {
-        self.change(values::node(node), |editor, node| editor.put_node(node));
+        let id = self.take_id(node);
+        self.change(values::node(node), |editor, node| editor.put_node_with_id(node, id));
     }
 
     fn remove_node(&mut self, node: &Identity) {
@@ -43,7 +52,8 @@ impl Sink for ProjectionSink {
     }
 
     fn put_edge(&mut self, edge: &Found) {
-        self.change(values::relationship(edge), |editor, edge| _ = editor.put_relationship(edge));
+        let id = self.take_id(edge);
+        self.change(values::relationship(edge), |editor, edge| _ = editor.put_relationship_with_id(edge, id));
     }
 
     fn remove_edge(&mut self, edge: &Found) {

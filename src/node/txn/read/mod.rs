@@ -3,6 +3,8 @@
 //! | module | role |
 //! |---|---|
 //! | `lookup` | entities by identity or value |
+//! | `numeric_ids` | entities by numeric id, and their ids |
+//! | `names` | whether a label, type or property key is in use |
 //! | `expand` | the relationships of nodes |
 //! | `scan` | all nodes or relationships, page by page |
 //! | `requests` | retries requests, and resolves the locks that they meet |
@@ -20,6 +22,8 @@ pub(super) mod convoy;
 mod expand;
 pub(super) mod fan_out;
 mod lookup;
+pub(super) mod names;
+pub(super) mod numeric_ids;
 pub(crate) mod pushdown;
 pub(crate) mod read_set;
 pub(crate) mod repeated;

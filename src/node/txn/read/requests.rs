@@ -79,13 +79,8 @@ impl Transaction {
         blocks: Blocks,
     ) -> Result<Vec<ReadResponse>, ClusterError> {
         let blocks = if self.is_read_only() { blocks } else { Blocks::Wanted };
-        let view = View {
-            activity: &self.activity,
-            timestamp: self.timestamp,
-            committing: None,
-            admitted: &mut self.admitted,
-        };
-        let answers = self.shell.ask_for(&requests, view, blocks).await?;
+        let answers = Arc::clone(&self.shell).ask_for(&requests, self.view(), blocks).await?;
+        self.note_ids(&answers);
         if self.is_read_only() {
             return Ok(answers);
         }
@@ -94,6 +89,16 @@ impl Transaction {
         self.reads.add(requests.into_iter().zip(&answers).filter(recorded).collect());
         answers.iter().flat_map(|answer| &answer.found).for_each(|found| self.write_set.read(found));
         Ok(answers)
+    }
+
+    /// The transaction's snapshot.
+    pub(super) fn view(&mut self) -> View<'_> {
+        View {
+            activity: &self.activity,
+            timestamp: self.timestamp,
+            committing: None,
+            admitted: &mut self.admitted,
+        }
     }
 }
 

@@ -168,6 +168,7 @@ impl AdmittedRead {
     fn rows(&self) -> usize {
         match &*self.ask.question {
             ReadOp::Record(_) => 1,
+            ReadOp::NumericIds(query) => query.rows(),
             ReadOp::Conflicts(query) if self.ask.after.is_none() => 4 + query.reads.predicates.len() / 16,
             ReadOp::Changes(ChangeQuery { entities: Entities::All, .. }) => 4,
             ReadOp::Nodes(named) | ReadOp::Edges(named) => named.len(),

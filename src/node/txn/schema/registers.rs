@@ -62,6 +62,23 @@ impl Transactions {
         }
     }
 
+    /// A version of the registers that no other call gets, on any node. It changes no value.
+    ///
+    /// # Errors
+    /// If the meta group does not respond.
+    pub(crate) async fn claim_register_version(&self) -> Result<u64, ClusterError> {
+        loop {
+            let (known, register) = (self.latest_registers().await?, Register::Catalogue);
+            let (read, writer) = (known.version(), u64::from_le_bytes(random_bytes()?));
+            if self
+                .is_made(&RegisterChange { register, read, writer, value: known.get(register).to_vec() })
+                .await?
+            {
+                return Ok(read);
+            }
+        }
+    }
+
     /// Proposes a change until the registers show its outcome.
     async fn is_made(&self, change: &RegisterChange) -> Result<bool, ClusterError> {
         let request = v1::SetRegisterRequest { change: LevelCommand::Set(change.clone()).encode().into() };

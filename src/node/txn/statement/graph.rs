@@ -17,10 +17,10 @@ use crate::{
         },
     },
     query::{
-        Counted, EntityKind, Error, Expansion, Failure, Fragment, Graph, Hop, Index, IndexKey, Map, Monitor,
-        Node, NodeFilter, NodeId, Page, Pool, Projection, Read, Relationship, RelationshipId, Scanned,
-        Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand,
-        UserInfo, Value,
+        Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, Hop, Index,
+        IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, Projection, Read,
+        Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles,
+        Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids,
     },
     runtime::{Step, sleep_until},
     types::{Role, resources::NoProjection},
@@ -175,7 +175,15 @@ impl Graph for Transaction {
     }
 
     fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
-        self.shell.temporary_files.clone()
+        self.shell.files.temporary.clone()
+    }
+
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        self.shell.files.csv.clone()
+    }
+
+    async fn knows_name(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
+        self.is_name_used(kind, name).await
     }
 
     fn pool(&self) -> Pool {
@@ -284,6 +292,17 @@ impl Graph for Transaction {
         self.edges_named(&ids).await.map_err(read_failure)
     }
 
+    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
+        self.ids_of(entities).await.map_err(read_failure)
+    }
+
+    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
+        if !self.has_allocated_ids() {
+            return Box::pin(scan_for_ids(self, kind, ids)).await;
+        }
+        self.with_ids(kind, ids).await.map_err(read_failure)
+    }
+
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
         self.expand_without(expansion, Unread::default(), after).await
     }
@@ -308,7 +327,7 @@ impl Graph for Transaction {
         properties: Map,
     ) -> Result<Arc<Node>, Failure> {
         let _memory = self.conversion_memory(properties.values())?;
-        let node = self.new_node(labels, properties).map_err(failure)?;
+        let node = self.new_node(labels, properties).await.map_err(failure)?;
         self.write_set.check("CREATE").map(|()| node)
     }
 

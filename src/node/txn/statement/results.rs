@@ -1,6 +1,9 @@
 //! The rows of a statement on their way to its client.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{VecDeque, hash_map::Entry},
+    sync::Arc,
+};
 
 use kotoba_db_cluster_proto::v1;
 
@@ -12,12 +15,14 @@ use crate::{
             reservation::{Cost, LARGE_BYTES, Purpose, Reservation},
         },
     },
-    query::{Cursor, Error, Graph, Share, Summary, Value},
+    query::{Cursor, EntityRef, Error, Graph, Notification, NumericIds, Share, Summary, Value},
     types::Table,
 };
 
 /// Rows that are taken at a time where all are wanted.
 const ROWS: usize = 1024;
+/// Bytes of an entry of [`NumericIds`], and of looking it up.
+const ID_BYTES: usize = 160;
 
 /// The result of a statement.
 #[derive(Debug)]
@@ -40,7 +45,9 @@ pub(crate) struct Buffer {
     /// Each row with the bytes reserved for it.
     rows: VecDeque<(Vec<Value>, usize)>,
     columns: Vec<Arc<str>>,
+    ids: Option<Arc<NumericIds>>,
     pub(crate) summary: Summary,
+    pub(crate) notifications: Vec<Notification>,
     pub(crate) bytes: usize,
     memory: Option<Arc<Share>>,
 }
@@ -49,6 +56,9 @@ pub(crate) struct Buffer {
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) rows: Vec<Vec<Value>>,
+    /// The numeric ids of their entities, if they have any and the protocol sends those.
+    #[cfg_attr(madsim, expect(dead_code, reason = "only Bolt sends them"))]
+    pub(crate) ids: Option<Arc<NumericIds>>,
     /// Encoding the rows is a long step.
     pub(crate) is_large: bool,
     /// The reservation, to be kept until the rows are sent.
@@ -83,7 +93,19 @@ impl Rows {
         if let Some(cost) = encoding_cost(activity.client.protocol) {
             memory.add_values(rows.iter().flatten(), cost)?;
         }
-        Ok(Batch { rows, is_large: memory.bytes() > LARGE_BYTES, memory: memory.into_share().map(Arc::new) })
+        let mut ids = NumericIds::default();
+        let entities = entities_to_number(&rows, activity.client.protocol);
+        if !entities.is_empty() {
+            activity
+                .within(Box::pin(add_ids(cursor.graph_mut(), entities, &mut ids, &mut memory)).as_mut())
+                .await?;
+        }
+        Ok(Batch {
+            rows,
+            ids: shared(ids),
+            is_large: memory.bytes() > LARGE_BYTES,
+            memory: memory.into_share().map(Arc::new),
+        })
     }
 
     /// Whether all rows were taken.
@@ -113,11 +135,18 @@ impl Buffer {
         let cost = encoding_cost(activity.client.protocol)
             .map_or(Cost::VALUES, |cost| Cost { per_value: cost.per_value + Cost::VALUES.per_value, ..cost });
         let (mut rows, mut memory) = (VecDeque::new(), Reservation::new(activity, Purpose::Result));
+        let mut ids = NumericIds::default();
         while !cursor.is_complete() {
             if rows.len() > rows_max {
                 return Ok(None);
             }
-            for row in cursor.next_batch(bound!(ROWS)).await? {
+            let batch = cursor.next_batch(bound!(ROWS)).await?;
+            let entities = entities_to_number(&batch, activity.client.protocol);
+            if !entities.is_empty() {
+                let added = Box::pin(add_ids(cursor.graph_mut(), entities, &mut ids, &mut memory)).await;
+                added.map_err(|error| cursor.after_batches(error))?;
+            }
+            for row in batch {
                 let before = memory.bytes();
                 let overhead =
                     2 * size_of::<(Vec<Value>, usize)>() + (row.capacity() - row.len()) * size_of::<Value>();
@@ -126,10 +155,10 @@ impl Buffer {
                 rows.push_back((row, memory.bytes() - before));
             }
         }
-        let columns = cursor.fields().to_vec();
+        let (columns, notifications) = (cursor.fields().to_vec(), cursor.notifications().to_vec());
         let (summary, graph) = cursor.finish().await?;
         let (bytes, memory) = (memory.bytes(), memory.into_share().map(Arc::new));
-        Ok(Some((Self { rows, columns, summary, bytes, memory }, graph)))
+        Ok(Some((Self { rows, columns, ids: shared(ids), summary, notifications, bytes, memory }, graph)))
     }
 
     pub(crate) fn into_table(self) -> Table {
@@ -145,6 +174,57 @@ impl Buffer {
             rows.push(row);
             bytes += size;
         }
-        Batch { rows, is_large: bytes > LARGE_BYTES, memory: self.memory.clone() }
+        Batch { rows, ids: self.ids.clone(), is_large: bytes > LARGE_BYTES, memory: self.memory.clone() }
     }
+}
+
+/// The entities whose numeric ids a protocol sends with some rows. Bolt also sends those of a relationship's endpoints.
+fn entities_to_number(rows: &[Vec<Value>], protocol: Protocol) -> Vec<EntityRef> {
+    fn add(value: &Value, entities: &mut Vec<EntityRef>) {
+        match value {
+            Value::Node(node) => entities.push(EntityRef::Node(node.id)),
+            Value::Relationship(edge) => {
+                entities.extend([EntityRef::Node(edge.start), EntityRef::Node(edge.end)]);
+                entities.push(EntityRef::Relationship(Arc::clone(edge)));
+            }
+            Value::Path(path) => {
+                entities.extend(path.nodes.iter().map(|node| EntityRef::Node(node.id)));
+                entities.extend(path.relationships.iter().cloned().map(EntityRef::Relationship));
+            }
+            Value::List(items) => items.iter().for_each(|item| add(item, entities)),
+            Value::Map(map) => map.values().for_each(|item| add(item, entities)),
+            _ => {}
+        }
+    }
+    let mut entities = Vec::new();
+    if protocol == Protocol::Bolt {
+        rows.iter().flatten().for_each(|value| add(value, &mut entities));
+    }
+    entities
+}
+
+/// Looks up the ids that are not known yet.
+async fn add_ids<G: Graph>(
+    graph: &mut G,
+    mut entities: Vec<EntityRef>,
+    ids: &mut NumericIds,
+    memory: &mut Reservation,
+) -> Result<(), Error> {
+    entities.retain(|entity| match ids.0.entry(*entity.identity()) {
+        Entry::Occupied(_) => false,
+        Entry::Vacant(entry) => {
+            entry.insert(0);
+            true
+        }
+    });
+    memory.add(entities.len() * ID_BYTES)?;
+    for entities in entities.chunks(4 * ROWS) {
+        let found = graph.numeric_ids(entities).await?;
+        ids.0.extend(entities.iter().map(|entity| *entity.identity()).zip(found));
+    }
+    Ok(())
+}
+
+fn shared(ids: NumericIds) -> Option<Arc<NumericIds>> {
+    (!ids.0.is_empty()).then(|| Arc::new(ids))
 }

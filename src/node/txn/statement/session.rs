@@ -20,7 +20,7 @@ use crate::{
             reservation::LARGE_BYTES,
         },
     },
-    query::{Error, Failure, Kind, Map, Monitor as _, Share, Summary},
+    query::{Error, Failure, Kind, Map, Monitor as _, Notification, Share, Summary},
     types::Freshness,
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct Session {
     failure: Option<Failure>,
     /// Of the client's latest transaction.
     pub(crate) freshness: Option<Freshness>,
+    /// Of the result that was closed last.
+    pub(crate) notifications: Vec<Notification>,
 }
 
 /// What a rollback drops.
@@ -57,7 +59,15 @@ struct Open {
 impl Session {
     pub(crate) fn new(transactions: Arc<Transactions>, client: Client) -> Self {
         let (client, open) = (Arc::new(client), Open::default());
-        Self { transactions, client, is_in_transaction: false, open, failure: None, freshness: None }
+        Self {
+            transactions,
+            client,
+            is_in_transaction: false,
+            open,
+            failure: None,
+            freshness: None,
+            notifications: Vec::new(),
+        }
     }
 
     pub(crate) fn is_in_transaction(&self) -> bool {
@@ -144,20 +154,30 @@ impl Session {
     /// Ends a result. What its statement writes is written, even where its rows are not wanted.
     pub(crate) async fn close(&mut self, result: u64) -> Result<Summary, Error> {
         self.open.committed = None;
-        let stream = match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
-            Rows::Buffered(buffer) if buffer.bytes <= LARGE_BYTES => return Ok(buffer.summary),
-            Rows::Buffered(buffer) => {
-                let summary = buffer.summary.clone();
-                self.transactions.scheduler.discard(buffer);
-                return Ok(summary);
-            }
-            Rows::Streaming(stream) => stream,
-        };
+        let mut stream =
+            match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
+                Rows::Buffered(mut buffer) => {
+                    self.notifications = take(&mut buffer.notifications);
+                    if buffer.bytes <= LARGE_BYTES {
+                        return Ok(buffer.summary);
+                    }
+                    let summary = buffer.summary.clone();
+                    self.transactions.scheduler.discard(buffer);
+                    return Ok(summary);
+                }
+                Rows::Streaming(stream) => stream,
+            };
         if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
             // Finishing frees all of that memory.
             stream.activity.check_before_long_step()?;
         }
-        let (summary, transaction) = stream.activity.within(pin!(stream.cursor.finish())).await?;
+        let (activity, notifications) = (Arc::clone(&stream.activity), &mut self.notifications);
+        let finishing = async move {
+            stream.cursor.discard_rows().await?;
+            *notifications = stream.cursor.notifications().to_vec();
+            stream.cursor.finish().await
+        };
+        let (summary, transaction) = activity.within(pin!(finishing)).await?;
         if self.is_in_transaction {
             self.end_statement(&summary, transaction);
         } else {

@@ -26,7 +26,6 @@ pub(super) const FUNCTIONS: &[Function] = &[
     })
     .of(ENTITY.or(Kind::MAP))
     .gives(Kind::LIST),
-    Function::new("id", (1, 1), |a, _| id(&a[0])).of(ENTITY).gives(Kind::INTEGER),
     Function::new("elementId", (1, 1), |a, env| {
         Ok(Value::String((env.context.element_id)(name_of("elementId", &a[0])?).into()))
     })
@@ -85,10 +84,4 @@ fn name_of<'v>(function: &str, value: &'v Value) -> Result<&'v [u8; 32], Error> 
         Value::Relationship(relationship) => Ok(&relationship.id.0),
         other => Err(mismatch(function, "a node or a relationship", other)),
     }
-}
-
-/// The first 63 bits of the name: what there is room for in an integer that is not negative.
-fn id(value: &Value) -> Result<Value, Error> {
-    let (first, _) = name_of("id", value)?.split_first_chunk::<8>().unwrap_or((&[0; 8], &[]));
-    Ok(Value::Integer((u64::from_be_bytes(*first) >> 1).cast_signed()))
 }

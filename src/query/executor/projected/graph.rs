@@ -69,7 +69,10 @@ impl<G: Graph> Session<G> {
     }
 
     /// Repeats something until no entity is missing for it.
-    async fn with_entities<T>(&mut self, attempt: impl Fn(&Run) -> Result<T, Halt>) -> Result<T, Error> {
+    pub(in crate::query::executor) async fn with_entities<T>(
+        &mut self,
+        attempt: impl Fn(&Run) -> Result<T, Halt>,
+    ) -> Result<T, Error> {
         loop {
             match attempt(&self.run) {
                 Err(Halt::Fetch | Halt::Retry) => _ = self.fetch_missing().await?,

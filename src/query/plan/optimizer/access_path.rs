@@ -165,7 +165,9 @@ impl AccessPaths<'_> {
         let lists =
             std::iter::once(equal.clone()).chain(next.map(|last| [&equal[..], &[Arc::clone(last)]].concat()));
         keys.extend(lists.map(|properties| (key(subject.tag.clone(), properties), Access::Value)));
-        keys.retain(|(key, _)| key.is_buildable(self.projection.table(scan.kind)));
+        keys.retain(|(key, _)| {
+            !key.properties.is_empty() && key.is_buildable(self.projection.table(scan.kind))
+        });
         keys
     }
 

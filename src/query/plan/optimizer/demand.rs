@@ -242,6 +242,8 @@ fn keeps_order(operator: &Operator) -> bool {
             | Operator::FindNodes { .. }
             | Operator::SeekNodes { .. }
             | Operator::FindEndpoint { .. }
+            | Operator::NumericId { .. }
+            | Operator::SeekNumericIds { .. }
             | Operator::Rollup { .. }
             | Operator::Conditional { .. }
             | Operator::Reduce { .. }

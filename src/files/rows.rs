@@ -4,30 +4,34 @@ use std::io::BufRead;
 
 use csv_core::ReadFieldResult;
 
-use super::{at, text::too_long, unreadable, wrong};
-use crate::{error::ClusterError, limits::IMPORT_LINE_BYTES_MAX};
+use super::{at_line, read_error, too_long, unreadable, wrong};
+use crate::{
+    error::ClusterError,
+    limits::{CSV_COLUMNS_MAX, IMPORT_LINE_BYTES_MAX},
+};
 
 /// What may stand between cells. Of those that explain a header equally well the last one is taken.
-pub(in crate::cli) const SEPARATORS: [u8; 4] = *b"|\t;,";
+pub(crate) const SEPARATORS: [u8; 4] = *b"|\t;,";
 
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Cell {
-    pub(in crate::cli) text: String,
-    pub(in crate::cli) is_quoted: bool,
+pub(crate) struct Cell {
+    pub(crate) text: String,
+    pub(crate) is_quoted: bool,
     /// The cell as it is written, if it has blanks around its text and no quotes.
-    pub(in crate::cli) padded: Option<String>,
+    pub(crate) padded: Option<String>,
 }
 
 /// One that is not blank.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Row {
+pub(crate) struct Row {
     /// Where it begins.
-    pub(in crate::cli) line: u64,
-    pub(in crate::cli) cells: Vec<Cell>,
+    pub(crate) line: u64,
+    pub(crate) cells: Vec<Cell>,
 }
 
-pub(in crate::cli) struct Rows<'r> {
-    from: Box<dyn BufRead + 'r>,
+pub(crate) struct Rows<R> {
+    from: R,
+    separator: u8,
     parser: csv_core::Reader,
     room: Vec<u8>,
     line: u64,
@@ -35,17 +39,17 @@ pub(in crate::cli) struct Rows<'r> {
     spaces: usize,
 }
 
-impl<'r> Rows<'r> {
-    pub(in crate::cli) fn new(from: impl BufRead + 'r, separator: u8) -> Self {
+impl<R: BufRead> Rows<R> {
+    pub(crate) fn new(from: R, separator: u8) -> Self {
         let parser = csv_core::ReaderBuilder::new().delimiter(separator).build();
-        Self { from: Box::new(from), parser, room: vec![0; 4096], line: 1, spaces: 0 }
+        Self { from, separator, parser, room: vec![0; 4096], line: 1, spaces: 0 }
     }
 
     /// Returns the first other byte, and counts the spaces before it.
     fn skip(&mut self, blanks: &[u8]) -> Result<Option<u8>, ClusterError> {
         loop {
-            match self.from.fill_buf().map_err(unreadable)?.first() {
-                Some(byte) if blanks.contains(byte) => {
+            match self.from.fill_buf().map_err(read_error)?.first() {
+                Some(byte) if blanks.contains(byte) && *byte != self.separator => {
                     self.line += u64::from(*byte == b'\n');
                     self.spaces = if *byte == b' ' { self.spaces + 1 } else { 0 };
                 }
@@ -61,7 +65,7 @@ impl<'r> Rows<'r> {
         let (mut text, mut quotes, spaces) = (Vec::new(), 0, std::mem::take(&mut self.spaces));
         *row_bytes += spaces as u64;
         let is_last = loop {
-            let bytes = self.from.fill_buf().map_err(unreadable)?;
+            let bytes = self.from.fill_buf().map_err(read_error)?;
             let (result, read, written) = self.parser.read_field(bytes, &mut self.room);
             let count = |wanted| memchr::memchr_iter(wanted, &bytes[..read]).count() as u64;
             self.line += count(b'\n');
@@ -90,7 +94,10 @@ impl<'r> Rows<'r> {
         while self.skip(b" \r\n")?.is_some() {
             let (line, mut cells, mut bytes, mut is_whole) = (self.line, Vec::new(), 0, false);
             while !is_whole {
-                let (cell, is_last) = self.cell(&mut bytes).map_err(at(format_args!("line {line}")))?;
+                let (cell, is_last) = self.cell(&mut bytes).map_err(at_line(line))?;
+                if cells.len() == CSV_COLUMNS_MAX {
+                    return Err(wrong(format!("line {line}: more than {CSV_COLUMNS_MAX} cells")));
+                }
                 cells.push(cell);
                 is_whole = is_last;
             }
@@ -102,7 +109,7 @@ impl<'r> Rows<'r> {
     }
 }
 
-impl Iterator for Rows<'_> {
+impl<R: BufRead> Iterator for Rows<R> {
     type Item = Result<Row, ClusterError>;
 
     fn next(&mut self) -> Option<Self::Item> {

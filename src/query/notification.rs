@@ -1,0 +1,169 @@
+//! Notifications: what is suspicious about a statement that works. Their codes and texts are Neo4j's, which tools match.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use super::{
+    error::Position,
+    excerpt::excerpt,
+    graph::{Graph, Schema},
+    parser::offset_of_name,
+};
+
+/// Notifications of one statement beyond which further ones are dropped.
+pub(crate) const NOTIFICATIONS_MAX: usize = 16;
+/// Names of one statement that are checked.
+pub(crate) const NAMES_MAX: usize = u64::BITS as usize;
+
+/// What a client's developers should know about a statement.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notification {
+    /// Such as `Neo.ClientNotification.Statement.UnknownLabelWarning`.
+    pub code: Arc<str>,
+    /// In a few words.
+    pub title: Arc<str>,
+    /// In a sentence or two.
+    pub description: Arc<str>,
+    /// How bad it is.
+    pub severity: Severity,
+    /// Such as `UNRECOGNIZED`: clients leave some categories out.
+    pub category: Arc<str>,
+    /// Where in the statement.
+    pub position: Option<Position>,
+}
+
+/// How bad something is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// It can stay.
+    #[default]
+    Information,
+    /// It should be seen to.
+    Warning,
+}
+
+/// What a name in a statement stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameKind {
+    /// A node's label.
+    Label,
+    /// A relationship's type.
+    Type,
+    /// A property of either.
+    Property,
+}
+
+/// A name that a statement reads by.
+#[derive(Debug)]
+pub(crate) struct NameUse {
+    pub(crate) kind: NameKind,
+    pub(crate) name: Arc<str>,
+    /// Where the pattern or expression with it begins.
+    pub(crate) at: usize,
+}
+
+/// What the binder has found to warn about, or to check against the graph.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) names: Vec<NameUse>,
+    /// Where a pattern begins whose parts nothing connects or restricts.
+    pub(crate) cartesian_product: Option<usize>,
+}
+
+/// The notifications of one statement. A name that a graph has known once is not checked again.
+#[derive(Debug)]
+pub(super) struct Checks {
+    text: Box<str>,
+    findings: Findings,
+    /// A bit for each name that is not known yet.
+    open: AtomicU64,
+}
+
+impl Checks {
+    /// `None`: the statement can have no such notification.
+    pub(super) fn new(text: &str, findings: Findings) -> Option<Self> {
+        let open = AtomicU64::new((0..findings.names.len()).map(|place| 1 << place).sum());
+        let has_any = !findings.names.is_empty() || findings.cartesian_product.is_some();
+        has_any.then(|| Self { text: text.into(), findings, open })
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.open.load(Relaxed) == 0 && self.findings.cartesian_product.is_none()
+    }
+
+    pub(super) async fn run<G: Graph>(&self, graph: &mut G, schema: &Schema) -> Vec<Notification> {
+        let (open, mut found) = (self.open.load(Relaxed), Vec::new());
+        found.extend(
+            self.findings.cartesian_product.map(|at| cartesian_product(Position::in_text(&self.text, at))),
+        );
+        for (place, used) in
+            self.findings.names.iter().enumerate().filter(|(place, _)| open >> place & 1 == 1)
+        {
+            let is_known = if used.is_indexed(schema) {
+                Some(true)
+            } else {
+                graph.knows_name(used.kind, &used.name).await
+            };
+            match is_known {
+                Some(true) => _ = self.open.fetch_and(!(1 << place), Relaxed),
+                Some(false) if found.len() < NOTIFICATIONS_MAX => found.push(used.warning(&self.text)),
+                Some(false) | None => {}
+            }
+        }
+        found
+    }
+}
+
+impl NameUse {
+    /// A name in an index or constraint is no typo, even before it has data.
+    fn is_indexed(&self, schema: &Schema) -> bool {
+        schema.indexes.iter().any(|index| match self.kind {
+            NameKind::Label => index.label == self.name,
+            NameKind::Type => false,
+            NameKind::Property => index.properties.contains(&self.name),
+        })
+    }
+
+    fn warning(&self, text: &str) -> Notification {
+        let (code, title, noun, missing) = match self.kind {
+            NameKind::Label => ("UnknownLabelWarning", "label", "labels", "label name"),
+            NameKind::Type => (
+                "UnknownRelationshipTypeWarning",
+                "relationship type",
+                "relationship types",
+                "relationship type",
+            ),
+            NameKind::Property => {
+                ("UnknownPropertyKeyWarning", "property key", "property names", "property name")
+            }
+        };
+        let description = format!(
+            "One of the {noun} in your query is not available in the database, make sure you didn't misspell it or that the \
+             {title} is available when you run this statement in your application (the missing {missing} is: {})",
+            excerpt(&self.name)
+        );
+        Notification {
+            code: format!("Neo.ClientNotification.Statement.{code}").into(),
+            title: format!("The provided {title} is not in the database").into(),
+            description: description.into(),
+            severity: Severity::Warning,
+            category: "UNRECOGNIZED".into(),
+            position: Some(Position::in_text(text, offset_of_name(text, self.at, &self.name, self.kind))),
+        }
+    }
+}
+
+fn cartesian_product(position: Position) -> Notification {
+    Notification {
+        code: "Neo.ClientNotification.Statement.CartesianProduct".into(),
+        title: "This query builds a cartesian product between disconnected patterns.".into(),
+        description: "Each match of one pattern is combined with each match of the other, which can be very many rows: connect \
+                      them by a relationship or a condition."
+            .into(),
+        severity: Severity::Information,
+        category: "PERFORMANCE".into(),
+        position: Some(position),
+    }
+}
