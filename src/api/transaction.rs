@@ -10,9 +10,9 @@ use crate::{
     error::{ClusterError, ErrorCode},
     node::txn,
     query::{
-        Counted, Expansion, Failure, Fragment, Graph, Hop, Index, Map, Monitor, Node, NodeFilter, NodeId,
-        Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles,
-        Termination, TransactionInfo,
+        Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, Graph, Hop, Index, Map,
+        Monitor, Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned, Schema,
+        SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value,
     },
     types::{Bookmark, QueryOptions, Table},
 };
@@ -68,6 +68,10 @@ impl Graph for Transaction {
         self.0.temporary_files()
     }
 
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        self.0.csv_files()
+    }
+
     fn pool(&self) -> Pool {
         self.0.pool()
     }
@@ -117,6 +121,14 @@ impl Graph for Transaction {
         ids: &[RelationshipId],
     ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
         self.0.relationships(ids).await
+    }
+
+    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
+        self.0.numeric_ids(entities).await
+    }
+
+    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
+        self.0.seek_numeric_ids(kind, ids).await
     }
 
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
