@@ -29,6 +29,44 @@ Feature: APOC's functions for lists, maps, strings and JSON, and its small proce
       | RETURN [size(apoc.create.uuid()), apoc.create.uuid() = apoc.create.uuid(), apoc.version()] | [36, false, '5.26.0'] |
       | CREATE (a) WITH a CALL apoc.create.setProperty([a], 'k', 1) YIELD node RETURN node.k | 1 |
       | CREATE ()-[r:T]->() WITH r CALL apoc.create.setRelProperty(r, 'k', 1) YIELD rel RETURN rel.k | 1 |
+      | CREATE (a) WITH a CALL db.create.setVectorProperty(a, 'k', [1]) YIELD node RETURN node.k | [1.0] |
+
+  Scenario Outline: Subgraphs
+    Given having executed:
+      """
+      CREATE (a:S {n: 1})-[:T]->(b:B {n: 2})-[:T]->(c:C {n: 3})-[:T]->(:B {n: 4}), (c)-[:U]->(a), (:C:D {n: 5})-[:T]->(a), ({n: 6})
+      """
+    When executing query:
+      """
+      MATCH (s:S) CALL apoc.path.subgraphAll(s, <config>) YIELD nodes, relationships
+      RETURN coll.sort([n IN nodes | n.n]) AS nodes, size(relationships) AS among
+      """
+    Then the result should be, in any order:
+      | nodes   | among   |
+      | <nodes> | <among> |
+
+    Examples:
+      | config                                                         | nodes           | among |
+      | {}                                                             | [1, 2, 3, 4, 5] | 5     |
+      | {maxLevel: 0}                                                  | [1]             | 0     |
+      | {minLevel: 1, maxLevel: 1, relationshipFilter: '', bfs: true}  | [2, 3, 5]       | 1     |
+      | {relationshipFilter: 'T>', limit: 3}                           | [1, 2, 3]       | 3     |
+      | {relationshipFilter: '<T\|U>'}                                 | [1, 5]          | 1     |
+      | {labelFilter: '-C'}                                            | [1, 2]          | 1     |
+      | {labelFilter: '+C:D'}                                          | [1, 5]          | 1     |
+      | {labelFilter: 'B', filterStartNode: true}                      | []              | 0     |
+      | {relationshipFilter: '>', labelFilter: '/B'}                   | [2]             | 0     |
+      | {relationshipFilter: '>', labelFilter: '>B'}                   | [2, 4]          | 0     |
+
+  Scenario: A subgraph has what its statement wrote
+    When executing query:
+      """
+      CREATE (a)-[:T]->()-[r:T]->() DELETE r
+      WITH a CALL apoc.path.subgraphNodes([a, a], {}) YIELD node RETURN count(node) AS v
+      """
+    Then the result should be, in any order:
+      | v |
+      | 2 |
 
   Scenario: Statistics
     Given having executed:
@@ -57,3 +95,5 @@ Feature: APOC's functions for lists, maps, strings and JSON, and its small proce
       | RETURN apoc.convert.fromJsonMap('[1]')   | ArgumentError |
       | RETURN apoc.convert.fromJsonList('[1')   | ArgumentError |
       | CREATE (n) RETURN apoc.convert.toJson(n) | TypeError     |
+      | CALL apoc.path.subgraphNodes(1, {})      | TypeError     |
+      | CALL apoc.path.subgraphNodes([], {x: 1}) | ArgumentError |

@@ -6,11 +6,13 @@
 //! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
 //! | `native` | the other bodies, which only read |
 //! | `rules` | the rows of `SHOW INDEXES` and `SHOW CONSTRAINTS` |
+//! | `subgraph` | the search of `apoc.path` |
 //! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
 
 mod native;
 mod registry;
 mod rules;
+mod subgraph;
 mod users;
 
 use std::sync::{Arc, LazyLock};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Procedures, rules, text, texts, users};
+use super::{Procedures, rules, subgraph, text, texts, users};
 use crate::query::{
     Analyzer, Context, EntityKind, Error, Graph, NodeFilter, Privilege, Schema, Value,
     eval::{
@@ -32,6 +32,7 @@ pub(super) enum Native {
     Nearest(EntityKind),
     SearchText(EntityKind),
     Sleep,
+    Subgraph,
     Validate,
 }
 
@@ -50,6 +51,7 @@ impl Native {
             | Self::Nearest(_)
             | Self::SearchText(_)
             | Self::Sleep
+            | Self::Subgraph
             | Self::Validate => Privilege::Read,
         }
     }
@@ -77,6 +79,7 @@ impl Native {
                 graph.sleep(Duration::from_millis(milliseconds.try_into().unwrap_or(0))).await?;
                 Ok(Rows::new())
             }
+            Self::Subgraph => subgraph::nodes(arguments, session).await,
             Self::Validate => validate(arguments).map(|_| Rows::new()),
         }
     }

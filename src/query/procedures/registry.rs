@@ -93,6 +93,16 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         META_GRAPH,
     ),
     (
+        "apoc.path.subgraphAll(startNode :: ANY, config :: MAP) :: (nodes :: LIST<NODE>, relationships :: LIST<RELATIONSHIP>)",
+        "The nodes of `apoc.path.subgraphNodes`, and all relationships among them.",
+        Reads(include_str!("cypher/subgraph_all.cypher")),
+    ),
+    (
+        "apoc.path.subgraphNodes(startNode :: ANY, config :: MAP) :: (node :: NODE)",
+        "The reachable nodes, breadth first. Takes `minLevel`, `maxLevel`, `limit`, `filterStartNode`, `relationshipFilter` and `labelFilter`, without sequences.",
+        Rust(Native::Subgraph),
+    ),
+    (
         "apoc.refactor.mergeNodes(nodes :: LIST<NODE>, config = {} :: MAP) :: (node :: NODE)",
         "Moves the labels, properties and relationships of the other nodes to the first, and deletes them. `properties` is `overwrite` (the default), \
          `discard` or `combine`; `mergeRels` joins relationships of one type between the same nodes.",
@@ -140,6 +150,11 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "db.create.setRelationshipVectorProperty(entity :: RELATIONSHIP, key :: STRING, vector :: ANY) :: ()",
         "The same, for a relationship.",
         SET_VECTOR,
+    ),
+    (
+        "db.create.setVectorProperty(entity :: NODE, key :: STRING, vector :: ANY) :: (node :: NODE)",
+        "The older form of `db.create.setNodeVectorProperty`.",
+        Writes("SET entity[key] = toFloatList(vector) RETURN entity AS node"),
     ),
     (
         "db.findNodes(labels :: ANY, properties :: MAP) :: (node :: NODE)",
