@@ -86,7 +86,13 @@ impl Client {
 
     async fn run_command(&self, statement: &str, parameters: [(&str, &str); 2]) -> Result<(), ClusterError> {
         let parameters = Map::from(parameters.map(|(name, text)| (name.into(), Value::String(text.into()))));
-        self.cypher(statement, &parameters).await.map(drop)
+        match self.cypher(statement, &parameters).await {
+            Err(error) if error.code() == ErrorCode::Statement => {
+                let what = format!("roles need a node of this version, and this one says: {}", error.what());
+                Err(ClusterError::new(ErrorCode::ProtocolVersion, what))
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Adds an admin. From the first user on the cluster serves users only.

@@ -16,7 +16,7 @@ use tonic::{Code, Request};
 use crate::{
     backup::restore,
     bolt::{BEGIN, COMMIT, Driver, GREETING, RESET, basic_hello, map, message, text},
-    command::Finished,
+    command::{Finished, run},
     harness::{Cluster, PATIENCE, channel, eventually, service},
     http::send,
     load::counter_named,
@@ -146,11 +146,14 @@ async fn a_reader_cannot_write_over_websocket() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_need_their_roles() {
     let secured = Secured::start(1).await;
+    let graph = run(&["generate", "--nodes=50", "--edges=0"]).await.success().stdout;
+    fs::write(secured.cluster.path("password.jsonl"), graph).unwrap();
     for (line, denied, allowed) in [
         ("status", "guest", "reader"),
         ("export", "guest", "reader"),
         ("node create a=1", "reader", "editor"),
         ("node create a=2 --consistency eventual", "reader", "editor"),
+        ("import FILE.jsonl", "reader", "editor"),
         ("verify", "editor", "admin"),
         ("backup FILE.backup", "editor", "admin"),
         ("member promote n1", "editor", "admin"),

@@ -207,12 +207,16 @@ impl Engine {
         let is_lost = |flight: &Flight| matches!(flight.stage, Stage::Sent { lane: on, .. } if on == lane);
         let lost: Vec<u64> =
             self.window.iter().filter(|(_, flight)| is_lost(flight)).map(|(id, _)| id).collect();
+        let (is_denied, nodes) = (error.code() == ErrorCode::PermissionDenied, self.lanes.len());
         for id in lost {
-            if let Some(flight) = self.window.flight(id) {
-                flight.trace.note(error.clone());
-                flight.stage = Stage::Waiting { until: now };
+            let Some(flight) = self.window.flight(id) else { continue };
+            flight.trace.note(error.clone());
+            flight.stage = Stage::Waiting { until: now };
+            if is_denied && flight.trace.is_hopeless(nodes) {
+                self.give_up(id, now);
+            } else {
+                self.send(id, now);
             }
-            self.send(id, now);
         }
     }
 
@@ -234,17 +238,21 @@ impl Engine {
             }
         }
         for id in dead {
-            if let Some(flight) = self.window.remove(id) {
-                let request = RequestName { client_id: self.client.client_id(), request_id: id };
-                let error = flight.trace.give_up(now - flight.began, &request);
-                self.fail(id, error, now - flight.began);
-            }
+            self.give_up(id, now);
         }
         for (id, lane) in silent {
             self.resend_elsewhere(id, lane, now);
         }
         for id in due {
             self.send(id, now);
+        }
+    }
+
+    fn give_up(&mut self, id: u64, now: Instant) {
+        if let Some(flight) = self.window.remove(id) {
+            let request = RequestName { client_id: self.client.client_id(), request_id: id };
+            let error = flight.trace.give_up(now - flight.began, &request);
+            self.fail(id, error, now - flight.began);
         }
     }
 
