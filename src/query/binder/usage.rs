@@ -33,7 +33,7 @@ impl Usage {
             Labels::Label(name) => self.add_name(kind, name, at),
             Labels::Not(inner) => self.add_labels(kind, inner, at),
             Labels::And(items) | Labels::Or(items) => {
-                items.iter().for_each(|item| self.add_labels(kind, item, at))
+                items.iter().for_each(|item| self.add_labels(kind, item, at));
             }
             Labels::Any | Labels::Dynamic(_) => {}
         }

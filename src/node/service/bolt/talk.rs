@@ -428,7 +428,7 @@ impl Talk {
                 if is_large {
                     let (rows, ids) = (std::mem::take(&mut rows), ids.clone().unwrap_or_default());
                     self.offload(move |connection| {
-                        rows.into_iter().for_each(|row| connection.record_with_ids(&row, &ids))
+                        rows.into_iter().for_each(|row| connection.record_with_ids(&row, &ids));
                     })
                     .await?;
                     self.send().await?;

@@ -26,6 +26,10 @@ const ID_BYTES: usize = 160;
 
 /// The result of a statement.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a session has few results, and a box would cost each write an allocation"
+)]
 pub(crate) enum Rows {
     Streaming(Box<Stream>),
     Buffered(Buffer),
