@@ -2,7 +2,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN CARGO_PROFILE_RELEASE_DEBUG=false cargo install --locked --path . --root /built
+RUN CARGO_PROFILE_RELEASE_DEBUG=false cargo install --locked --features hnsw --path . --root /built
 
 FROM debian:bookworm-slim
 # curl is for probes, which need a certificate under mutual TLS.

@@ -85,6 +85,8 @@ pub mod raft;
 mod runtime;
 #[cfg(all(feature = "disk", madsim))]
 pub mod runtime;
+#[cfg(feature = "node")]
+mod search;
 pub mod storage;
 // Public for the simulator. Its interface may still change.
 #[doc(hidden)]

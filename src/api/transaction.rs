@@ -1,6 +1,6 @@
 //! Transactions and statements, for applications.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use crate::{
     query::{
         Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, Graph, Hop, Index, Map,
         Monitor, Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned, Schema,
-        SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value,
+        SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value, search::SearchView,
     },
     types::{Bookmark, QueryOptions, Table},
 };
@@ -191,6 +191,18 @@ impl Graph for Transaction {
 
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
         self.0.search_indexes()
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        self.0.search_view(index).await
+    }
+
+    async fn await_search_indexes(
+        &mut self,
+        indexes: &[SearchIndex],
+        timeout: Duration,
+    ) -> Result<bool, Failure> {
+        self.0.await_search_indexes(indexes, timeout).await
     }
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {

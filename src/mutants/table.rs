@@ -755,4 +755,12 @@ mutants! {
         "a write to one partition between two rounds";
     M369 Transactions Safety "a closing round levels the clocks, without a fresh timestamp",
         "a write at the highest clock before the round";
+    M370 Node Safety "a search trusts an index that is ahead of its snapshot",
+        "a change of an indexed property between a transaction's beginning and its search";
+    M371 Node Safety "a search through an index leaves no trace in the read set",
+        "a transaction that searches and writes, beside a write that adds a neighbour";
+    M372 Node Safety "an index serves a reader that is older than its change log",
+        "an index that is built, or takes a large round, while a transaction is open";
+    M373 Node Safety "a search through an index misses the transaction's own writes",
+        "a write of an indexed property before a search in one transaction";
 }

@@ -685,7 +685,12 @@ impl<S: GraphStore> Loaded<S> {
         };
         #[cfg(madsim)]
         let files = super::txn::StatementFiles::default();
-        let transactions = Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler, files)?;
+        let index_directory = cfg!(not(madsim)).then(|| crate::search::IndexDirectory {
+            path: node.config.data_dir.join("search"),
+            reserve_bytes: tuning.log.disk_reserve_bytes,
+        });
+        let transactions =
+            Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler, files, index_directory)?;
         node.services.open(Serving::new(
             coordinator,
             own_session,

@@ -11,7 +11,7 @@ use super::{
     numeric_id::{EntityRef, derived_id, scan_for_ids},
     pool::Pool,
     projection::{EntityKind, IndexKey, Projection},
-    search::SearchIndex,
+    search::{SearchIndex, SearchView},
     temporary::TemporaryFiles,
     transactions::{Termination, TransactionInfo},
     users::{UserCommand, UserInfo},
@@ -318,6 +318,24 @@ pub trait Graph: Send {
         Ok(Vec::new())
     }
 
+    /// The contents of one of those, which count as read. `None`: a search has to scan.
+    #[doc(hidden)]
+    fn search_view(
+        &mut self,
+        _index: &SearchIndex,
+    ) -> impl Future<Output = Result<Option<SearchView>, Failure>> + Send {
+        async { Ok(None) }
+    }
+
+    /// Waits until some of those are built. Returns false after the timeout.
+    fn await_search_indexes(
+        &mut self,
+        _indexes: &[SearchIndex],
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        async { Ok(true) }
+    }
+
     /// Adds one of those, and tells whether that made a difference. They share the names of other indexes, and are dropped like them.
     fn create_search_index(
         &mut self,
@@ -460,6 +478,18 @@ impl<G: Graph> Graph for &mut G {
 
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
         (**self).search_indexes()
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        (**self).search_view(index).await
+    }
+
+    async fn await_search_indexes(
+        &mut self,
+        indexes: &[SearchIndex],
+        timeout: Duration,
+    ) -> Result<bool, Failure> {
+        (**self).await_search_indexes(indexes, timeout).await
     }
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {

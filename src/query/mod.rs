@@ -38,7 +38,9 @@ mod pool;
 mod procedures;
 mod projection;
 mod schema_command;
-mod search;
+// Public for the indexes of a node. Its interface may still change.
+#[doc(hidden)]
+pub mod search;
 mod stack;
 mod statement;
 mod summary;
@@ -78,7 +80,7 @@ pub use self::{
     pool::Pool,
     procedures::{Procedure, Procedures},
     projection::{EntityKind, IndexKey, Projection, ProjectionBytes, ProjectionEditor},
-    search::{Analyzer, SearchIndex, SearchKind, Similarity},
+    search::{Analyzer, Language, SearchIndex, SearchKind, Similarity},
     statement::{Cursor, Statement},
     summary::{Counters, Kind, Summary},
     temporary::{TemporaryFile, TemporaryFiles},

@@ -13,17 +13,17 @@ use kotoba_db_cluster::{
 
 use crate::{features, memory::CONSTRAINT_FAILED, random};
 
-struct Cluster {
+pub(crate) struct Cluster {
     nodes: Vec<KotobaCluster>,
     turn: Cell<usize>,
 }
 
 impl Cluster {
-    fn next_node(&self) -> &KotobaCluster {
+    pub(crate) fn next_node(&self) -> &KotobaCluster {
         &self.nodes[self.turn.replace(self.turn.get() + 1) % self.nodes.len()]
     }
 
-    async fn query(&self, statement: &str) -> Vec<Vec<Value>> {
+    pub(crate) async fn query(&self, statement: &str) -> Vec<Vec<Value>> {
         self.next_node().query(statement, Parameters::new()).await.expect(statement).rows
     }
 
@@ -61,7 +61,7 @@ impl Scene for &Cluster {
 }
 
 /// Clusters run one after the other, so that few cores do not cause elections.
-fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
+pub(crate) fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();

@@ -6,3 +6,5 @@ mod cluster;
 mod features;
 mod memory;
 mod random;
+#[cfg(feature = "node")]
+mod search;

@@ -1,11 +1,10 @@
-//! What libraries for Neo4j expect of a cluster: duplicates at their statement, search at any node, and WebSocket.
+//! What libraries for Neo4j expect of a cluster: duplicates at their statement, and WebSocket.
 
 use std::{
     net::TcpStream,
     time::{Duration, Instant},
 };
 
-use kotoba_db_cluster::{Parameters, client::Client, query::Value};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, HandshakeError, Message};
 
 use crate::{
@@ -113,41 +112,6 @@ async fn a_repeated_index_or_constraint_is_refused_in_the_words_that_libraries_s
         let refusal = driver.run(statement, &[]).unwrap_err();
         assert!(refusal.contains(words), "{refusal}");
         driver.ask(RESET, &[]).unwrap();
-    }
-    cluster.finish();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn search_indexes_outlive_a_restart_and_find_each_write_at_every_node() {
-    const FOUND: &str =
-        "CALL db.index.fulltext.queryNodes('words', 'otter') YIELD node WITH count(node) AS notes
-        CALL db.index.vector.queryNodes('near', 1, [9]) YIELD node RETURN notes, node.v[0]";
-    let mut cluster = Cluster::start(4).await;
-    let (client, none) = (cluster.client(PATIENCE).await, Parameters::new());
-    for statement in [
-        "CREATE FULLTEXT INDEX words FOR (n:Note) ON EACH [n.text]",
-        "CREATE VECTOR INDEX near FOR (n:Note) ON n.v OPTIONS {indexConfig: {`vector.similarity_function`: 'euclidean'}}",
-    ] {
-        // A new cluster reaches its feature level a moment after it serves.
-        eventually("index", PATIENCE, async || {
-            client.cypher(statement, &none).await.map_err(|error| error.to_string())
-        })
-        .await;
-    }
-    let clash = client.cypher("CREATE INDEX near FOR (n:Note) ON (n.text)", &none).await.unwrap_err();
-    assert!(clash.what().contains("is named near"), "{clash}");
-    for node in 0..3 {
-        cluster.kill(node);
-        cluster.launch(node);
-        cluster.until_serving().await;
-        let (count, write) = (
-            Value::Integer([1, 2, 3][node]),
-            format!("CREATE (:Note {{text: 'An otter', v: [{}]}})", node + 1),
-        );
-        client.cypher(&write, &none).await.unwrap();
-        let reader =
-            Client::connect(vec![cluster.nodes[node].address.clone()], Default::default()).await.unwrap();
-        assert_eq!(reader.cypher(FOUND, &none).await.unwrap().rows, [[count.clone(), count]]);
     }
     cluster.finish();
 }

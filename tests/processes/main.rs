@@ -53,6 +53,7 @@ mod refused_values;
 mod regions;
 mod released;
 mod roles;
+mod search;
 mod sick_node;
 mod slow_snapshots;
 mod spread_leaders;

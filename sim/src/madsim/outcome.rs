@@ -143,6 +143,7 @@ pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("outages-beyond-a-deadline", 20),
     ("partitions-unavailable-to-cleanup", 20),
     ("reads-replayed", 10),
+    ("searches-replayed", 10),
     ("single-reads-replayed", 10),
     ("single-writes-replayed", 10),
     ("snapshots-audited", 10),

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{
     graph::{Constraint, Entity, ID, Id, Name, Value},
     pattern::{Direction, Element, Hop, Pattern, Selector},
+    search::{self, Search, VECTOR, VectorIndex},
     single::SingleWrite,
     statement::{self, Change, Projection, Statement, Write},
 };
@@ -244,6 +245,23 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
             _ => Projection::CountUpTo(self.any(&[1, 2])),
         };
         Statement::Read(pattern, projection)
+    }
+
+    pub(crate) fn search(&mut self) -> Statement {
+        let index = self.focused("vector index", &VectorIndex::ALL);
+        Statement::Search(Search { index, count: self.any(&[1, 2, search::ALL, search::ALL]) })
+    }
+
+    /// Sets or removes the vectors of some entities that an index covers.
+    pub(crate) fn vector_write(&mut self) -> Statement {
+        let pattern = match self.focused("vector index", &VectorIndex::ALL) {
+            VectorIndex::Nodes(label) => Pattern::Nodes(Selector::Parity(label, self.any(&[0, 1]))),
+            VectorIndex::Relationships(kind) => {
+                Pattern::RelationshipScan(Hop { direction: Direction::Out, types: vec![kind] })
+            }
+        };
+        let change = Change::Set(VECTOR, (!self.one_in(3)).then(|| Value::List(self.below(9).cast_signed())));
+        Statement::Write(Write::Update { pattern, limit: self.any(&[1, 2, 5]), change }, true)
     }
 
     /// Reads of the whole graph by different access paths. The first two return all nodes and all relationships.

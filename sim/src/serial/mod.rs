@@ -10,6 +10,7 @@ pub(crate) mod graph;
 pub(crate) mod history;
 pub(crate) mod pattern;
 pub(crate) mod replay;
+pub(crate) mod search;
 pub(crate) mod single;
 pub(crate) mod statement;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     graph::{Entity, Graph, ID, Id, Name, Value, WRITER, join},
     pattern::{Binding, Direction, Hop, Pattern, Selector},
+    search::Search,
 };
 
 /// The parameter that names the operation which a statement belongs to.
@@ -14,6 +15,7 @@ const COUNTER: Name = "c";
 #[derive(Clone, Debug)]
 pub(crate) enum Statement {
     Read(Pattern, Projection),
+    Search(Search),
     /// `db.labels()`.
     Labels,
     /// A write, and whether it returns rows. Without rows the server may repeat it at the commit.
@@ -121,6 +123,7 @@ impl Statement {
                 };
                 format!("{} {end}", pattern.cypher())
             }
+            Self::Search(search) => search.cypher(),
             Self::Labels => "CALL db.labels()".to_owned(),
             Self::Write(write, false) => write.cypher(),
             Self::Write(write @ Write::Delete { .. }, true) => format!("{} RETURN id", write.cypher()),
@@ -132,6 +135,7 @@ impl Statement {
         let before = graph.entities.len();
         let mut rows = match self {
             Self::Read(pattern, projection) => projection.rows(&pattern.find(graph), graph),
+            Self::Search(search) => search.rows(graph),
             Self::Labels => {
                 let labels: BTreeSet<_> = graph.nodes().flat_map(|node| &node.labels).collect();
                 labels.into_iter().map(|label| format!("'{label}'")).collect()

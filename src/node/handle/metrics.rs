@@ -64,6 +64,8 @@ pub(crate) struct Metrics {
     pub(crate) closing_rounds: Counter,
     /// The graph in memory.
     pub(crate) projection: ProjectionMetrics,
+    /// The use of search indexes.
+    pub(crate) search: SearchMetrics,
     /// The graph store, which counts for itself.
     pub(crate) store: StoreWatch,
     /// Connections that were not served because there were too many.
@@ -102,6 +104,14 @@ pub(crate) struct Snapshots {
     pub(crate) installed: Counter,
     pub(crate) bytes_sent: Counter,
     pub(crate) bytes_received: Counter,
+}
+
+/// The use of search indexes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SearchMetrics {
+    pub(crate) hits: Counter,
+    pub(crate) misses: Counter,
+    pub(crate) builds: Counter,
 }
 
 /// The size and the use of the projection.
@@ -158,6 +168,7 @@ impl Default for Metrics {
             weak_reads: Counter::default(),
             closing_rounds: Counter::default(),
             projection: ProjectionMetrics::default(),
+            search: SearchMetrics::default(),
             store: StoreWatch::default(),
             connections_refused: Counter::default(),
             connections: Family::default(),
@@ -196,6 +207,7 @@ impl Metrics {
             weak_reads,
             closing_rounds,
             projection,
+            search,
             store: _,
             connections_refused,
             connections,
@@ -220,6 +232,9 @@ impl Metrics {
         count("snapshot_received_bytes", "Bytes of snapshots received", bytes_received);
         count("weak_reads", "Session and eventual transactions that took no timestamp", weak_reads);
         count("closing_rounds", "Times this node advanced the clocks of all partitions", closing_rounds);
+        count("search_index_hits", "Full-text and vector searches that an index served", &search.hits);
+        count("search_index_misses", "Searches that scanned for lack of a current index", &search.misses);
+        count("search_index_builds", "Search indexes that were begun without usable files", &search.builds);
         count("projection_hits", "Statements that ran on the projection", &projection.hits);
         count(
             "projection_misses",

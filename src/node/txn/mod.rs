@@ -16,6 +16,7 @@ mod locks;
 mod projection;
 mod read;
 mod schema;
+mod search;
 pub(crate) mod statement;
 pub(crate) mod supervision;
 mod timestamp;
@@ -39,6 +40,7 @@ use self::{
     contention::LockService,
     projection::{ProjectionService, Slot},
     read::{convoy::Convoy, numeric_ids::RecentIds, read_set::Reads, shared_snapshot::SharedSnapshot},
+    search::SearchService,
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
         activity::{Activity, Client, Protocol},
@@ -60,6 +62,7 @@ use crate::{
     query::{CsvFiles, Map, Pool, TemporaryFiles},
     raft::{GroupId, GroupMap, Index, Term},
     runtime::{random, scheduler::Scheduler},
+    search::IndexDirectory,
     txn::{AppendCounts, Attempt, Timestamp},
 };
 
@@ -96,6 +99,7 @@ pub(crate) struct Transactions {
     planning: Planning,
     known_labels: read::names::KnownLabels,
     projection: ProjectionService,
+    search: SearchService,
     files: StatementFiles,
     shared_snapshot: SharedSnapshot,
     convoy: Convoy,
@@ -123,6 +127,7 @@ impl Transactions {
         budget: Budget,
         scheduler: Arc<Scheduler>,
         files: StatementFiles,
+        index_directory: Option<IndexDirectory>,
     ) -> Result<Arc<Self>, ClusterError> {
         let (oracle, asked) = mpsc::unbounded_channel();
         tokio::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
@@ -130,6 +135,7 @@ impl Transactions {
             coordinator.handle.shared.peer,
             u64::from_le_bytes(random_bytes()?),
         );
+        let pool = Pool::new(budget.query_bytes);
         let transactions = Arc::new(Self {
             registry: Registry::new(coordinator.handle.shared.peer, own),
             users: Arc::new(Users::new(Arc::clone(&coordinator.handle.shared))),
@@ -146,11 +152,12 @@ impl Transactions {
             planning: Planning::default(),
             known_labels: read::names::KnownLabels::default(),
             projection: ProjectionService::default(),
+            search: SearchService::new(&pool),
             files,
             shared_snapshot: SharedSnapshot::default(),
             convoy: Convoy::default(),
             closing: ClosingService::default(),
-            pool: Pool::new(budget.query_bytes),
+            pool,
             budget,
             scheduler,
             drain: supervision::drain::Drain::default(),
@@ -172,6 +179,7 @@ impl Transactions {
         ProjectionService::start(&transactions);
         tokio::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
         ClosingService::start(&transactions);
+        SearchService::start(&transactions, index_directory);
         Ok(transactions)
     }
 

@@ -13,7 +13,7 @@ use super::{
         error::Error,
         eval::Kind,
         parser::ast::{Arithmetic, Comparison, Expression, ExpressionKind, Name, Projection, SortItem},
-        plan::{Expr, Names, Operator, SortKey},
+        plan::{Expr, Names, Operator, SortKey, limit_search},
         value::Value,
     },
     Binder, Type,
@@ -237,7 +237,9 @@ impl Binder<'_> {
                 (Some(skip), Some(limit)) => Some(saturating_sum(skip, limit)),
                 _ => None,
             };
-            self.plan.push(Operator::Sort { keys, limit: enough.filter(|enough| !enough.is_volatile()) });
+            let limit = enough.filter(|enough| !enough.is_volatile());
+            limit.iter().for_each(|count| limit_search(&mut self.plan, &keys, count));
+            self.plan.push(Operator::Sort { keys, limit });
         }
         self.plan.extend(skip.map(Operator::Skip));
         if let Some(count) = limit {

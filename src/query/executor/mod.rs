@@ -64,6 +64,7 @@ use super::{
     graph::Graph,
     meter::{Holding, Meter},
     plan::{Annotation, Operator},
+    search::TextCursor,
     value::NodeId,
 };
 use crate::hashed::HashSet;
@@ -139,6 +140,8 @@ enum State {
     ExpandMany(expand_many::Walking),
     Unwind(rows::Unwinding),
     LoadCsv(Box<load_csv::Loading>),
+    /// A full-text search for an input row.
+    Search(Box<(Row, TextCursor)>),
     Projected(Box<projected::Cursor>),
     OuterJoin(Box<projected::OuterJoin>),
     Sort(Box<sort::Sorting>),
@@ -327,6 +330,7 @@ impl Stage {
                 | State::ExpandMany(_)
                 | State::Unwind(_)
                 | State::LoadCsv(_)
+                | State::Search(_)
                 | State::Inner(_)
         )
     }

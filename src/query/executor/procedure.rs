@@ -1,10 +1,11 @@
 //! Calls of procedures.
 
-use super::{Output, Session, Stage};
+use super::{Output, Row, Session, Stage, State};
 use crate::query::{
-    Error, Graph, Procedure,
+    EntityKind, Error, Graph, Procedure, Value,
     eval::{all, put},
     plan::{Expr, Slot},
+    search::TextCursor,
 };
 
 impl Stage {
@@ -16,6 +17,9 @@ impl Stage {
         is_void: bool,
         session: &mut Session<G>,
     ) -> Result<Output, Error> {
+        if let Some(entity) = procedure.text_search() {
+            return Box::pin(self.search_text(procedure, entity, arguments, columns, session)).await;
+        }
         if self.inbox.rows.is_empty() {
             return Ok(self.inbox.wait());
         }
@@ -35,14 +39,43 @@ impl Stage {
                 found.push(row);
                 continue;
             }
-            for answer in answers {
-                let mut row = row.clone();
-                for (place, slot) in columns {
-                    put(&mut row.values, *slot, answer[*place].clone());
-                }
-                found.push(row);
-            }
+            found.extend(answers.iter().map(|answer| joined(&row, answer, columns)));
         }
         Ok(Output::Rows(found))
     }
+
+    async fn search_text<G: Graph>(
+        &mut self,
+        procedure: &Procedure,
+        entity: EntityKind,
+        arguments: &[Expr],
+        columns: &[(usize, Slot)],
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let State::Search(search) = &mut self.state else {
+            let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
+            session.run.meter.read_all_properties();
+            let arguments = all(arguments, &mut row.values, &session.run.env())?;
+            procedure.check_types(&arguments)?;
+            self.state = State::Search(Box::new((row, TextCursor::open(entity, &arguments, session).await?)));
+            return Ok(Output::NOTHING_YET);
+        };
+        let (row, cursor) = &mut **search;
+        if !self.satisfied.has(row)
+            && let Some(answers) = cursor.next(session).await?
+        {
+            return Ok(Output::Rows(answers.iter().map(|answer| joined(row, answer, columns)).collect()));
+        }
+        self.reset(&session.run.meter);
+        Ok(Output::NOTHING_YET)
+    }
+}
+
+/// An input row with the yielded columns of an answer.
+fn joined(row: &Row, answer: &[Value], columns: &[(usize, Slot)]) -> Row {
+    let mut row = row.clone();
+    for (place, slot) in columns {
+        put(&mut row.values, *slot, answer[*place].clone());
+    }
+    row
 }

@@ -25,7 +25,14 @@ impl Cursor<'_> {
             ("TEXT", Some(SearchKind::Text)),
             ("POINT", Some(SearchKind::Point)),
             ("FULLTEXT", Some(SearchKind::FullText(Analyzer::StandardNoStopWords))),
-            ("VECTOR", Some(SearchKind::Vector { dimensions: None, similarity: Similarity::Cosine })),
+            (
+                "VECTOR",
+                Some(SearchKind::Vector {
+                    dimensions: None,
+                    similarity: Similarity::Cosine,
+                    is_approximate: false,
+                }),
+            ),
         ];
         if let Some((_, kind)) =
             kinds.into_iter().find(|(word, _)| self.eat_words(&["CREATE", word, "INDEX"]))

@@ -36,7 +36,7 @@ pub(crate) use self::{
     liveness::live_slots,
     names::Names,
     optimizer::{
-        Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, narrow,
+        Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, limit_search, narrow,
         plan_for_projection, properties_read, push_down,
     },
     pattern::{

@@ -29,6 +29,7 @@ use super::{
         ast::{self, Query},
     },
     plan::Expr,
+    projection::EntityKind,
     users::Privilege,
     value::Value,
 };
@@ -55,6 +56,8 @@ enum Body {
     /// Rows with what was asked and what is answered.
     Table(Vec<Vec<Value>>),
     Native(Native),
+    /// A full-text search, whose rows come a page at a time.
+    TextSearch(EntityKind),
     /// A query that sees the arguments as variables. A column that it does not return is null.
     Cypher(Arc<Query>),
 }
@@ -141,7 +144,7 @@ impl Procedure {
     pub(crate) fn privilege(&self) -> Privilege {
         match self.body {
             Body::Native(native) => native.privilege(),
-            Body::Table(_) => Privilege::Read,
+            Body::Table(_) | Body::TextSearch(_) => Privilege::Read,
             Body::Cypher(_) => Privilege::default(),
         }
     }
@@ -149,6 +152,25 @@ impl Procedure {
     /// Whether it tells what things in the graph are called.
     pub(crate) fn lists_names(&self) -> bool {
         matches!(&*self.name, "db.labels" | "db.relationshipTypes" | "db.propertyKeys")
+    }
+
+    /// What it finds, if it is a full-text search.
+    pub(crate) fn text_search(&self) -> Option<EntityKind> {
+        if let Body::TextSearch(entity) = self.body { Some(entity) } else { None }
+    }
+
+    pub(crate) fn check_types(&self, arguments: &[Value]) -> Result<(), Error> {
+        let mut typed = arguments.iter().zip(&self.arguments);
+        typed.find(|(value, (_, kind))| !Kind::of_value(value).meets(*kind)).map_or(
+            Ok(()),
+            |(value, (name, _))| {
+                Err(Error::type_mismatch(format!(
+                    "{} does not take {} for {name}",
+                    self.name,
+                    kind_name(value)
+                )))
+            },
+        )
     }
 
     /// Its rows for these arguments.
@@ -162,22 +184,14 @@ impl Procedure {
         };
         match &self.body {
             Body::Native(native) => {
-                let mut typed = arguments.iter().zip(&self.arguments);
-                if let Some((value, (name, _))) =
-                    typed.find(|(value, (_, kind))| !Kind::of_value(value).meets(*kind))
-                {
-                    return Err(Error::type_mismatch(format!(
-                        "{} does not take {} for {name}",
-                        self.name,
-                        kind_name(value)
-                    )));
-                }
+                self.check_types(arguments)?;
                 native.call(arguments, session).await
             }
             Body::Table(rows) => {
                 let hits = rows.iter().filter(|row| row.iter().zip(arguments).all(is_same));
                 Ok(hits.map(|row| row[self.arguments.len()..].to_vec()).collect())
             }
+            Body::TextSearch(_) => unreachable!("the executor opens a cursor"),
             Body::Cypher(_) => unreachable!("the binder makes it a subquery"),
         }
     }

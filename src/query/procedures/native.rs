@@ -30,7 +30,7 @@ pub(super) enum Native {
     TerminateTransactions,
     FindNodes,
     Nearest(EntityKind),
-    SearchText(EntityKind),
+    AwaitIndexes,
     Sleep,
     Subgraph,
     Validate,
@@ -49,7 +49,7 @@ impl Native {
             | Self::Constraints
             | Self::FindNodes
             | Self::Nearest(_)
-            | Self::SearchText(_)
+            | Self::AwaitIndexes
             | Self::Sleep
             | Self::Subgraph
             | Self::Validate => Privilege::Read,
@@ -73,7 +73,7 @@ impl Native {
             Self::TerminateTransactions => transactions::terminate(graph, &arguments[0]).await,
             Self::FindNodes => find_nodes(&arguments[0], &arguments[1], session).await,
             Self::Nearest(entity) => search::nearest(entity, arguments, session).await,
-            Self::SearchText(entity) => search::search_text(entity, arguments, session).await,
+            Self::AwaitIndexes => search::await_indexes(arguments, graph).await.map(|()| Rows::new()),
             Self::Sleep => {
                 let milliseconds = if let Value::Integer(number) = arguments[0] { number } else { 0 };
                 graph.sleep(Duration::from_millis(milliseconds.try_into().unwrap_or(0))).await?;
@@ -164,5 +164,5 @@ pub(super) fn functions(_: &Schema, _: &Context) -> Rows {
 }
 
 pub(super) fn analyzers(_: &Schema, _: &Context) -> Rows {
-    Vec::from(Analyzer::ALL.map(|analyzer| vec![text(analyzer.name())]))
+    Analyzer::all().map(|analyzer| vec![text(analyzer.name())]).collect()
 }

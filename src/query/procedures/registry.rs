@@ -10,11 +10,12 @@ use crate::query::{EntityKind, Value};
 #[derive(Clone, Copy)]
 enum Source {
     Rust(Native),
+    TextSearch(EntityKind),
     Reads(&'static str),
     Writes(&'static str),
 }
 
-use Source::{Reads, Rust, Writes};
+use Source::{Reads, Rust, TextSearch, Writes};
 
 const META_GRAPH: Source = Reads(include_str!("cypher/meta_graph.cypher"));
 const NOTHING: Source = Rust(Native::Report(|_, _| Vec::new()));
@@ -131,10 +132,14 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.awaitIndex(indexName :: STRING, timeOutSeconds = 300 :: INTEGER) :: ()",
-        "Returns at once: an index is usable when it is created.",
-        NOTHING,
+        "Waits until this node has built a [search index](search.md). An index is usable before that too.",
+        Rust(Native::AwaitIndexes),
     ),
-    ("db.awaitIndexes(timeOutSeconds = 300 :: INTEGER) :: ()", "The same, for all indexes.", NOTHING),
+    (
+        "db.awaitIndexes(timeOutSeconds = 300 :: INTEGER) :: ()",
+        "The same, for all indexes.",
+        Rust(Native::AwaitIndexes),
+    ),
     (
         "db.constraints(types = null :: LIST<STRING>) :: (id :: INTEGER, name :: STRING, type :: STRING, entityType :: STRING, labelsOrTypes :: LIST<STRING>, \
          properties :: LIST<STRING>, ownedIndex :: STRING, propertyType :: STRING, options :: MAP, createStatement :: STRING)",
@@ -174,12 +179,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "db.index.fulltext.queryNodes(indexName :: STRING, queryString :: STRING, options = {} :: MAP) :: (node :: NODE, score :: FLOAT)",
         "The nodes that match a query, best first. Takes `skip` and `limit`.",
-        Rust(Native::SearchText(EntityKind::Node)),
+        TextSearch(EntityKind::Node),
     ),
     (
         "db.index.fulltext.queryRelationships(indexName :: STRING, queryString :: STRING, options = {} :: MAP) :: (relationship :: RELATIONSHIP, score :: FLOAT)",
         "The same, for relationships.",
-        Rust(Native::SearchText(EntityKind::Relationship)),
+        TextSearch(EntityKind::Relationship),
     ),
     (
         "db.index.vector.queryNodes(indexName :: STRING, numberOfNearestNeighbours :: INTEGER, query :: ANY) :: (node :: NODE, score :: FLOAT)",
@@ -313,6 +318,7 @@ pub(super) fn built_in() -> impl Iterator<Item = Procedure> {
     PROCEDURES.iter().map(|&(signature, description, source)| {
         let body = match source {
             Rust(native) => Body::Native(native),
+            TextSearch(entity) => Body::TextSearch(entity),
             Reads(text) | Writes(text) => Body::cypher(text),
         };
         Procedure {

@@ -39,6 +39,8 @@ pub enum SearchKind {
         dimensions: Option<u16>,
         /// How vectors are compared.
         similarity: Similarity,
+        /// Whether a search may miss a neighbour, to be faster.
+        is_approximate: bool,
     },
     /// `CONTAINS` and `ENDS WITH`. The planner scans a column with or without it.
     Text,
@@ -131,9 +133,12 @@ impl SearchKind {
             };
             match (&mut self, key.to_lowercase().as_str()) {
                 (Self::FullText(analyzer), "fulltext.analyzer") => {
-                    let named = Analyzer::ALL.into_iter().find(|analyzer| analyzer.name() == text);
+                    let named = Analyzer::all().find(|analyzer| analyzer.name() == text);
                     *analyzer = named.ok_or_else(|| {
-                        refusal(&format!("one of {}", Analyzer::ALL.map(Analyzer::name).join(", ")))
+                        refusal(&format!(
+                            "one of {}",
+                            Vec::from_iter(Analyzer::all().map(Analyzer::name)).join(", ")
+                        ))
                     })?;
                 }
                 (Self::Vector { similarity, .. }, "vector.similarity_function") => {
@@ -151,6 +156,10 @@ impl SearchKind {
                             .ok_or_else(|| refusal(&format!("a whole number from 1 to {DIMENSIONS_MAX}")))?,
                     );
                 }
+                (Self::Vector { is_approximate, .. }, "vector.approximate") => {
+                    let Value::Boolean(wanted) = value else { return Err(refusal("true or false")) };
+                    *is_approximate = *wanted;
+                }
                 (_, "fulltext.eventually_consistent") => {}
                 (_, key)
                     if ["vector.hnsw.", "vector.quantization.", "spatial."]
@@ -165,6 +174,9 @@ impl SearchKind {
                 }
             }
         }
+        if let Self::Vector { dimensions: None, is_approximate: true, .. } = self {
+            return Err(Error::argument("An approximate index needs the option vector.dimensions: add it"));
+        }
         Ok(self)
     }
 
@@ -177,11 +189,12 @@ impl SearchKind {
                     ("fulltext.eventually_consistent", Value::Boolean(false)),
                 ]
             }
-            Self::Vector { dimensions, similarity } => {
+            Self::Vector { dimensions, similarity, is_approximate } => {
                 let dimensions = dimensions.map(|count| ("vector.dimensions", Value::Integer(count.into())));
                 dimensions
                     .into_iter()
                     .chain([("vector.similarity_function", Value::String(similarity.name().into()))])
+                    .chain(is_approximate.then_some(("vector.approximate", Value::Boolean(true))))
                     .collect()
             }
             Self::Text | Self::Point => Vec::new(),

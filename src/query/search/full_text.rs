@@ -1,210 +1,191 @@
-//! Matches entities against a full-text query, and ranks them by BM25.
+//! Runs a full-text search, and yields its matches a page at a time, best first.
 
-use std::ops::RangeBounds;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{
-    Analyzer, NAME, Ranking, SearchKind, count_of, entity_bytes, index_named,
-    lucene::{self, Clause, Glob, Matcher, Occur, Operand},
-    scan,
+    Candidate, EntityKey, FieldStatistics, Frequency, NAME, Scorer, SearchIndex, SearchKind, Statistics,
+    TextMatches, TextQuery, count_of,
+    entities::{FETCH_MAX, entity_bytes, fetch, visit},
+    index_named, lucene,
 };
 use crate::query::{
-    EntityKind, Error, Graph, Value,
+    Analyzer, EntityKind, Error, Graph, Map, Value,
     executor::Session,
     meter::{Holding, Meter},
 };
 
-/// BM25's saturation of term frequencies, and its weight of a field's length.
-const K1: f64 = 1.2;
-const B: f64 = 0.75;
-/// Positions between the items of a list, which no phrase bridges.
-const ITEM_GAP: usize = 100;
-/// Bytes of a term beyond which it matches only exactly.
-const TERM_BYTES_MAX: usize = 255;
+/// Rows in the first page of a search without a limit, which a later `LIMIT` often makes the only one.
+const FIRST_PAGE_ROWS: usize = 16;
+/// The factor by which the ranked matches grow when all have been yielded.
+const GROWTH: usize = 16;
 
-type Terms = Vec<(usize, String)>;
+/// A call of `db.index.fulltext.queryNodes` or `queryRelationships` under way.
+#[derive(Debug)]
+pub(crate) struct TextCursor {
+    index: SearchIndex,
+    query: TextQuery,
+    statistics: Statistics,
+    indexed: Option<Box<dyn TextMatches>>,
+    /// The matches that the index does not serve, and that are not yielded yet.
+    scanned: BTreeMap<EntityKey, ScannedMatch>,
+    /// The next matches in order.
+    ranked: VecDeque<Candidate>,
+    /// The last match that was ranked.
+    last: Option<Candidate>,
+    /// How many matches to ask the index for next. `None`: all are ranked.
+    depth: Option<usize>,
+    /// Rows that are still to be skipped, and to be yielded.
+    skip: usize,
+    limit: usize,
+    page: usize,
+    memory: Holding,
+}
 
 /// An entity that matches, with the length of each field and the frequency of each leaf.
-struct Hit {
+#[derive(Debug)]
+struct ScannedMatch {
     entity: Value,
-    lengths: Vec<f64>,
-    frequencies: Vec<f64>,
+    lengths: Vec<u64>,
+    frequencies: Vec<Frequency>,
 }
 
-/// The rows of `db.index.fulltext.queryNodes(index, query, options)`.
-pub(crate) async fn search_text<G: Graph>(
-    entity: EntityKind,
-    arguments: &[Value],
-    session: &mut Session<G>,
-) -> Result<Vec<Vec<Value>>, Error> {
-    let index = index_named(&session.graph, &arguments[0], "FULLTEXT", entity)?;
-    let (SearchKind::FullText(analyzer), Value::String(text)) = (index.kind, &arguments[1]) else {
-        return Err(Error::argument("A full-text query is a string, not null"));
-    };
-    let option = |name: &str, default| match &arguments[2] {
-        Value::Map(options) => options
-            .get(name)
-            .filter(|value| **value != Value::Null)
-            .map_or(Ok(default), |count| count_of(count, name)),
-        _ => Ok(default),
-    };
-    let (skip, limit) = (option("skip", 0)?, option("limit", usize::MAX)?);
-    let query = lucene::parse(text, &index.properties, analyzer)?;
-    // For each field the entities that have it and their terms, and for each leaf the entities that match it.
-    let (mut fields, mut matching) =
-        (vec![(0.0, 0.0); index.properties.len()], vec![0.0; query.leaves.len()]);
-    let (mut hits, mut memory) = (Vec::new(), Holding::default());
-    scan(&index, session, |entity, properties, meter| {
-        let terms = index
-            .properties
-            .iter()
-            .map(|name| terms_of(properties.get(name), analyzer, meter))
-            .collect::<Result<Vec<_>, _>>()?;
-        let lengths = Vec::from_iter(terms.iter().map(|terms| real(terms.len())));
-        let frequencies = query
-            .leaves
-            .iter()
-            .map(|leaf| leaf.matcher.frequency(&terms[leaf.field], meter).map(real))
-            .collect::<Result<Vec<_>, _>>()?;
-        for ((entities, total), length) in fields.iter_mut().zip(&lengths) {
-            (*entities, *total) = (*entities + length.min(1.0), *total + length);
+impl TextCursor {
+    /// `arguments` are the index, the query, the options, and perhaps the count of rows that the plan needs.
+    pub(crate) async fn open<G: Graph>(
+        entity: EntityKind,
+        arguments: &[Value],
+        session: &mut Session<G>,
+    ) -> Result<Self, Error> {
+        let index = index_named(&session.graph, &arguments[0], "FULLTEXT", entity)?;
+        let (SearchKind::FullText(analyzer), Value::String(text)) = (index.kind, &arguments[1]) else {
+            return Err(Error::argument("A full-text query is a string, not null"));
+        };
+        let option = |name: &str, default| match &arguments[2] {
+            Value::Map(options) => options
+                .get(name)
+                .filter(|value| **value != Value::Null)
+                .map_or(Ok(default), |count| count_of(count, name)),
+            _ => Ok(default),
+        };
+        // `LIMIT` itself refuses a bad count.
+        let needed = arguments.get(3).and_then(|count| count_of(count, "").ok()).unwrap_or(usize::MAX);
+        let (skip, limit) = (option("skip", 0)?, option("limit", usize::MAX)?.min(needed));
+        let query = lucene::parse(text, &index.properties, analyzer)?;
+
+        let (view, mut memory) = (session.graph.search_view(&index).await?, Holding::default());
+        let meter = &session.run.meter;
+        let indexed = match &view {
+            Some(view) => view.reader.matches(&query, &view.changed, &|units| meter.tick(units))?,
+            None => None,
+        };
+        memory.add(indexed.as_ref().map_or(0, |indexed| indexed.bytes()), NAME, meter)?;
+        let statistics = indexed.as_ref().map_or_else(
+            || Statistics {
+                fields: vec![FieldStatistics::default(); index.properties.len()],
+                matching: vec![0; query.leaves.len()],
+            },
+            |indexed| indexed.statistics().clone(),
+        );
+        let changed = view.filter(|_| indexed.is_some()).map(|view| view.changed);
+        let page = if limit == usize::MAX { bound!(FIRST_PAGE_ROWS) } else { limit };
+        let mut cursor = Self {
+            index: index.clone(),
+            query,
+            statistics,
+            indexed,
+            scanned: BTreeMap::new(),
+            ranked: VecDeque::new(),
+            last: None,
+            depth: Some(skip.saturating_add(page)),
+            skip,
+            limit,
+            page,
+            memory,
+        };
+        visit(&index, changed.as_deref(), session, |entity, properties, meter| {
+            cursor.add_scanned(analyzer, entity, properties, meter)
+        })
+        .await?;
+        Ok(cursor)
+    }
+
+    fn add_scanned(
+        &mut self,
+        analyzer: Analyzer,
+        entity: &Value,
+        properties: &Map,
+        meter: &Meter,
+    ) -> Result<(), Error> {
+        let mut terms = Vec::with_capacity(self.index.properties.len());
+        for property in self.index.properties.iter().map(|name| properties.get(name)) {
+            meter.tick(Analyzer::texts(property).map(str::len).sum())?;
+            terms.push(analyzer.property_terms(property));
         }
-        matching
-            .iter_mut()
-            .zip(&frequencies)
-            .for_each(|(entities, frequency)| *entities += frequency.min(1.0));
-        if score(&query.clauses, &|leaf| (frequencies[leaf] > 0.0).then_some(1.0)).is_some() {
-            memory.add(
-                entity_bytes(entity) + size_of::<Hit>() + 8 * (lengths.len() + frequencies.len()),
-                NAME,
-                meter,
-            )?;
-            hits.push(Hit { entity: entity.clone(), lengths, frequencies });
+        let lengths = Vec::from_iter(terms.iter().map(|terms| terms.len() as u64));
+        let leaves = self.query.leaves.iter();
+        let frequencies = leaves
+            .map(|leaf| leaf.matcher.frequency(&terms[leaf.field], &|units| meter.tick(units)))
+            .collect::<Result<Vec<_>, _>>()?;
+        let Statistics { fields, matching } = &mut self.statistics;
+        fields.iter_mut().zip(&lengths).for_each(|(field, length)| field.add(*length));
+        matching.iter_mut().zip(&frequencies).for_each(|(count, own)| *count += u64::from(*own > 0));
+        if self.query.is_match(&frequencies) {
+            let own_bytes = size_of_val(&lengths[..]) + size_of_val(&frequencies[..]);
+            self.memory.add(entity_bytes(entity) + own_bytes + 3 * size_of::<ScannedMatch>(), NAME, meter)?;
+            self.scanned
+                .insert(EntityKey::of(entity), ScannedMatch { entity: entity.clone(), lengths, frequencies });
         }
         Ok(())
-    })
-    .await?;
-    let (mut ranking, meter) = (Ranking::new(skip.saturating_add(limit)), &session.run.meter);
-    memory.release(meter);
-    for Hit { entity, lengths, frequencies } in hits {
-        let of_leaf = |place: usize| {
-            let (leaf, frequency) =
-                (&query.leaves[place], Some(frequencies[place]).filter(|frequency| *frequency > 0.0)?);
-            if matches!(leaf.matcher, Matcher::Wildcard(_) | Matcher::Range(..)) {
-                return Some(1.0);
+    }
+
+    /// The next rows of an entity and its score, perhaps none. `None`: those were all.
+    pub(crate) async fn next<G: Graph>(
+        &mut self,
+        session: &mut Session<G>,
+    ) -> Result<Option<Vec<Vec<Value>>>, Error> {
+        if let Some(depth) = self.depth.filter(|_| self.ranked.is_empty() && self.limit > 0) {
+            self.rank(depth, &session.run.meter)?;
+        }
+        let count = self.skip.saturating_add(self.page.min(self.limit)).min(bound!(FETCH_MAX));
+        let page = Vec::from_iter(self.ranked.drain(..count.min(self.ranked.len())));
+        if page.is_empty() || self.limit == 0 {
+            self.memory.release(&session.run.meter);
+            return Ok(None);
+        }
+        let unread = page.iter().map(|hit| hit.key).filter(|key| !self.scanned.contains_key(key));
+        let mut fetched = fetch(&self.index, &Vec::from_iter(unread), session).await?.into_iter();
+        let mut rows = Vec::with_capacity(page.len());
+        for Candidate { key, score } in page {
+            // A relationship vanishes with its end nodes, which its index does not see.
+            match self.scanned.remove(&key).map(|hit| hit.entity).or_else(|| fetched.next().flatten()) {
+                Some(_) if self.skip > 0 => self.skip -= 1,
+                Some(entity) => rows.push(vec![entity, Value::Float(score)]),
+                None => {}
             }
-            let (entities, total) = fields[leaf.field];
-            let rarity = ((entities - matching[place] + 0.5) / (matching[place] + 0.5)).ln_1p();
-            Some(
-                rarity * frequency
-                    / (frequency + K1 * (1.0 - B + B * lengths[leaf.field] * entities / total)),
-            )
+        }
+        (self.limit, self.page) = (self.limit - rows.len(), self.page.saturating_mul(4));
+        Ok(Some(rows))
+    }
+
+    /// Ranks the matches behind the last one, as far as the `depth` best of the index.
+    fn rank(&mut self, depth: usize, meter: &Meter) -> Result<(), Error> {
+        let scorer = Scorer::new(&self.query, &self.statistics);
+        let mut ranked = match &self.indexed {
+            Some(indexed) => indexed.best(&scorer, depth, &|units| meter.tick(units))?,
+            None => Vec::new(),
         };
-        meter.tick(query.leaves.len())?;
-        ranking.add(&entity, score(&query.clauses, &of_leaf).unwrap_or_default(), meter)?;
-    }
-    Ok(ranking.into_rows(meter).into_iter().skip(skip).collect())
-}
-
-#[expect(clippy::cast_precision_loss, reason = "counts of terms are far below 2^53")]
-fn real(count: usize) -> f64 {
-    count as f64
-}
-
-/// Strings and lists of strings are indexed.
-fn terms_of(value: Option<&Value>, analyzer: Analyzer, meter: &Meter) -> Result<Terms, Error> {
-    let mut terms = Terms::new();
-    for item in
-        if let Some(Value::List(items)) = value { items } else { value.map_or(&[][..], std::slice::from_ref) }
-    {
-        if let Value::String(text) = item {
-            meter.tick(text.len())?;
-            let first = terms.last().map_or(0, |(position, _)| position + ITEM_GAP);
-            terms.extend(analyzer.terms(text).into_iter().map(|(position, term)| (first + position, term)));
+        let end = ranked.last().copied().filter(|_| ranked.len() == depth);
+        for (key, ScannedMatch { lengths, frequencies, .. }) in &self.scanned {
+            meter.tick(frequencies.len())?;
+            let score = scorer.score(&mut |leaf| (frequencies[leaf], lengths[self.query.leaves[leaf].field]));
+            ranked.extend(score.map(|score| Candidate { key: *key, score }));
         }
+        self.memory.add(size_of_val(&ranked[..]), NAME, meter)?;
+        ranked.retain(|hit| Some(*hit) > self.last && end.is_none_or(|end| *hit <= end));
+        meter.tick(16 * ranked.len())?;
+        ranked.sort_unstable();
+        (self.ranked, self.last) = (ranked.into(), end);
+        self.depth = end.map(|_| depth.saturating_mul(bound!(GROWTH, 2)));
+        Ok(())
     }
-    Ok(terms)
-}
-
-/// The sum of the clauses that match. `None`: a required one does not, a prohibited one does, or none does.
-fn score(clauses: &[Clause], of_leaf: &dyn Fn(usize) -> Option<f64>) -> Option<f64> {
-    let mut sum = None;
-    for Clause { occur, boost, operand } in clauses {
-        let own = match operand {
-            Operand::Leaf(leaf) => of_leaf(*leaf),
-            Operand::Group(clauses) => score(clauses, of_leaf),
-        };
-        match (occur, own) {
-            (Occur::Must, None) | (Occur::MustNot, Some(_)) => return None,
-            (_, Some(own)) => sum = Some(sum.unwrap_or(0.0) + boost * own),
-            (_, None) => {}
-        }
-    }
-    sum
-}
-
-impl Matcher {
-    /// How often it matches in a field.
-    fn frequency(&self, terms: &Terms, meter: &Meter) -> Result<usize, Error> {
-        let mut count = 0;
-        for (position, term) in terms {
-            let is_short = term.len() <= TERM_BYTES_MAX;
-            let (is_match, work) = match self {
-                Self::Phrase(phrase, slop) if phrase[0].1 == *term => {
-                    let reach =
-                        phrase[phrase.len() - 1].0.saturating_add(*slop).saturating_mul(2).min(terms.len());
-                    (is_phrase_at(*position, phrase, *slop, terms), phrase.len() * reach)
-                }
-                Self::Phrase(..) => (false, 0),
-                Self::Fuzzy(wanted, edits) if is_short && wanted.len().abs_diff(term.len()) <= 4 * edits => {
-                    (strsim::osa_distance(wanted, term) <= *edits, wanted.len() * term.len())
-                }
-                Self::Fuzzy(wanted, _) => (wanted == term, 0),
-                Self::Wildcard(pattern) => (
-                    *pattern == [Glob::Many] || is_short && is_glob_match(pattern, term),
-                    pattern.len() * term.len().min(TERM_BYTES_MAX),
-                ),
-                Self::Range(first, last) => {
-                    (RangeBounds::<String>::contains(&(first.as_ref(), last.as_ref()), term), 0)
-                }
-            };
-            meter.tick(1 + work / 8)?;
-            count += usize::from(is_match);
-        }
-        Ok(count)
-    }
-}
-
-/// Whether the other terms of a phrase lie near enough to its first one. Each takes the nearest occurrence that is still free.
-fn is_phrase_at(first: usize, phrase: &[(usize, String)], slop: usize, terms: &Terms) -> bool {
-    let (mut taken, mut before, mut behind) = (vec![first], 0, 0);
-    for (offset, wanted) in &phrase[1..] {
-        let due = first + offset - phrase[0].0;
-        let near = &terms[terms.partition_point(|(position, _)| *position < due.saturating_sub(slop))..];
-        let near = near.iter().take_while(|(position, _)| *position <= due.saturating_add(slop));
-        let free = near.filter(|(position, term)| term == wanted && !taken.contains(position));
-        let Some(found) = free.map(|(position, _)| *position).min_by_key(|position| position.abs_diff(due))
-        else {
-            return false;
-        };
-        (before, behind) = (before.max(due.saturating_sub(found)), behind.max(found.saturating_sub(due)));
-        taken.push(found);
-    }
-    before + behind <= slop
-}
-
-fn is_glob_match(pattern: &[Glob], term: &str) -> bool {
-    // Which prefixes of the term the pattern has matched so far.
-    let term: Vec<char> = term.chars().collect();
-    let mut matched = Vec::from_iter((0..=term.len()).map(|length| length == 0));
-    for part in pattern {
-        if *part == Glob::Many {
-            (1..matched.len()).for_each(|length| matched[length] |= matched[length - 1]);
-        } else {
-            for (place, c) in term.iter().enumerate().rev() {
-                matched[place + 1] = matched[place] && (*part == Glob::One || *part == Glob::Char(*c));
-            }
-            matched[0] = false;
-        }
-    }
-    matched[term.len()]
 }

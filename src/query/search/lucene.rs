@@ -11,9 +11,10 @@ const DEPTH_MAX: usize = 32;
 
 /// A tree of boolean clauses, whose leaves lie apart: each has statistics of its own.
 #[derive(Debug, Default)]
-pub(super) struct TextQuery {
+pub struct TextQuery {
     pub(super) clauses: Vec<Clause>,
-    pub(super) leaves: Vec<Leaf>,
+    /// The terms, phrases and patterns, each in one property.
+    pub leaves: Vec<Leaf>,
 }
 
 #[derive(Debug)]
@@ -36,25 +37,32 @@ pub(super) enum Operand {
     Group(Vec<Clause>),
 }
 
+/// A test of one property.
 #[derive(Debug)]
-pub(super) struct Leaf {
+pub struct Leaf {
     /// The place of a property in the index.
-    pub(super) field: usize,
-    pub(super) matcher: Matcher,
+    pub field: usize,
+    /// What it looks for.
+    pub matcher: Matcher,
 }
 
+/// What a leaf looks for.
 #[derive(Clone, Debug)]
-pub(super) enum Matcher {
+pub enum Matcher {
     /// Terms at their positions, which may be off by so many moves. A single term is a phrase too.
     Phrase(Vec<(usize, String)>, usize),
     /// A term within so many edits.
     Fuzzy(String, usize),
+    /// The terms that fit a pattern.
     Wildcard(Vec<Glob>),
+    /// The terms between two others.
     Range(Bound<String>, Bound<String>),
 }
 
+/// A part of a wildcard pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Glob {
+pub enum Glob {
+    /// This character.
     Char(char),
     /// `?`
     One,

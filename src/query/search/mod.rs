@@ -1,34 +1,48 @@
-//! Full-text and vector search, by scanning the transaction's snapshot with its own writes.
+//! Full-text and vector search in a transaction's snapshot with its own writes.
+//!
+//! An index proposes candidates, and the snapshot decides. Entities that the index has in another version than the transaction are
+//! read and scored here. Without an index all are, with the same results.
 //!
 //! | module | is for |
 //! |---|---|
 //! | `definition` | indexes as the catalogue has them |
+//! | `reader` | what a search needs of an index |
+//! | `change_log` | which entities differ between an index and a snapshot |
+//! | `entities` | reads and scans the entities that an index covers |
 //! | `vector` | similarity, and the nearest neighbours |
 //! | `analyzer` | from text to terms |
 //! | `lucene` | from Lucene's query syntax to a tree |
-//! | `full_text` | matching, and BM25 |
+//! | `matching` | the frequency of a query's leaf in a text |
+//! | `bm25` | from frequencies to scores |
+//! | `full_text` | the cursor over a full-text search |
 
 mod analyzer;
+mod bm25;
+mod change_log;
 mod definition;
+mod entities;
 mod full_text;
 mod lucene;
+mod matching;
+mod reader;
 mod vector;
 
-use std::sync::Arc;
+use std::time::Duration;
 
 pub use self::{
-    analyzer::Analyzer,
+    analyzer::{Analyzer, Language, Terms},
+    bm25::{FieldStatistics, Scorer, Statistics},
+    change_log::ChangeLog,
     definition::{SearchIndex, SearchKind},
+    lucene::{Glob, Leaf, Matcher, TextQuery},
+    matching::{Frequency, OCCURRENCE, phrase_frequency},
+    reader::{Candidate, EntityKey, IndexReader, SearchView, TextMatches, Tick},
     vector::Similarity,
 };
-pub(super) use self::{full_text::search_text, vector::nearest};
-use super::{
-    EntityKind, Error, Graph, Map, NodeFilter, Value,
-    excerpt::excerpt,
-    executor::Session,
-    meter::{Holding, Meter, node_bytes, relationship_bytes},
-};
+pub(super) use self::{full_text::TextCursor, vector::nearest};
+use super::{EntityKind, Error, Graph, Value, excerpt::excerpt};
 
+/// The holder of a search's memory.
 const NAME: &str = "A search";
 
 /// The index that a procedure's argument names.
@@ -56,91 +70,20 @@ fn index_named(
     Err(Error::run(Error::PROCEDURE_FAILED, "", message))
 }
 
-/// Visits each entity that an index covers, once.
-async fn scan<G: Graph>(
-    index: &SearchIndex,
-    session: &mut Session<G>,
-    mut visit: impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send,
-) -> Result<(), Error> {
-    let passes = if index.entity == EntityKind::Node { index.labels.len() } else { 1 };
-    for pass in 0..passes {
-        let mut after = None;
-        loop {
-            let entities: Vec<_> = if index.entity == EntityKind::Node {
-                let filter = NodeFilter { labels: vec![Arc::clone(&index.labels[pass])], equal: Vec::new() };
-                let mut page = session.graph.scan_nodes(&filter, after.as_deref()).await?;
-                page.items
-                    .retain(|node| !index.labels[..pass].iter().any(|label| node.labels.contains(label)));
-                after = page.resume;
-                page.items.into_iter().map(Value::Node).collect()
-            } else {
-                let page = session.graph.scan_relationships(&index.labels, after.as_deref()).await?;
-                after = page.resume;
-                page.items.into_iter().map(Value::Relationship).collect()
-            };
-            for entity in entities {
-                session.checkpoint(1).await?;
-                let env = session.run.env();
-                if env.check(&entity).is_ok() {
-                    visit(&entity, env.properties(&entity)?, env.meter)?;
-                }
-            }
-            if after.is_none() {
-                break;
-            }
-        }
+/// `db.awaitIndex(name, seconds)` and `db.awaitIndexes(seconds)`.
+pub(super) async fn await_indexes(arguments: &[Value], graph: &mut impl Graph) -> Result<(), Error> {
+    let Some((seconds, names)) = arguments.split_last() else { return Ok(()) };
+    let seconds = count_of(seconds, "The timeout")?;
+    let mut indexes = graph.search_indexes()?;
+    indexes.retain(|index| names.iter().all(|name| *name == Value::String(index.name.clone())));
+    if graph.await_search_indexes(&indexes, Duration::from_secs(seconds as u64)).await? {
+        return Ok(());
     }
-    Ok(())
+    let message = format!(
+        "An index is still being built after {seconds} s. Searches work meanwhile, more slowly; the node's log shows the progress"
+    );
+    Err(Error::run("Neo.ClientError.Procedure.ProcedureTimedOut", "", message))
 }
-
-fn entity_bytes(entity: &Value) -> usize {
-    match entity {
-        Value::Node(node) => node_bytes(node),
-        Value::Relationship(relationship) => relationship_bytes(relationship),
-        _ => 0,
-    }
-}
-
-/// The best entities so far. Ties go by id.
-#[derive(Debug, Default)]
-struct Ranking {
-    hits: Vec<(Value, f64)>,
-    count: usize,
-    memory: Holding,
-}
-
-impl Ranking {
-    fn new(count: usize) -> Self {
-        Self { count, ..Self::default() }
-    }
-
-    fn add(&mut self, entity: &Value, score: f64, meter: &Meter) -> Result<(), Error> {
-        self.memory.add(entity_bytes(entity), NAME, meter)?;
-        self.hits.push((entity.clone(), score));
-        if self.hits.len() > self.count.saturating_mul(2).max(bound!(SLACK, 2)) {
-            self.trim(meter);
-        }
-        Ok(())
-    }
-
-    fn trim(&mut self, meter: &Meter) {
-        self.hits.sort_by(|(a, first), (b, second)| {
-            second.total_cmp(first).then_with(|| super::eval::order(a, b))
-        });
-        let dropped = self.hits.drain(self.count.min(self.hits.len())..);
-        self.memory.release_bytes(dropped.map(|(entity, _)| entity_bytes(&entity)).sum(), meter);
-    }
-
-    /// Rows of an entity and its score, best first.
-    fn into_rows(mut self, meter: &Meter) -> Vec<Vec<Value>> {
-        self.trim(meter);
-        self.memory.release(meter);
-        self.hits.into_iter().map(|(entity, score)| vec![entity, Value::Float(score)]).collect()
-    }
-}
-
-/// Hits that a ranking collects before it sorts them, at least.
-const SLACK: usize = 64;
 
 /// A count that a procedure takes.
 fn count_of(value: &Value, what: &str) -> Result<usize, Error> {

@@ -38,6 +38,7 @@ const CLIENTS_MAX: u32 = 6;
 const THINK_MIN: Duration = Duration::from_millis(100);
 const TRANSACTIONS_LEVEL: u32 = 3;
 const CATALOGUE_LEVEL: u32 = 4;
+const SEARCH_LEVEL: u32 = 9;
 const TRIAL_PARTITIONS: u32 = 8;
 const DEFAULT_PARTITIONS: u32 = 64;
 
@@ -149,6 +150,11 @@ impl Profile {
     /// Whether the first feature level has constraints.
     pub(super) fn begins_with_catalogue(&self) -> bool {
         self.first_level.number() >= CATALOGUE_LEVEL
+    }
+
+    /// Whether the first feature level has search indexes.
+    pub(super) fn begins_with_search(&self) -> bool {
+        self.first_level.number() >= SEARCH_LEVEL
     }
 
     /// Whether the first feature level has transactions.

@@ -44,7 +44,7 @@ pub(crate) struct Position {
 
 /// The answers of all leaders.
 pub(crate) struct RoundAdmission {
-    pub(super) admitted: GroupMap<Index>,
+    pub(crate) admitted: GroupMap<Index>,
     /// The partitions that have to be read, including those without an answer.
     pub(crate) changed: Vec<GroupId>,
     /// Every leader has accepted the fence.
@@ -52,6 +52,14 @@ pub(crate) struct RoundAdmission {
 }
 
 impl Transactions {
+    /// Admits a round without a fence. At or below the safe timestamp that needs no leader.
+    pub(crate) async fn admit_any_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
+        match timestamp <= self.safe_timestamp() {
+            true => self.closed_round(timestamp, since),
+            false => self.admit_round(timestamp, since, None).await,
+        }
+    }
+
     /// Stands for the admission of a round at or below the safe timestamp, which needs no leader.
     pub(super) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
         let is_unchanged = |partition: &PartitionId| {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use tokio::time::timeout;
 
 use super::values::to_properties;
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
         Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, Hop, Index,
         IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, Projection, Read,
         Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles,
-        Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids,
+        Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids, search::SearchView,
     },
     runtime::{Step, sleep_until},
     types::{Role, resources::NoProjection},
@@ -395,6 +396,18 @@ impl Graph for Transaction {
 
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
         Ok(self.shell.catalogue().map_err(failure)?.search_indexes)
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        Ok(Box::pin(self.view_of(index)).await)
+    }
+
+    async fn await_search_indexes(
+        &mut self,
+        indexes: &[SearchIndex],
+        within: Duration,
+    ) -> Result<bool, Failure> {
+        Ok(timeout(within, Box::pin(self.await_built(indexes))).await.is_ok())
     }
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {

@@ -17,8 +17,8 @@ use crate::{
     },
     hashed::HashSet,
     query::{
-        Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, Value, excerpt, map_bytes,
-        temporal,
+        Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, SearchIndex, Value, excerpt,
+        map_bytes, temporal,
     },
 };
 
@@ -99,6 +99,15 @@ pub(crate) fn relationship_of(
         end: NodeId(target),
         properties,
     }))
+}
+
+/// Decodes the properties that a search index takes. `None`: the entity is deleted, or is a node with none of its labels.
+pub(crate) fn indexed_properties(found: &Found, index: &SearchIndex) -> Result<Option<Map>, ClusterError> {
+    let contents = BlockContents::read(&found.block).map_err(|_| damaged())?;
+    let is_covered =
+        found.edge.is_some() || index.labels.iter().any(|label| contents.labels.contains(&&**label));
+    let is_indexed = |name: &str| index.properties.iter().any(|indexed| **indexed == *name);
+    (is_covered && !found.deleted).then(|| properties_of(contents, is_indexed)).transpose()
 }
 
 fn properties_of(contents: BlockContents<'_>, is_wanted: impl Fn(&str) -> bool) -> Result<Map, ClusterError> {

@@ -11,6 +11,7 @@ mod narrow;
 mod physical;
 mod pushdown;
 mod reachability;
+mod search_limit;
 mod unread;
 
 use self::{access_path::AccessPaths, demand::Demand};
@@ -21,6 +22,7 @@ pub(crate) use self::{
     narrow::{Wanted, narrow},
     pushdown::push_down,
     reachability::find_reachability,
+    search_limit::limit_search,
     unread::find_unread,
 };
 use super::{Operator, Plan, SlotSet, join_order::Planner, live_slots};

@@ -102,6 +102,10 @@ impl Workload {
             });
             workload.join().await;
         }
+        if run.profile.begins_with_search() {
+            workload.spawn(1, |worker| async move { schema::create_vector_indexes(&worker).await });
+            workload.join().await;
+        }
         if run.profile.begins_with_transactions() {
             workload.spawn(WORKERS.len(), |worker| worker.work(WARM_UP_OPERATIONS));
             workload.join().await;

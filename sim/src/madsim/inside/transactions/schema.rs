@@ -18,6 +18,7 @@ use crate::{
     serial::{
         generator::CONSTRAINTS,
         history::{Ending, Fact, Lifetime, NEVER, Observation},
+        search::VectorIndex,
     },
 };
 
@@ -79,6 +80,15 @@ async fn run(worker: &Worker, text: &str) -> Result<Records, ClusterError> {
         within(PATIENCE, async { worker.client.statements().await?.query(text, &Map::new()).await }).await;
     tracing::debug!(target: "kotoba_sim", "{begun}..{} worker {}: {text}: {:?}", now(), worker.number, outcome.as_ref().err());
     outcome
+}
+
+/// Creates the vector indexes in a healthy cluster.
+pub(super) async fn create_vector_indexes(worker: &Worker) {
+    for text in VectorIndex::ALL.map(VectorIndex::definition) {
+        if let Err(error) = run(worker, &text).await {
+            worker.journal().fail(Check::Liveness, format!("{text}: {error}"));
+        }
+    }
 }
 
 /// Creates one of the constraints, or drops it.

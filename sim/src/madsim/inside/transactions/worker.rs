@@ -151,6 +151,9 @@ impl Worker {
         if turn.id > 3 && turn.generator.one_in(8) {
             return self.read_weakly(turn).await;
         }
+        if turn.id > 3 && self.profile.begins_with_search() && turn.generator.one_in(4) {
+            return self.search(turn).await;
+        }
         let (read, write, unrelated) = (|| Planned::Read, || Planned::Write, Planned::UnrelatedWrite);
         let (mode, plan) = match turn.generator.below(40) {
             _ if turn.id <= 3 => {
@@ -184,6 +187,21 @@ impl Worker {
         if committed && turn.generator.one_in(3) {
             singles::read(self, turn).await;
         }
+    }
+
+    /// Searches and changes vectors, in snapshots that others overtake.
+    async fn search(&self, turn: &mut Turn) {
+        let generator = &mut turn.generator;
+        let [search, again, write] =
+            [generator.search(), generator.search(), generator.vector_write()].map(Planned::Given);
+        let (mode, plan) = match generator.below(8) {
+            0 => (Mode::AutoCommit, vec![search]),
+            1..4 => (Mode::AutoCommit, vec![write]),
+            4 | 5 => (Mode::Explicit, vec![search, Planned::UnrelatedWrite]),
+            6 => (Mode::Explicit, vec![search, again]),
+            _ => (Mode::RolledBack, vec![write, search, Planned::Write, again]),
+        };
+        self.transact(turn, mode, plan).await;
     }
 
     /// Reads one snapshot by several access paths: one in `stride` of them, beside the two scans.
@@ -368,6 +386,7 @@ impl Turn {
 fn situation(statement: &Statement) -> &'static str {
     match statement {
         Statement::Read(..) | Statement::Labels => "reads-replayed",
+        Statement::Search(_) => "searches-replayed",
         Statement::Write(Write::Update { .. }, _) => "updates-committed",
         Statement::Write(Write::Delete { .. }, _) => "deletions-committed",
         Statement::Write(Write::Create { .. }, _) => "creations-committed",

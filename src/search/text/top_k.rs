@@ -1,0 +1,143 @@
+//! Finds the best matches of a query by MaxScore (Turtle and Flood, 1995).
+//!
+//! Once enough matches are known, the leaves whose ceilings add up to less than the worst of them cannot make a better one alone.
+//! Only the other, *essential* leaves are enumerated.
+
+use std::{collections::BinaryHeap, fmt, sync::Arc};
+
+use tantivy::{DocId, TERMINATED};
+
+use super::{postings::Postings, reader::Segment};
+use crate::query::{
+    Error,
+    search::{Candidate, Scorer, Statistics, TextMatches, Tick},
+};
+
+/// Covers the rounding of a sum that is taken in another order.
+const SLACK: f64 = 1.0 + 1e-9;
+/// Documents between two counts of work.
+const DOCS_PER_TICK: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct Matches {
+    pub(super) statistics: Statistics,
+    pub(super) segments: Vec<SegmentMatches>,
+}
+
+pub(super) struct SegmentMatches {
+    pub(super) segment: Arc<Segment>,
+    /// Live documents that the search leaves out, in ascending order.
+    pub(super) excluded: Vec<DocId>,
+    /// The field and the postings of each leaf.
+    pub(super) leaves: Vec<(usize, Postings)>,
+}
+
+impl fmt::Debug for SegmentMatches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.segment.fmt(f)
+    }
+}
+
+/// The best matches so far, with the worst on top.
+struct TopK {
+    heap: BinaryHeap<Candidate>,
+    count: usize,
+    /// No lower score is among the best.
+    threshold: f64,
+}
+
+impl TopK {
+    fn push(&mut self, candidate: Candidate) {
+        if self.heap.len() < self.count {
+            self.heap.push(candidate);
+        } else if let Some(mut worst) = self.heap.peek_mut().filter(|worst| candidate < **worst) {
+            *worst = candidate;
+        }
+        if let Some(worst) = self.heap.peek().filter(|_| self.heap.len() == self.count) {
+            self.threshold = worst.score;
+        }
+    }
+
+    #[inline]
+    fn excludes(&self, bound: f64) -> bool {
+        bound * SLACK < self.threshold
+    }
+}
+
+impl TextMatches for Matches {
+    fn statistics(&self) -> &Statistics {
+        &self.statistics
+    }
+
+    fn bytes(&self) -> usize {
+        self.segments.iter().flat_map(|matches| &matches.leaves).map(|(_, postings)| postings.bytes()).sum()
+    }
+
+    fn best(&self, scorer: &Scorer<'_>, count: usize, tick: Tick<'_>) -> Result<Vec<Candidate>, Error> {
+        let mut top = TopK { heap: BinaryHeap::new(), count, threshold: f64::NEG_INFINITY };
+        for matches in &self.segments {
+            matches.collect(scorer, &mut top, tick)?;
+        }
+        Ok(top.heap.into_sorted_vec())
+    }
+}
+
+impl SegmentMatches {
+    fn collect(&self, scorer: &Scorer<'_>, top: &mut TopK, tick: Tick<'_>) -> Result<(), Error> {
+        let (segment, mut leaves) = (&*self.segment, self.leaves.clone());
+        let present = (0..leaves.len()).filter(|leaf| leaves[*leaf].1.len() > 0);
+        let mut order = Vec::from_iter(present.filter_map(|leaf| Some((leaf, scorer.ceiling(leaf)?))));
+        order.sort_by(|(_, a), (_, b)| a.total_cmp(b));
+        // The most that the first so many leaves in that order add.
+        let mut ceilings = vec![0.0];
+        order.iter().for_each(|(_, ceiling)| ceilings.push(ceilings[ceilings.len() - 1] + ceiling));
+        let contribution = |leaf: usize, (field, postings): &(usize, Postings)| {
+            scorer.contribution(leaf, postings.frequency(), segment.lengths[*field].get_val(postings.doc()))
+        };
+        let mut optional = 0;
+        for step in 0.. {
+            if step % DOCS_PER_TICK == 0 {
+                tick(DOCS_PER_TICK.min(segment.docs() as usize) * order.len())?;
+            }
+            while optional < order.len() && top.excludes(ceilings[optional + 1]) {
+                optional += 1;
+            }
+            let essential = &order[optional..];
+            let doc = essential.iter().map(|(leaf, _)| leaves[*leaf].1.doc()).min().unwrap_or(TERMINATED);
+            if doc == TERMINATED {
+                break;
+            }
+            let here = essential.iter().filter(|(leaf, _)| leaves[*leaf].1.doc() == doc);
+            let mut known: f64 = here.map(|(leaf, _)| contribution(*leaf, &leaves[*leaf])).sum();
+            let mut unknown = optional;
+            while unknown > 0 && !top.excludes(known + ceilings[unknown]) {
+                unknown -= 1;
+                let (leaf, _) = order[unknown];
+                if leaves[leaf].1.seek(doc) == doc {
+                    known += contribution(leaf, &leaves[leaf]);
+                }
+            }
+            if !top.excludes(known + ceilings[unknown]) && self.is_visible(doc) {
+                let score = scorer.score(&mut |leaf| {
+                    let (field, postings) = &mut leaves[leaf];
+                    match postings.seek(doc) == doc {
+                        true => (postings.frequency(), segment.lengths[*field].get_val(doc)),
+                        false => (0, 0),
+                    }
+                });
+                score.into_iter().for_each(|score| top.push(Candidate { key: segment.key(doc), score }));
+            }
+            for (leaf, _) in essential {
+                let (_, postings) = &mut leaves[*leaf];
+                if postings.doc() == doc {
+                    postings.advance();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_visible(&self, doc: DocId) -> bool {
+        !self.segment.is_deleted(doc) && self.excluded.binary_search(&doc).is_err()
+    }
+}
