@@ -17,7 +17,7 @@ use crate::{
 const CONNECTIVITY: usize = 16;
 /// The beam widths of an insertion, and of a search at least.
 const INSERTION_BEAM: usize = 128;
-const SEARCH_BEAM: usize = 96;
+const SEARCH_BEAM: usize = 40;
 /// The vectors that a search compares for each one in its beam, about.
 const COMPARISONS_PER_RESULT: usize = 16;
 /// Searches at a time. Further ones scan.
