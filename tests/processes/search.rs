@@ -48,18 +48,19 @@ async fn client_of(cluster: &Cluster, node: usize) -> Client {
     Client::connect(vec![cluster.nodes[node].address.clone()], Default::default()).await.unwrap()
 }
 
-/// Compares searches with scans before and after a write, and rolls that back.
+/// Compares searches with scans without a write, and after one that is rolled back. A write after the searches would conflict.
 async fn compare(client: &Client, number: i64) -> Result<(), ClusterError> {
     let mut session = client.statements().await?;
-    session.begin().await?;
     for write in ["RETURN 1".to_owned(), format!("MATCH (n:Note) WHERE n.i % 9 = 2 {SET}")] {
+        session.begin().await?;
         session.query(&write, &version(number)).await?;
         for comparison in COMPARISONS {
             let rows = session.query(comparison, &Parameters::new()).await?.rows;
             assert_eq!(rows, [[Value::Boolean(true)]], "{comparison}");
         }
+        session.roll_back().await?;
     }
-    session.roll_back().await
+    Ok(())
 }
 
 fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
