@@ -132,7 +132,7 @@ def vectors(server: servers.Server, stored: glosses.Vectors, questions: glosses.
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", help="kotoba-cluster, built with --release")
+    parser.add_argument("program", help="kotoba-cluster, optimized and built with --features hnsw")
     parser.add_argument("--entries", type=int, default=100_000)
     parser.add_argument("--nodes", type=int, default=1, help="of the cluster")
     parser.add_argument("--only", choices=["text", "vectors"])

@@ -69,7 +69,7 @@ fn an_index_opens_as_it_was_saved() {
     }
 }
 
-/// Only tantivy's list of its files and the padding of its metadata may be damaged unnoticed, and harmlessly.
+/// Tantivy's JSON files have no checksums, so not all damage is noticed.
 #[test]
 fn a_damaged_file_is_refused_or_changes_nothing() {
     for (index, value) in kinds() {

@@ -38,6 +38,7 @@ pub(super) async fn run(shell: Weak<Transactions>, directory: Option<IndexDirect
     let mut supervisor = Supervisor { directory, indexers: BTreeMap::new(), has_orphans };
     let supervising = async {
         while let Some(shell) = shell.upgrade() {
+            // An error means that the catalogue cannot be read now, which statements report.
             let is_done = supervisor.reconcile(&shell).await.unwrap_or(false);
             drop(shell);
             let woken = async {
