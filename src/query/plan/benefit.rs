@@ -4,6 +4,7 @@ use super::{
     Operator, Pattern, PatternNode, SlotSet,
     predicate::{Predicate, Test},
 };
+use crate::query::EntityKind;
 
 /// Operators beyond which a statement is not planned for a projection.
 const OPERATORS_MAX: usize = 512;
@@ -15,7 +16,7 @@ pub(crate) enum Benefit {
     None,
     /// It looks a few nodes up by their keys, and writes. It has to read those from the store anyway.
     Lookups,
-    /// It begins at keys and takes single hops, or stops at a `LIMIT`.
+    /// It begins at keys or at a full-text search and takes single hops, or stops at a `LIMIT`.
     Small,
     /// It scans, or follows paths of many steps.
     Large,
@@ -52,6 +53,7 @@ fn of_patterns(plan: &[Operator]) -> Benefit {
         let own = match operator {
             Operator::Match(pattern) if is_local(pattern) => Benefit::Small,
             Operator::Match(_) => Benefit::Large,
+            Operator::Procedure { procedure, .. } if procedure.text_search() == Some(EntityKind::Node) => Benefit::Small,
             _ => Benefit::None,
         };
         operator.plans().into_iter().map(|inner| of_patterns(inner)).fold(own, Benefit::max)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{EntityKey, SearchIndex};
 use crate::query::{
-    EntityKind, Error, Graph, Map, NodeFilter, NodeId, RelationshipId, Value,
+    EntityKind, Error, Graph, Map, Node, NodeFilter, NodeId, Projection, RelationshipId, Value,
     executor::Session,
     meter::{Meter, node_bytes, relationship_bytes},
 };
@@ -37,7 +37,11 @@ pub(super) async fn fetch<G: Graph>(
         return Ok(Vec::new());
     }
     if index.entity == EntityKind::Node {
-        let nodes = session.graph.nodes(&Vec::from_iter(keys.iter().map(|key| NodeId(key.id)))).await?;
+        let ids = Vec::from_iter(keys.iter().map(|key| NodeId(key.id)));
+        let nodes = match session.graph.projection().and_then(|projection| projected(&projection, &ids)) {
+            Some(nodes) => nodes,
+            None => session.graph.nodes(&ids).await?,
+        };
         let covered = nodes.into_iter().map(|node| {
             node.filter(|node| index.labels.iter().any(|label| node.labels.contains(label))).map(Value::Node)
         });
@@ -48,6 +52,12 @@ pub(super) async fn fetch<G: Graph>(
         relationship.filter(|relationship| index.labels.contains(&relationship.kind)).map(Value::Relationship)
     });
     Ok(covered.collect())
+}
+
+/// `None`: one of the nodes has to be read from the store. The index's view has put them into the read set.
+fn projected(projection: &Projection, ids: &[NodeId]) -> Option<Vec<Option<Arc<Node>>>> {
+    let node = |id| projection.node(id).map(|node| Some(Arc::new(node)));
+    ids.iter().map(|id| projection.find_node(*id).map_or(Some(None), node)).collect()
 }
 
 async fn scan<G: Graph>(

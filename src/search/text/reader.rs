@@ -141,8 +141,10 @@ impl IndexReader for TextReader {
 
 impl Segment {
     fn new(reader: &SegmentReader, fields: &Fields) -> tantivy::Result<Self> {
-        let column =
-            |field: &_| reader.fast_fields().column_first_or_default(reader.schema().get_field_name(*field));
+        // Every document has one value in each column, so a document's number is that of its value.
+        let column = |field: &_| {
+            reader.fast_fields().u64(reader.schema().get_field_name(*field)).map(|column| column.values)
+        };
         let deleted = reader.alive_bitset().into_iter();
         Ok(Self {
             reader: reader.clone(),
@@ -175,6 +177,11 @@ impl Segment {
         words.iter_mut().zip(&self.key).for_each(|(word, column)| *word = column.get_val(doc).to_be_bytes());
         let halves = words.as_flattened().as_chunks().0;
         EntityKey { id: halves[0], source: halves[1] }
+    }
+
+    /// The first eight bytes of a document's key.
+    pub(super) fn key_prefix(&self, doc: DocId) -> u64 {
+        self.key[0].get_val(doc)
     }
 
     /// An entity's live document.

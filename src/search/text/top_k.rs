@@ -3,7 +3,7 @@
 //! Once enough matches are known, the leaves whose ceilings add up to less than the worst of them cannot make a better one alone.
 //! Only the other, *essential* leaves are enumerated.
 
-use std::{collections::BinaryHeap, fmt, sync::Arc};
+use std::{cmp::Ordering, collections::BinaryHeap, fmt, sync::Arc};
 
 use tantivy::{DocId, TERMINATED};
 
@@ -38,16 +38,51 @@ impl fmt::Debug for SegmentMatches {
     }
 }
 
+/// A match, in the order of [`Candidate`]. Its key takes eight column reads, so only a prefix is read ahead.
+struct Hit<'s> {
+    score: f64,
+    key_prefix: u64,
+    segment: &'s Segment,
+    doc: DocId,
+}
+
+impl Hit<'_> {
+    fn candidate(&self) -> Candidate {
+        Candidate { key: self.segment.key(self.doc), score: self.score }
+    }
+}
+
+impl Ord for Hit<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let order = other.score.total_cmp(&self.score).then(self.key_prefix.cmp(&other.key_prefix));
+        order.then_with(|| self.candidate().cmp(&other.candidate()))
+    }
+}
+
+impl PartialOrd for Hit<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Hit<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Hit<'_> {}
+
 /// The best matches so far, with the worst on top.
-struct TopK {
-    heap: BinaryHeap<Candidate>,
+struct TopK<'s> {
+    heap: BinaryHeap<Hit<'s>>,
     count: usize,
     /// No lower score is among the best.
     threshold: f64,
 }
 
-impl TopK {
-    fn push(&mut self, candidate: Candidate) {
+impl<'s> TopK<'s> {
+    fn push(&mut self, candidate: Hit<'s>) {
         if self.heap.len() < self.count {
             self.heap.push(candidate);
         } else if let Some(mut worst) = self.heap.peek_mut().filter(|worst| candidate < **worst) {
@@ -78,12 +113,12 @@ impl TextMatches for Matches {
         for matches in &self.segments {
             matches.collect(scorer, &mut top, tick)?;
         }
-        Ok(top.heap.into_sorted_vec())
+        Ok(top.heap.into_sorted_vec().iter().map(Hit::candidate).collect())
     }
 }
 
 impl SegmentMatches {
-    fn collect(&self, scorer: &Scorer<'_>, top: &mut TopK, tick: Tick<'_>) -> Result<(), Error> {
+    fn collect<'s>(&'s self, scorer: &Scorer<'_>, top: &mut TopK<'s>, tick: Tick<'_>) -> Result<(), Error> {
         let (segment, mut leaves) = (&*self.segment, self.leaves.clone());
         let present = (0..leaves.len()).filter(|leaf| leaves[*leaf].1.len() > 0);
         let mut order = Vec::from_iter(present.filter_map(|leaf| Some((leaf, scorer.ceiling(leaf)?))));
@@ -125,7 +160,9 @@ impl SegmentMatches {
                         false => (0, 0),
                     }
                 });
-                score.into_iter().for_each(|score| top.push(Candidate { key: segment.key(doc), score }));
+                if let Some(score) = score {
+                    top.push(Hit { score, key_prefix: segment.key_prefix(doc), segment, doc });
+                }
             }
             for (leaf, _) in essential {
                 let (_, postings) = &mut leaves[*leaf];
