@@ -284,10 +284,16 @@ pub(super) enum Command {
     Import(super::import::ImportArgs),
     /// Writes the whole graph as JSON lines.
     Export(ExportArgs),
-    /// Saves the state of every partition, with all history, while the cluster serves.
+    /// Prints the changes of the graph as JSON lines, in commit order.
+    Changes(super::history::ChangesArgs),
+    /// Shows or sets how long history is kept.
+    Retention(super::history::RetentionArgs),
+    /// Removes nodes and edges from the graph, its history and the files of all nodes. This cannot be undone.
+    Erase(super::history::EraseArgs),
+    /// Saves the state of every partition, with its history, while the cluster serves.
     Backup(BackupArgs),
     /// Makes the data directory of a new cluster's first node from a backup.
-    Restore(RestoreArgs),
+    Restore(Box<RestoreArgs>),
     /// Saves what is left of a cluster that lost a majority of its nodes for good.
     Recover {
         #[command(subcommand)]
@@ -688,6 +694,9 @@ pub(super) struct BackupArgs {
     /// The directory to write to. It must not exist, or be empty.
     #[arg(value_name = "DIRECTORY")]
     pub(super) directory: PathBuf,
+    /// Makes a backup that restores the graph as it was then: a time such as 2026-12-01T09:00Z, a timestamp or a bookmark.
+    #[arg(long, value_name = "WHEN")]
+    pub(super) as_of: Option<String>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
     #[command(flatten)]
@@ -699,6 +708,9 @@ pub(super) struct RestoreArgs {
     /// The directory that `backup` or `import --to-backup` wrote.
     #[arg(value_name = "DIRECTORY")]
     pub(super) backup: PathBuf,
+    /// Restores the graph as it was then: a time such as 2026-12-01T09:00Z, a timestamp or a bookmark.
+    #[arg(long, value_name = "WHEN")]
+    pub(super) as_of: Option<String>,
     /// With another number of `--partitions`: forgets all clients. A request that one of them repeats executes again.
     #[arg(long)]
     pub(super) drop_sessions: bool,

@@ -16,13 +16,18 @@ use tokio::{
 };
 use tonic::Streaming;
 
-use super::{args::BackupArgs, connect::connect, output, progress::Progress};
+use super::{args::BackupArgs, connect::connect, history, output, progress::Progress};
 use crate::{
     client::{Client, routes::address_of, v1},
     error::{ClusterError, ErrorCode},
-    node::backup::{MANIFEST, Manifest, SavedPartition, Unfinished, file_name, inspect, unwritable},
-    placement::{PartitionId, Registers},
+    node::backup::{
+        MANIFEST, Manifest, SavedPartition, Unfinished, check_retained, file_name, inspect, unwritable,
+        write_anchors,
+    },
+    placement::{PartitionId, Register, Registers},
+    query::Value,
     runtime::tasks,
+    txn::Timestamp,
 };
 
 /// Partitions saved at the same time.
@@ -38,6 +43,18 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let began = Instant::now();
     let cluster = client.refresh().await?;
     let unfinished = Unfinished::begin(&args.directory)?;
+    let as_of = match args.as_of {
+        Some(when) => {
+            let snapshot = history::call(
+                &client,
+                "AS OF $when CALL db.timestamp()",
+                [("when", Value::String(when.into()))],
+            )
+            .await?;
+            snapshot["timestamp"].as_u64().map(Timestamp)
+        }
+        None => None,
+    };
     let (dir, mut begun) = (unfinished.path(), client.begin_backup().await?);
     let mut saved = save_all(&client, cluster.partition_count, dir).await?;
     if begun.number == 0 {
@@ -60,9 +77,28 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
 
     let count = saved.len();
     let bytes: u64 = saved.iter().map(|partition| partition.bytes).sum();
-    Manifest::new(cluster.cluster_id, cluster.replication_factor, saved)
-        .with(number, &registers)
-        .write(dir)?;
+    let manifest =
+        Manifest::new(cluster.cluster_id, cluster.replication_factor, saved).with(number, &registers);
+    let manifest = as_of.into_iter().try_fold(manifest, Manifest::rewound)?;
+    if let Some(timestamp) = manifest.timestamp() {
+        // Without a retention, nothing was collected while the files were written.
+        if !registers.get(Register::Retention).is_empty() {
+            let (dir, mut partitions) = (dir.to_owned(), (0..cluster.partition_count).map(PartitionId));
+            let checking = tasks::blocking(move || {
+                partitions.try_for_each(|partition| check_retained(&dir, partition, timestamp))
+            });
+            checking.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
+        }
+        match client.anchors().await {
+            Ok(anchors) => write_anchors(dir, &anchors)?,
+            Err(error) => output::message(&format!(
+                "`restore --as-of` will take no times for this backup: {}",
+                error.what()
+            )),
+        }
+    }
+    manifest.write(dir)?;
+    let number = manifest.timestamp().map(|timestamp| timestamp.0);
     unfinished.finish(None, MANIFEST)?;
 
     let seconds = began.elapsed().as_secs_f64();

@@ -19,6 +19,7 @@ mod find;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod generate;
+mod history;
 mod import;
 mod logging;
 mod member;
@@ -139,8 +140,11 @@ fn dispatch(command: Command) -> Running {
         Command::Refused { command } => Box::pin(refused::run(command)),
         Command::Import(args) => Box::pin(import::run(args)),
         Command::Export(args) => Box::pin(export::run(args)),
+        Command::Changes(args) => Box::pin(history::changes(args)),
+        Command::Retention(args) => Box::pin(history::retention(args)),
+        Command::Erase(args) => Box::pin(history::erase(args)),
         Command::Backup(args) => Box::pin(backup::run(args)),
-        Command::Restore(args) => Box::pin(async move { restore::run(args) }),
+        Command::Restore(args) => Box::pin(async move { restore::run(*args) }),
         Command::Recover { command } => Box::pin(async move { recover::run(command) }),
         Command::Generate(args) => Box::pin(async move { generate::run(args) }),
         Command::Bench(args) => Box::pin(bench::run(args)),

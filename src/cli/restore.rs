@@ -8,12 +8,21 @@ use super::{args::RestoreArgs, output, progress::Progress, settings::Settings};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::bulk::HistoryDigest,
-    node::backup::{Backup, FirstNode, Manifest, Repartitioning},
+    node::{
+        backup::{Backup, FirstNode, Manifest, Repartitioning, read_anchors},
+        txn::history::moment::{Moment, snapshot_of},
+    },
+    query::Value,
 };
 
 pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
-    let manifest = Manifest::read(&args.backup)?;
+    let mut manifest = Manifest::read(&args.backup)?;
+    if let Some(when) = args.as_of {
+        let moment = Moment::parse(&Value::String(when.into()), &manifest.cluster_id)?;
+        manifest = manifest.rewound(snapshot_of(moment.resolve(&read_anchors(&args.backup)?)?)?)?;
+    }
+    let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);
     let saved = manifest.partitions.len();
     let repartitioning = settings.partitions.filter(|wanted| *wanted as usize != saved);
     let repartitioning =
@@ -31,7 +40,8 @@ pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     drop(progress);
     let partitions = repartitioning.map_or(saved, |new| new.partitions as usize);
     let data_dir = data_dir.display().to_string();
-    let mut summary = json!({ "partitions": partitions, "data_dir": data_dir, "node": node_id.0 });
+    let mut summary =
+        json!({ "partitions": partitions, "data_dir": data_dir, "node": node_id.0, "timestamp": timestamp });
     let mut text = format!("{partitions} partitions in {data_dir}");
     if let Some(HistoryDigest { versions, sum }) = history {
         summary["repartitioned"] =

@@ -1,5 +1,6 @@
 //! `status`: nodes, leaders, positions, digests.
 
+mod history;
 mod screen;
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
@@ -23,8 +24,12 @@ use crate::{
     wire::projection::ProjectionReport,
 };
 
-/// In the order of the nodes.
-type Projections = [Option<ProjectionReport>];
+/// What the nodes say beside their status, in their order.
+#[derive(Default)]
+struct Reports {
+    projections: Vec<Option<ProjectionReport>>,
+    histories: Vec<Option<v1::GetHistoryResponse>>,
+}
 
 const REDRAW: Duration = Duration::from_secs(1);
 const NOT_SERVING: u8 = 3;
@@ -34,22 +39,28 @@ pub(super) async fn run(args: StatusArgs) -> Result<ExitCode, ClusterError> {
     if args.watch {
         return watch(&client, args.output.output).await;
     }
-    let (status, projections) = client.status_with_projections().await?;
-    show(&status, &projections, args.output.output)?;
+    let (status, reports) = gather(&client).await?;
+    show(&status, &reports, args.output.output)?;
     Ok(if status.serving { ExitCode::SUCCESS } else { ExitCode::from(NOT_SERVING) })
+}
+
+async fn gather(client: &Client) -> Result<(v1::StatusResponse, Reports), ClusterError> {
+    let (status, projections) = client.status_with_projections().await?;
+    let histories = history::gather(client, &status.nodes).await;
+    Ok((status, Reports { projections, histories }))
 }
 
 async fn watch(client: &Client, output: Output) -> Result<ExitCode, ClusterError> {
     let screen = if output == Output::Table { Screen::take()? } else { None };
     let redraw = async {
         loop {
-            let status = client.status_with_projections().await;
+            let status = gather(client).await;
             match (&screen, status) {
-                (Some(screen), Ok((status, projections))) => {
-                    screen.draw(&fitting(&status, &projections, screen.size().0))?;
+                (Some(screen), Ok((status, reports))) => {
+                    screen.draw(&fitting(&status, &reports, screen.size().0))?;
                 }
                 (Some(screen), Err(error)) => screen.draw(&error.report())?,
-                (None, Ok((status, projections))) => show(&status, &projections, output)?,
+                (None, Ok((status, reports))) => show(&status, &reports, output)?,
                 (None, Err(error)) => output::message(&error.report()),
             }
             sleep(REDRAW).await;
@@ -62,19 +73,24 @@ async fn watch(client: &Client, output: Output) -> Result<ExitCode, ClusterError
     }
 }
 
-fn show(status: &v1::StatusResponse, projections: &Projections, output: Output) -> Result<(), ClusterError> {
-    output::print(output, &status_json(status, projections), || table(status, projections))
+fn show(status: &v1::StatusResponse, reports: &Reports, output: Output) -> Result<(), ClusterError> {
+    output::print(output, &status_json(status, reports), || table(status, reports))
 }
 
-fn status_json(status: &v1::StatusResponse, projections: &Projections) -> Json {
-    let nodes = status.nodes.iter().zip(projections.iter().copied().chain(std::iter::repeat(None)));
+fn status_json(status: &v1::StatusResponse, reports: &Reports) -> Json {
+    let nodes = status.nodes.iter().zip(reports.projections.iter().copied().chain(std::iter::repeat(None)));
+    let mut nodes = Vec::from_iter(nodes.map(node_json));
+    nodes
+        .iter_mut()
+        .zip(&reports.histories)
+        .for_each(|(node, report)| node["history"] = history::json(report.as_ref()));
     json!({
         "cluster_id": status.cluster_id,
         "serving": status.serving,
         "degraded": is_degraded(status),
         "leader": status.leader,
         "feature_level": level(status.feature_level),
-        "nodes": nodes.map(node_json).collect::<Vec<_>>(),
+        "nodes": nodes,
     })
 }
 
@@ -115,9 +131,9 @@ fn node_json((node, projection): (&v1::NodeStatus, Option<ProjectionReport>)) ->
     })
 }
 
-fn table(status: &v1::StatusResponse, projections: &Projections) -> String {
+fn table(status: &v1::StatusResponse, reports: &Reports) -> String {
     let partitions = by_partition(&status.nodes);
-    let mut text = summary(status, projections);
+    let mut text = summary(status, reports);
     text.push('\n');
     text.push_str(&columns(&partition_rows(&status.nodes, &partitions)));
     let notes: String = notes(&status.nodes).collect();
@@ -129,8 +145,8 @@ fn table(status: &v1::StatusResponse, projections: &Projections) -> String {
 }
 
 /// The same in so many lines: partitions that need attention first, then as many others as fit.
-fn fitting(status: &v1::StatusResponse, projections: &Projections, lines: usize) -> String {
-    let mut text = summary(status, projections);
+fn fitting(status: &v1::StatusResponse, reports: &Reports, lines: usize) -> String {
+    let mut text = summary(status, reports);
     text.extend(notes(&status.nodes));
     text.push('\n');
     // Below what is there: a head, rows, and a line about the rest.
@@ -152,7 +168,7 @@ fn fitting(status: &v1::StatusResponse, projections: &Projections, lines: usize)
 }
 
 /// What there is to say of the whole cluster and of each node.
-fn summary(status: &v1::StatusResponse, projections: &Projections) -> String {
+fn summary(status: &v1::StatusResponse, reports: &Reports) -> String {
     let serving = match (status.serving, is_degraded(status)) {
         (true, false) => "serving",
         (true, true) => "serving, degraded",
@@ -188,7 +204,8 @@ fn summary(status: &v1::StatusResponse, projections: &Projections) -> String {
         rows.push(cells);
     }
     text.push_str(&columns(&rows));
-    text.extend(projection_lines(&status.nodes, projections));
+    text.extend(projection_lines(&status.nodes, &reports.projections));
+    text.extend(history::lines(&status.nodes, &reports.histories));
     let mut open = Vec::new();
     for node in &status.nodes {
         for warning in &node.warnings {
@@ -206,7 +223,10 @@ fn summary(status: &v1::StatusResponse, projections: &Projections) -> String {
 }
 
 /// What statements run on, and why: a line for all nodes that are alike.
-fn projection_lines(nodes: &[v1::NodeStatus], projections: &Projections) -> impl Iterator<Item = String> {
+fn projection_lines(
+    nodes: &[v1::NodeStatus],
+    projections: &[Option<ProjectionReport>],
+) -> impl Iterator<Item = String> {
     let mut alike = BTreeMap::<_, Vec<&str>>::new();
     for (node, report) in nodes.iter().zip(projections) {
         let source = match *report {
@@ -353,13 +373,16 @@ mod tests {
             ],
             ..Default::default()
         };
-        let text = fitting(&status, &[], 24);
+        let text = fitting(&status, &Reports::default(), 24);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 24, "{text}");
         let head = lines.iter().position(|line| line.starts_with("partition")).expect("a head");
         assert!(lines[head + 1].starts_with("50 "), "{text}");
         assert!(lines[head + 2].starts_with("0 "), "{text}");
         assert!(lines[23].ends_with("more partitions, all with a leader and every replica"), "{text}");
-        assert_eq!(fitting(&status, &[], 200).lines().filter(|line| line.starts_with('…')).count(), 0);
+        assert_eq!(
+            fitting(&status, &Reports::default(), 200).lines().filter(|line| line.starts_with('…')).count(),
+            0
+        );
     }
 }

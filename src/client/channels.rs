@@ -8,8 +8,8 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1::{
-    cluster_service_client::ClusterServiceClient, transaction_service_client::TransactionServiceClient,
-    user_service_client::UserServiceClient,
+    cluster_service_client::ClusterServiceClient, history_service_client::HistoryServiceClient,
+    transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -84,6 +84,11 @@ impl Channels {
         Ok(service
             .max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    pub(super) fn history(&self, address: &str) -> Result<HistoryServiceClient<Signed>, ClusterError> {
+        Ok(HistoryServiceClient::new(self.channel(address)?)
+            .max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX))
     }
 
     pub(super) fn users(&self, address: &str) -> Result<UserServiceClient<Signed>, ClusterError> {

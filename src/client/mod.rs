@@ -22,6 +22,7 @@ mod codec;
 mod connection;
 pub(crate) mod failure;
 mod health;
+mod history;
 mod members;
 mod options;
 mod pipeline;
@@ -36,6 +37,7 @@ pub use crate::{net::credentials::Credentials, types::Role};
 #[cfg(not(madsim))]
 pub(crate) use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};
+pub use history::Changes;
 pub use options::ClientOptions;
 pub use pipeline::{Completion, Job, Pipeline, PipelineOptions, Refusals};
 pub use reader::Reader;

@@ -135,13 +135,13 @@ impl Client {
         self.once(Purpose::Write, &address, call).await.map(drop)
     }
 
-    async fn serving_node(&self) -> Result<String, ClusterError> {
+    pub(super) async fn serving_node(&self) -> Result<String, ClusterError> {
         // Calls stay with the node that has answered last.
         self.members().await?;
         Ok(self.target(None))
     }
 
-    async fn once<T>(
+    pub(super) async fn once<T>(
         &self,
         purpose: Purpose,
         address: &str,

@@ -277,6 +277,9 @@ codes! {
     /// A call between nodes lacks the cluster secret.
     ClusterSecret = 51, Error, Unauthenticated, Nothing, AfterChange,
         "the cluster secret is missing or wrong", next "give all nodes the same --cluster-secret-file";
+    /// A read needs history that was collected.
+    Expired = 52, Error, FailedPrecondition, Nothing, AfterChange,
+        "the history is no longer retained", next "read a later state; a longer retention or a hold keeps more";
 }
 
 impl ErrorCode {

@@ -12,6 +12,8 @@ pub(crate) const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavail
 pub(crate) const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
 const FORBIDDEN: &str = "Neo.ClientError.Security.Forbidden";
 const USERS_REFUSED: &str = "Neo.ClientError.General.InvalidArguments";
+/// A snapshot or a cursor is below the horizon.
+const EXPIRED: &str = "Neo.ClientError.History.Expired";
 const CONSTRAINT: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
 
 /// What a driver is told of an error.
@@ -19,6 +21,7 @@ pub(crate) fn statement_code(error: &ClusterError) -> &'static str {
     match error.code() {
         ErrorCode::Conflict => CONFLICT,
         ErrorCode::Constraint => CONSTRAINT,
+        ErrorCode::Expired => EXPIRED,
         ErrorCode::UnknownOutcome => UNKNOWN_OUTCOME,
         ErrorCode::Statement | ErrorCode::TooLarge | ErrorCode::MalformedValue => {
             "Neo.ClientError.Statement.ArgumentError"
@@ -39,6 +42,7 @@ pub(crate) fn of_statement(code: &str, message: &str) -> ClusterError {
         UNKNOWN_OUTCOME => ErrorCode::UnknownOutcome,
         // Drivers know a node that still has relationships under the same code.
         CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
+        EXPIRED => ErrorCode::Expired,
         FORBIDDEN => ErrorCode::PermissionDenied,
         USERS_REFUSED => ErrorCode::UsersRefused,
         UNAVAILABLE | TOO_STALE => ErrorCode::Unavailable,

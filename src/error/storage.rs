@@ -23,6 +23,7 @@ impl From<StoreError> for ClusterError {
             StoreError::Io { .. } if error.lacks_files() => ErrorCode::Busy,
             StoreError::Io { .. } => ErrorCode::DiskFailed,
             StoreError::Full { .. } => ErrorCode::DiskFull,
+            StoreError::Expired { .. } => ErrorCode::Expired,
         };
         Self::new(code, error.to_string())
     }

@@ -1,5 +1,7 @@
 //! Reads the labels and properties of a stored block in one pass. [`Block`](super::Block) also checks its structure, and copies more.
 
+use std::ops::Range;
+
 use super::{
     Value,
     dag_cbor::{DagCborError, Reader},
@@ -37,6 +39,18 @@ impl<'b> BlockContents<'b> {
                 _ => reader.skip()?,
             }
         }
+    }
+
+    /// Where the encoded value of each property is in the block.
+    pub(crate) fn value_ranges(mut self) -> Result<Vec<Range<usize>>, DagCborError> {
+        let mut ranges = Vec::new();
+        for _ in 0..self.reader.map()? {
+            self.reader.text_bytes()?;
+            let start = self.reader.position();
+            self.reader.skip()?;
+            ranges.push(start..self.reader.position());
+        }
+        Ok(ranges)
     }
 
     /// Skips the values whose names are not wanted.

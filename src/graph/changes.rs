@@ -29,6 +29,13 @@ pub(crate) struct Activation {
     pub(crate) floor: Timestamp,
 }
 
+impl Activation {
+    /// The timestamp of a version that was written from this entry on. Some older versions have a timestamp too.
+    pub(crate) fn timestamp_of(self, when: When) -> Option<Timestamp> {
+        when.number.filter(|_| when.index >= self.index)
+    }
+}
+
 /// One version and its predecessor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChangeRow {
@@ -39,12 +46,21 @@ pub(super) struct ChangeRow {
 }
 
 /// Reads a row from a store view, or from a batch that is being applied.
-pub(super) type Getter<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>;
+pub(crate) type Getter<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>;
 
 /// The change rows with timestamps from `start` on, and below `end`.
 pub(super) fn range(group: GroupId, start: Timestamp, end: Timestamp) -> KeyRange {
     let key = |timestamp: Timestamp| rows::key(group, CHANGE, &[&timestamp.0.to_be_bytes()]);
     KeyRange { start: key(start), end: Some(key(end)) }
+}
+
+pub(super) fn key(
+    group: GroupId,
+    timestamp: Timestamp,
+    index: u64,
+    identity: &[u8; 32],
+) -> [u8; KEY_PREFIX + 48] {
+    rows::fixed_key(group, CHANGE, &[&timestamp.0.to_be_bytes(), &index.to_be_bytes(), identity])
 }
 
 /// The timestamp in a change row's key.
@@ -60,6 +76,20 @@ pub(super) fn newest(view: &impl ReadView, group: GroupId) -> Result<Option<Time
         std::ops::ControlFlow::Break(())
     })?;
     Ok(newest)
+}
+
+/// The log index of the first change row from a timestamp on.
+pub(super) fn first_index_from(
+    view: &impl ReadView,
+    group: GroupId,
+    timestamp: Timestamp,
+) -> Result<Option<Index>, StoreError> {
+    let mut first = Ok(None);
+    view.scan(&range(group, timestamp, Timestamp(u64::MAX)), Order::Ascending, &mut |key, row| {
+        first = ChangeRow::parse(key, row).map(|change| Some(change.when.index));
+        std::ops::ControlFlow::Break(())
+    })?;
+    first
 }
 
 /// Reads a range of change rows.
@@ -91,17 +121,25 @@ impl<'a, V: ReadView> ChangeScan<'a, V> {
 }
 
 impl ChangeRow {
-    /// Writes the row, unless the version is older than the activation. Some older versions have a timestamp too.
-    pub(super) fn write(self, group: GroupId, activation: Option<Activation>, rows: &mut impl Rows) {
-        let When { index, number } = self.when;
-        let is_covered = activation.is_some_and(|activation| index >= activation.index || mutant!(M322));
-        let Some(timestamp) = number.filter(|_| is_covered) else { return };
-        let parts = [&timestamp.0.to_be_bytes()[..], &index.0.to_be_bytes(), self.identity.digest()];
-        let key = rows::fixed_key::<{ KEY_PREFIX + 48 }>(group, CHANGE, &parts);
-        let kind = [u8::from(self.kind == Kind::Edge)];
+    /// `None`: the version is older than the activation, and has no row.
+    pub(super) fn key(self, group: GroupId, activation: Option<Activation>) -> Option<[u8; KEY_PREFIX + 48]> {
+        let timestamp = if mutant!(M322) {
+            activation.and(self.when.number)
+        } else {
+            activation?.timestamp_of(self.when)
+        };
+        Some(key(group, timestamp?, self.when.index.0, self.identity.digest()))
+    }
+
+    /// The first byte of the row's value.
+    pub(super) fn kind_byte(self) -> [u8; 1] {
+        [u8::from(self.kind == Kind::Edge)]
+    }
+
+    pub(super) fn write(self, key: &[u8], rows: &mut impl Rows) {
         match self.predecessor {
-            Some(predecessor) => rows.add(&key, &[&kind, &predecessor.0.to_le_bytes()]),
-            None => rows.add(&key, &[&kind]),
+            Some(predecessor) => rows.add(key, &[&self.kind_byte(), &predecessor.0.to_le_bytes()]),
+            None => rows.add(key, &[&self.kind_byte()]),
         }
     }
 
@@ -126,20 +164,19 @@ impl ChangeRow {
         parse().ok_or(StoreError::Damaged("a change row"))
     }
 
+    /// The entity, in its current version.
+    pub(super) fn entity(self, group: GroupId, get: Getter<'_>) -> Result<Stored, StoreError> {
+        let entity = match self.kind {
+            Kind::Node => Stored::node(group, self.identity, get)?,
+            Kind::Edge => Stored::edge(group, self.identity, get)?,
+        };
+        entity.ok_or(StoreError::Damaged("the entity of a change row"))
+    }
+
     /// Reads both versions, and returns their conflict keys.
     pub(super) fn write_keys(self, group: GroupId, get: Getter<'_>) -> Result<WriteKeys, StoreError> {
-        let missing = || StoreError::Damaged("the version of a change row");
-        let entity = match self.kind {
-            Kind::Node => Stored::node(group, self.identity, &mut *get)?,
-            Kind::Edge => Stored::edge(group, self.identity, &mut *get)?,
-        };
-        let entity = entity.ok_or_else(missing)?;
-        let mut block = |index| {
-            if index == entity.head.index {
-                return Ok(entity.block.clone());
-            }
-            rows::parse_history_row(&get(&rows::history_key(&entity.key, index))?.ok_or_else(missing)?)
-        };
+        let entity = self.entity(group, get)?;
+        let mut block = |index| entity.version_at(index, get).map(|(_, block)| block);
         let (before, after) = (self.predecessor.map(&mut block).transpose()?, block(self.when.index)?);
         Subject::of_row(&entity)?.write_keys(before.as_deref(), &after)
     }

@@ -33,6 +33,8 @@ pub(super) const KIND_TERMS: u8 = 5;
 pub(super) const KIND_DEFINE: u8 = 6;
 /// A timestamp that the clock advances to, before any other entry. From feature level 9.
 pub(super) const KIND_ADVANCE: u8 = 7;
+/// Collects or erases history.
+pub(super) const KIND_HISTORY: u8 = 8;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;

@@ -94,7 +94,7 @@ pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
         }
         ReadOp::Names { of_edges: false } => add(vec![NODE]),
         ReadOp::Names { of_edges: true } => [EDGE, DETACHED].into_iter().for_each(|key| add(vec![key])),
-        ReadOp::Changes(_) => add(Vec::new()),
+        ReadOp::Changes(_) | ReadOp::History(_) => add(Vec::new()),
         // An id has no conflict key: whoever seeks one records the entity that it finds, or else a scan.
         ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::NumericIds(_) => {}
     }

@@ -11,16 +11,22 @@ use crate::{
         Cid,
         cursor::Cursor,
         digest::{counts, row_sum, version_sum},
-        rows::{self, COUNTERS, Head, KEY_PREFIX, LEVEL, NODE, OUT, SESSION, When},
+        history::{Horizon, shared_values},
+        index,
+        rows::{
+            self, COUNTERS, HORIZON, Head, KEY_PREFIX, LEVEL, NODE, OUT, Origin, RETIRED, SESSION,
+            VersionItem, When,
+        },
         stored::{Builder, Rows},
     },
     raft::{GroupId, Index},
     storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor},
+    txn::Timestamp,
 };
 
 /// Whether a row is part of what a graph holds as it is.
 pub(super) fn is_plain(key: &[u8]) -> bool {
-    rows::table_of(key).is_some_and(|table| matches!(table, COUNTERS | LEVEL) || table >= SESSION)
+    rows::table_of(key).is_some_and(|table| matches!(table, COUNTERS | LEVEL | HORIZON) || table >= SESSION)
 }
 
 /// The entity's key and the log index in the key of a version.
@@ -34,8 +40,8 @@ pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
     match split_key(key) {
         Some((_, index)) => {
             // What cannot be read is found by whoever takes it.
-            let (number, block) = rows::split_history_row(value).unwrap_or_default();
-            version_sum(Cid::of(block), When { index, number })
+            let item = VersionItem::parse(value).unwrap_or_default();
+            version_sum(Cid::of(item.block), When { index, number: item.timestamp })
         }
         None => row_sum(key, value),
     }
@@ -48,8 +54,10 @@ pub(super) fn scan(
     after: Option<&[u8]>,
     visit: Visitor<'_>,
 ) -> Result<(), StoreError> {
-    if plain(view, group, COUNTERS..=LEVEL, after, visit)?.is_break() {
-        return Ok(());
+    for tables in [COUNTERS..=LEVEL, HORIZON..=HORIZON] {
+        if plain(view, group, tables, after, visit)?.is_break() {
+            return Ok(());
+        }
     }
     for table in [NODE, OUT] {
         if versions(view, group, table, after, visit)?.is_break() {
@@ -109,25 +117,31 @@ fn versions(
     let (mut version_key, mut value) = (Vec::new(), Vec::new());
     let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {
         let (head, block) = Head::split(row)?;
-        let mut show = |index: &[u8], value: &[u8]| {
+        let mut origin = Origin::of(&head);
+        let mut show = |When { index, number }: When, block: &[u8]| {
             version_key.clear();
             version_key.extend_from_slice(key);
-            version_key.extend_from_slice(index);
-            let is_shown = after.is_none_or(|after| version_key.as_slice() > after);
-            if is_shown { visit(&version_key, value) } else { ControlFlow::Continue(()) }
+            version_key.extend_from_slice(&index.0.to_be_bytes());
+            // A page that resumes within an entity meets the last shown version first, so the origin is not repeated.
+            let origin = origin.take();
+            if after.is_some_and(|after| version_key.as_slice() <= after) {
+                return ControlFlow::Continue(());
+            }
+            value.clear();
+            rows::put_item(&mut value, number, origin.as_ref(), block);
+            visit(&version_key, &value)
         };
         if head.version.is_some() {
             let prefix = rows::history_prefix(key);
             history.skip_to(&prefix);
-            while let Some((key, value)) = history.next_with(&prefix)? {
-                if show(&key[prefix.len()..], &value).is_break() {
+            while let Some((place, row)) = history.next_with(&prefix)? {
+                let (number, block) = shared_values::read(key, &row, &mut |key| view.get(key))?;
+                if show(When { index: rows::parse_history_key(&place)?, number }, &block).is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
         }
-        value.clear();
-        rows::put_history_row(&mut value, head.number, block);
-        Ok(show(&head.index.0.to_be_bytes(), &value))
+        Ok(show(head.when(), block))
     };
     view.scan(&range, Order::Ascending, &mut |key, row| {
         flow = entity(key, row).unwrap_or_else(|error| {
@@ -147,21 +161,23 @@ fn versions(
 pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
     let (mut digest, mut items, mut failure) = (0_u128, 0, None);
     let mut builder = Builder::new(group, false);
-    let mut expected = Expected::default();
+    let mut expected =
+        Expected { collecting: Horizon::of(view, group)?.cursor_timestamp(), ..Expected::default() };
     scan(view, group, None, &mut |key, value| {
         if !counts(key) {
             return ControlFlow::Continue(());
         }
         items += 1;
         digest = digest.wrapping_add(sum(key, value));
-        let Some((entity, index)) = split_key(key) else {
-            builder.note(key, value);
-            return ControlFlow::Continue(());
+        let taken = match split_key(key) {
+            None => builder.note(key, value),
+            Some((entity, index)) => {
+                if builder.last().is_none_or(|last| last.key != entity) {
+                    expected.close();
+                }
+                builder.take_row(entity, index, &Bytes::copy_from_slice(value), &mut expected)
+            }
         };
-        if builder.last().is_none_or(|last| last.key != entity) {
-            expected.close();
-        }
-        let taken = builder.take_row(entity, index, &Bytes::copy_from_slice(value), &mut expected);
         taken.map_or_else(
             |error| {
                 failure = Some(error);
@@ -175,9 +191,9 @@ pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64),
     }
     expected.close();
     let mut found = 0_u128;
-    for tables in [NODE..=rows::ENDED, OUT..=rows::NUMERIC_ID] {
+    for tables in [NODE..=rows::SHARED, OUT..=rows::NUMERIC_ID] {
         _ = plain(view, group, tables, None, &mut |key, row| {
-            found = found.wrapping_add(row_sum(key, row));
+            found = found.wrapping_add(expected.sum_of(key, row));
             ControlFlow::Continue(())
         })?;
     }
@@ -194,12 +210,21 @@ struct Expected {
     sum: u128,
     /// Rows that a later version of the entity may replace.
     open: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The timestamp that collection has reached.
+    collecting: Option<Timestamp>,
 }
 
 impl Expected {
+    /// Two versions with one timestamp can share a retired row, which collection removes with the first. No reader needs it then.
+    fn sum_of(&self, key: &[u8], row: &[u8]) -> u128 {
+        let is_optional = rows::table_of(key) == Some(RETIRED)
+            && self.collecting.is_some_and(|at| index::is_retired_at(key, at));
+        if is_optional { 0 } else { row_sum(key, row) }
+    }
+
     fn close(&mut self) {
         for (key, row) in std::mem::take(&mut self.open) {
-            self.sum = self.sum.wrapping_add(row_sum(&key, &row));
+            self.sum = self.sum.wrapping_add(self.sum_of(&key, &row));
         }
     }
 }

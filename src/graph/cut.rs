@@ -17,8 +17,13 @@ use crate::{
         content,
         cursor::{Cursor, Row},
         guard::Defined,
+        history::{Horizon, check_snapshot},
         level,
-        rows::{self, CLOCK, GUARD, HELD, INTENT, KEY_PREFIX, LEVEL, OUTCOME, RECORD, SESSION},
+        mvcc::ends_life,
+        rows::{
+            self, CLOCK, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, NODE, OUT, OUTCOME, RECORD,
+            SESSION, VersionItem,
+        },
         session,
         single::Report,
         snapshot::{self, ImportError},
@@ -39,6 +44,8 @@ pub struct Cut {
     pub constraints: u64,
     /// The partition's feature level.
     pub(crate) level: FeatureLevel,
+    /// Present if versions were collected or erased.
+    pub(crate) horizon: Option<Horizon>,
     /// The timestamp of the cut. `None`: everything stays.
     below: Option<Timestamp>,
     /// The log index at which the clock reached the cut.
@@ -52,7 +59,7 @@ impl Cut {
     /// Reads a whole snapshot.
     ///
     /// # Errors
-    /// If the snapshot is damaged.
+    /// If the snapshot is damaged, or has lost versions that the cut needs.
     pub fn survey(
         group: GroupId,
         reader: &mut impl Read,
@@ -81,7 +88,20 @@ impl Cut {
                     let unknown = StoreError::Damaged("its feature level is not known to this program");
                     cut.level = level::parse(value).ok_or(unknown)?;
                 }
+                Some(HORIZON) => {
+                    let horizon = cut.horizon.insert(Horizon::parse(value)?);
+                    below.map_or(Ok(()), |below| check_snapshot(horizon.oldest, below))?;
+                }
                 Some(GUARD) => cut.constraints = Defined::parse(value)?.guard.version,
+                Some(NODE | OUT) if below.is_some() => {
+                    let item = VersionItem::parse(value)?;
+                    if let Some((at, below)) =
+                        item.timestamp.zip(below).filter(|_| item.origin.is_some() && !ends_life(item.block))
+                    {
+                        // Erasure has removed what the entity was before.
+                        check_snapshot(at.including(), below)?;
+                    }
+                }
                 _ => {}
             }
             Ok(())
@@ -124,7 +144,11 @@ impl Cut {
             return Ok(Some(value));
         }
         let stays = match (content::split_key(key), rows::table_of(key)) {
-            (Some((_, index)), _) => !self.is_later(index, rows::split_history_row(&value)?.0),
+            (Some((_, index)), _) => {
+                // The tombstone of an erased entity stays: its edges need it, and it keeps the generation.
+                let item = VersionItem::parse(&value)?;
+                item.origin.is_some() || !self.is_later(index, item.timestamp)
+            }
             (None, Some(INTENT | HELD | RECORD)) => false,
             (None, Some(OUTCOME)) => !self.outcomes.contains(key),
             (None, Some(SESSION)) if let Some(lost) = self.clients.get(&key[KEY_PREFIX..]) => {

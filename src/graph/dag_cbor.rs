@@ -205,6 +205,11 @@ impl<'a> Reader<'a> {
         Self { bytes, at: 0 }
     }
 
+    /// The offset of the next byte.
+    pub(crate) fn position(&self) -> usize {
+        self.at
+    }
+
     fn fault<T>(&self, fault: DagCborFault) -> Result<T, DagCborError> {
         Err(DagCborError { at: self.at, fault })
     }

@@ -68,6 +68,11 @@ pub(super) fn retired_key(key: &[u8], timestamp: Timestamp) -> Vec<u8> {
     [&retired(prefix)[..], &timestamp.0.to_be_bytes(), node].concat()
 }
 
+/// Whether a retired row has this timestamp.
+pub(super) fn is_retired_at(key: &[u8], timestamp: Timestamp) -> bool {
+    key.split_last_chunk::<32>().is_some_and(|(prefix, _)| prefix.ends_with(&timestamp.0.to_be_bytes()))
+}
+
 /// The retired rows of one label or value that a reader may need.
 pub(super) fn retired_since(prefix: &[u8], timestamp: Timestamp) -> KeyRange {
     let prefix = retired(prefix);

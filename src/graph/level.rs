@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::{
     changes::Activation,
     command::{KIND_LEVEL, VERSION},
+    history::Horizon,
     rows,
 };
 use crate::{
@@ -107,5 +108,5 @@ pub(super) fn has_changes_since(
         Some(activation) => activation.floor,
         None => super::transaction::clock_of(view, group)?,
     };
-    Ok(since > floor)
+    Ok(since > floor && Horizon::of(view, group)?.keeps_changes_since(since))
 }

@@ -17,6 +17,7 @@ use crate::{
         command::{Decoded, KIND_ADVANCE, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
         digest::{counts, row_sum},
         guard::{Defined, Terms},
+        history::{HistoryEntry, Horizon, Sweep},
         keys,
         layout::{self, State},
         level,
@@ -71,6 +72,7 @@ pub struct GraphMachine {
     content: u128,
     level: FeatureLevel,
     activation: Option<Activation>,
+    horizon: Horizon,
     /// See [`txn`](crate::txn).
     clock: Timestamp,
     /// How many rows are locked. Mostly none, and then no write has to look for a lock.
@@ -152,6 +154,7 @@ impl GraphMachine {
             content,
             level,
             activation: level::activation_of(store, group)?,
+            horizon: Horizon::of(store, group)?,
             clock,
             locked,
             resolved: BTreeMap::new(),
@@ -270,6 +273,7 @@ impl GraphMachine {
             group: self.group,
             level: self.level,
             activation: self.activation,
+            horizon: &mut self.horizon,
             clock: self.clock,
             locked: &mut self.locked,
             resolved: &mut self.resolved,
@@ -337,6 +341,7 @@ pub(super) struct Applying<'s, S> {
     pub(super) group: GroupId,
     pub(super) level: FeatureLevel,
     pub(super) activation: Option<Activation>,
+    pub(super) horizon: &'s mut Horizon,
     pub(super) defined: &'s mut Defined,
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
@@ -382,6 +387,12 @@ impl<S: ReadView> Applying<'_, S> {
         if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
             return Ok(Told::Transaction(Ok(self.define(guard)?)));
         }
+        if let Some((request, entry)) =
+            HistoryEntry::decode(self.group, payload).filter(|_| self.activation.is_some())
+        {
+            // Every outcome is final: a late duplicate must not erase an entity that was created again.
+            return self.in_session(sessions, &request, |_| true, |this, _| this.change_history(entry));
+        }
         let (terms, entry) = self.prefix(KIND_TERMS, payload);
         match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {
             Some((request, entry)) => self.transaction(sessions, request.as_ref(), &terms, entry),
@@ -399,8 +410,12 @@ impl<S: ReadView> Applying<'_, S> {
     fn raise(&mut self, level: FeatureLevel) -> Result<Told, StoreError> {
         if level > self.level {
             self.level = level;
-            if level >= FeatureLevel::CHANGE_ROWS {
-                self.activation.get_or_insert(Activation { index: self.index, floor: self.clock });
+            if level >= FeatureLevel::CHANGE_ROWS && self.activation.is_none() {
+                self.activation = Some(Activation { index: self.index, floor: self.clock });
+                // A restored partition has lost the change rows of its retained versions.
+                if std::mem::take(&mut self.horizon.sweep) != Sweep::Pending {
+                    self.save_horizon()?;
+                }
             }
             self.overlay.replace(&level::key(self.group), &level::row_with(level, self.activation))?;
         }
@@ -415,7 +430,10 @@ impl<S: ReadView> Applying<'_, S> {
 
     /// Adds the change row of a new version.
     pub(super) fn log_change(&mut self, identity: Cid, kind: Kind, when: When, predecessor: Option<Index>) {
-        ChangeRow { identity, kind, when, predecessor }.write(self.group, self.activation, &mut self.overlay);
+        let change = ChangeRow { identity, kind, when, predecessor };
+        if let Some(key) = change.key(self.group, self.activation) {
+            change.write(&key, &mut self.overlay);
+        }
     }
 
     pub(super) fn has_transactions(&self) -> bool {
@@ -429,18 +447,31 @@ impl<S: ReadView> Applying<'_, S> {
         terms: &Terms,
         entry: transaction::Entry,
     ) -> Result<Told, StoreError> {
-        let index = self.index;
         let Some(request) = request else {
             return txn::apply(self, self.group, entry).map(|_| Told::Nothing);
         };
+        self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
+            this.on_terms(sessions, terms, entry)
+        })
+    }
+
+    /// Executes a request, unless its session has an outcome for it.
+    fn in_session(
+        &mut self,
+        sessions: &mut Sessions,
+        request: &Request<'_>,
+        is_final: fn(&txn::Outcome) -> bool,
+        execute: impl FnOnce(&mut Self, &mut Sessions) -> Result<txn::Outcome, StoreError>,
+    ) -> Result<Told, StoreError> {
+        let index = self.index;
         let answer = match sessions.admit(&mut self.overlay, request, index)? {
             Admission::Answer(Ok(outcome)) => {
                 Ok(transaction::parse_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))?)
             }
             Admission::Answer(Err(refusal)) => Err(refusal),
             Admission::New => {
-                let outcome = self.on_terms(sessions, terms, entry)?;
-                if outcome.is_final() {
+                let outcome = execute(self, sessions)?;
+                if is_final(&outcome) {
                     let encode = |out: &mut Vec<u8>| transaction::encode_outcome(&outcome, out);
                     sessions.remember(&mut self.overlay, request, index, encode);
                 }

@@ -2,7 +2,7 @@
 //! log to a graph store.
 //!
 //! An entity (node or edge) is named by the CID of its first block. Whatever changes it appends a block
-//! that links the one before; nothing is overwritten but the row that names the current version. The same
+//! that links the one before; only retention and erasure remove blocks. The same
 //! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
 
 mod block;
@@ -25,6 +25,8 @@ pub mod digest;
 pub mod feed;
 #[doc(hidden)]
 pub mod guard;
+#[doc(hidden)]
+pub mod history;
 mod index;
 #[cfg(feature = "node")]
 pub mod json;

@@ -78,7 +78,7 @@ pub fn derived(identity: &[u8; 32]) -> i64 {
     (u64::from_be_bytes(std::array::from_fn(|place| identity[place])) >> 1).cast_signed()
 }
 
-fn in_key(key: &str) -> Option<i64> {
+pub(super) fn in_key(key: &str) -> Option<i64> {
     let (mut bytes, mut id) = ([0; KEY_BYTES], [0; 8]);
     if key.len() != BASE32.encode_len(KEY_BYTES) || BASE32.decode_mut(key.as_bytes(), &mut bytes).is_err() {
         return None;
@@ -94,7 +94,7 @@ fn checksum(key: &[u8; KEY_BYTES]) -> [u8; KEY_BYTES - CHECKED_BYTES] {
 
 /// The allocated id of a stored entity.
 pub(super) fn allocated(view: &impl ReadView, entity: &Stored) -> Result<Option<i64>, StoreError> {
-    if entity.head.kind() == Kind::Node && entity.head.version.is_some() {
+    if entity.head.is_truncated || entity.head.kind() == Kind::Node && entity.head.version.is_some() {
         return Ok(entity.head.key.as_deref().and_then(in_key));
     }
     Ok(in_block(&entity.first(view)?.1))

@@ -189,7 +189,10 @@ impl<S: ReadView> Applying<'_, S> {
                 Ok(Ok(created))
             }
             Some(node) if !node.head.deleted => Done::found(&node, block),
-            Some(node) => self.append(node, Some(content(block)?)),
+            Some(mut node) => {
+                node.restore_key(self.group, block, &mut self.overlay);
+                self.append(node, Some(content(block)?))
+            }
         }
     }
 

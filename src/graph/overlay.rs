@@ -71,6 +71,8 @@ pub(crate) struct Overlay<'s, S> {
     /// The places that there were at the last scan. Most batches have none.
     ordered: BTreeMap<Vec<u8>, usize>,
     ordered_slots: usize,
+    /// Whether those include the rows of entities.
+    orders_graph: bool,
 }
 
 impl<'s, S: ReadView> Overlay<'s, S> {
@@ -85,6 +87,7 @@ impl<'s, S: ReadView> Overlay<'s, S> {
             places: HashTable::with_capacity(rows),
             ordered: BTreeMap::new(),
             ordered_slots: 0,
+            orders_graph: false,
         }
     }
 
@@ -198,7 +201,8 @@ impl<'s, S: ReadView> Overlay<'s, S> {
     ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
         let new = self.ordered_slots..self.slots.len();
         let keys = new.map(|at| (self.batch.change(at).key, at));
-        let is_scanned = |key: &[u8]| (self.counts)(key) || rows::table_of(key) == Some(rows::CHANGE);
+        let is_scanned =
+            |key: &[u8]| self.orders_graph || (self.counts)(key) || rows::table_of(key) == Some(rows::CHANGE);
         self.ordered.extend(keys.filter(|(key, _)| is_scanned(key)).map(|(key, at)| (key.to_vec(), at)));
         self.ordered_slots = self.slots.len();
         let end = range.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -223,6 +227,18 @@ impl<'s, S: ReadView> Overlay<'s, S> {
         }
         rows.truncate(limit);
         Ok(rows)
+    }
+
+    /// Like [`Self::scan`], for any rows. It makes the batch's later scans more expensive.
+    pub(crate) fn scan_graph(
+        &mut self,
+        range: &KeyRange,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
+        if !std::mem::replace(&mut self.orders_graph, true) {
+            self.ordered_slots = 0;
+        }
+        self.scan(range, limit)
     }
 
     /// The changes as a batch for the store, and what they add to the digest.

@@ -15,7 +15,9 @@ use crate::{
     graph::{
         Block, Cid, Generation, Kind, Marks, Properties, Value,
         cursor::Cursor,
-        dag_cbor, keys,
+        dag_cbor,
+        history::shared_values,
+        keys,
         level::level_of,
         released::{self, Entities},
         rows::{self, EDGE, FarEnd, Head, IN, KEY_PREFIX, NODE, OUT, VERSION, label_part},
@@ -144,7 +146,7 @@ pub struct PageOf<T> {
 }
 
 /// Whether this group holds the block, and so the entity it belongs to. An edge's or a version's CID does
-/// not tell its partition, so every node is asked this for its groups; the answer never changes once true.
+/// not tell its partition, so every node is asked this for its groups. Only collection and erasure turn it false.
 ///
 /// # Errors
 /// Where the store fails.
@@ -180,7 +182,7 @@ pub fn locate(
 /// Where the store fails.
 pub fn block(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<Option<Bytes>, StoreError> {
     if let Some(entity) = Stored::any(view, group, cid)? {
-        return entity.first(view).map(|(_, block)| Some(block));
+        return (!entity.head.is_truncated).then(|| entity.first(view).map(|(_, block)| block)).transpose();
     }
     let place = view.get(&rows::version_key(group, cid))?;
     place.map(|place| Later::at(view, group, &place).map(|version| version.block)).transpose()
@@ -254,7 +256,7 @@ pub(crate) fn which_live(
     Ok(wanted.iter().map(|(node, life)| now(node) == Generation(*life)).collect())
 }
 
-/// All versions of an entity, oldest first; `None` where the group has none of this identity.
+/// All retained versions of an entity, oldest first; `None` where the group has none of this identity.
 ///
 /// # Errors
 /// Where the store fails or holds a damaged row.
@@ -284,11 +286,12 @@ pub(crate) fn history_page(
 ) -> Result<Option<HistoryPage<VersionRecord>>, StoreError> {
     let Some(entity) = Stored::any(view, group, identity)? else { return Ok(None) };
     let mut page = HistoryPage { versions: Vec::new(), total: 0 };
-    let mut note = |index: Index, block: &[u8]| -> Result<(), StoreError> {
+    let mut note = |index: Index, block: &dyn Fn() -> Result<Bytes, StoreError>| -> Result<(), StoreError> {
         page.total += 1;
         if page.total <= skip || bytes == 0 {
             return Ok(());
         }
+        let block = &block()?;
         bytes = bytes.saturating_sub(block.len());
         let version = Cid::of(block);
         let (deleted, generation, properties) = match decode(block)? {
@@ -301,14 +304,14 @@ pub(crate) fn history_page(
     if entity.head.version.is_some() {
         let (prefix, mut noted) = (rows::history_prefix(&entity.key), Ok(()));
         view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, row| {
-            let index = key[prefix.len()..].try_into().map(u64::from_be_bytes);
-            let index = index.map_err(|_| StoreError::Damaged("a version's key"));
-            noted = index.and_then(|index| note(Index(index), rows::split_history_row(row)?.1));
+            let block =
+                || shared_values::read(&entity.key, &Bytes::copy_from_slice(row), &mut |key| view.get(key));
+            noted = rows::parse_history_key(key).and_then(|index| note(index, &|| Ok(block()?.1)));
             if noted.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         noted?;
     }
-    note(entity.head.index, &entity.block)?;
+    note(entity.head.index, &|| Ok(entity.block.clone()))?;
     Ok(Some(page))
 }
 
@@ -748,7 +751,7 @@ pub(super) fn entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<Entity, 
 
 fn marked_entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<(Entity, Marks), StoreError> {
     let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
-    let Head { deleted, generation, index, version, target, key: node_key, number: _ } = head;
+    let Head { deleted, generation, index, version, target, key: node_key, .. } = head;
     let (cid, detail) = match (target, &block) {
         (Some(target), _) => {
             let (source, label, edge) = rows::parse_edge_key(key)?;

@@ -23,6 +23,8 @@ pub(crate) const COUNTERS: u8 = 0x02;
 pub(crate) const LEVEL: u8 = 0x03;
 /// Says that the graph is in the tables below: see `state`.
 pub(crate) const LAYOUT: u8 = 0x04;
+/// How far history reaches back: see `history`.
+pub(crate) const HORIZON: u8 = 0x05;
 /// Nodes by identity.
 pub(crate) const NODE: u8 = 0x18;
 /// Versions that others have followed, by the entity's row and log index.
@@ -33,6 +35,8 @@ pub(crate) const EDGE: u8 = 0x1a;
 pub(crate) const VERSION: u8 = 0x1b;
 /// Nodes that were deleted once, by identity: a short list of what edges have to know.
 pub(crate) const ENDED: u8 = 0x1c;
+/// Large values of superseded versions: see `history`.
+pub(crate) const SHARED: u8 = 0x1d;
 /// Edges by source, label, identity.
 pub(crate) const OUT: u8 = 0x28;
 /// Where edges come from, by target, label, identity.
@@ -103,7 +107,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
 
 /// Whether a row is one of an entity's.
 pub(crate) fn is_of_graph(key: &[u8]) -> bool {
-    matches!(table_of(key), Some(NODE..=ENDED | OUT..=NUMERIC_ID))
+    matches!(table_of(key), Some(NODE..=SHARED | OUT..=NUMERIC_ID))
 }
 
 /// Whether a row is a live one of the label or the property index.
@@ -232,8 +236,10 @@ pub(crate) struct Head {
     pub(crate) version: Option<Cid>,
     /// Where an edge leads; `None`: it is a node.
     pub(crate) target: Option<FarEnd>,
-    /// The key in the first block of a node that has later ones.
+    /// The key in the first block of a node that has later ones, or of a truncated edge.
     pub(crate) key: Option<String>,
+    /// The oldest versions, including the first, were collected or erased.
+    pub(crate) is_truncated: bool,
 }
 
 /// A head with everything, up to the text of its key.
@@ -244,6 +250,7 @@ const HAS_TARGET: u8 = 2;
 const IS_CHANGED: u8 = 4;
 const HAS_KEY: u8 = 8;
 const IS_NUMBERED: u8 = 16;
+const IS_TRUNCATED: u8 = 32;
 
 /// When a version was written: a log index, and the number of its transaction where that is not the clock there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -262,7 +269,16 @@ impl Head {
     /// Of an entity that has only its first version.
     pub(crate) fn first(When { index, number }: When, target: Option<FarEnd>) -> Self {
         let generation = Generation::FIRST;
-        Self { deleted: false, generation, index, number, version: None, target, key: None }
+        Self {
+            deleted: false,
+            generation,
+            index,
+            number,
+            version: None,
+            target,
+            key: None,
+            is_truncated: false,
+        }
     }
 
     pub(crate) fn when(&self) -> When {
@@ -287,7 +303,8 @@ impl Head {
                 | flag(self.target.is_some(), HAS_TARGET)
                 | flag(self.version.is_some(), IS_CHANGED)
                 | flag(self.key.is_some(), HAS_KEY)
-                | flag(self.number.is_some(), IS_NUMBERED),
+                | flag(self.number.is_some(), IS_NUMBERED)
+                | flag(self.is_truncated, IS_TRUNCATED),
         );
         out.put_u64_le(self.index.0);
         if let Some(number) = self.number {
@@ -311,7 +328,7 @@ impl Head {
     pub(crate) fn split(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
         let parse = || {
             let (&flags, rest) = row.split_first()?;
-            if flags & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED) != 0 {
+            if flags & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED | IS_TRUNCATED) != 0 {
                 return None;
             }
             let (index, mut rest) = rest.split_first_chunk()?;
@@ -320,7 +337,7 @@ impl Head {
                 let (number, behind) = rest.split_first_chunk()?;
                 (head.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
             }
-            head.deleted = flags & DELETED != 0;
+            (head.deleted, head.is_truncated) = (flags & DELETED != 0, flags & IS_TRUNCATED != 0);
             if flags & HAS_TARGET != 0 {
                 let (target, behind) = FarEnd::split(rest)?;
                 (head.target, rest) = (Some(target), behind);
@@ -416,33 +433,109 @@ pub(crate) fn history_prefix(entity: &[u8]) -> Vec<u8> {
     [&entity[..KEY_PREFIX - 1], &[HISTORY], &entity[KEY_PREFIX - 1..]].concat()
 }
 
-/// A version as history and snapshots have it.
-pub(crate) fn put_history_row(out: &mut Vec<u8>, number: Option<Timestamp>, block: &[u8]) {
-    match number {
-        None => out.push(0),
-        Some(number) => {
-            out.push(1);
-            out.extend_from_slice(&number.0.to_le_bytes());
+pub(crate) fn parse_history_key(key: &[u8]) -> Result<Index, StoreError> {
+    let index = key.last_chunk().ok_or(StoreError::Damaged("a version's key"))?;
+    Ok(Index(u64::from_be_bytes(*index)))
+}
+
+/// Flags of a version's row. Only snapshots have origins, and only stores share values.
+const HAS_TIMESTAMP: u8 = 1;
+const HAS_ORIGIN: u8 = 2;
+pub(crate) const HAS_SHARED_VALUES: u8 = 4;
+
+/// What a truncated entity still needs of its first block. A snapshot has it with the oldest retained version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub(crate) target: Option<FarEnd>,
+    pub(crate) key: Option<String>,
+}
+
+impl Origin {
+    pub(crate) fn of(head: &Head) -> Option<Self> {
+        head.is_truncated.then(|| Self { target: head.target, key: head.key.clone() })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        let mut out = vec![flag(self.target.is_some(), HAS_TARGET) | flag(self.key.is_some(), HAS_KEY)];
+        self.target.inspect(|target| target.put(&mut out));
+        out.extend(self.key.iter().flat_map(|key| key.bytes()));
+        out
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (&flags, mut rest) =
+            bytes.split_first().filter(|(flags, _)| *flags & !(HAS_TARGET | HAS_KEY) == 0)?;
+        let mut origin = Self { target: None, key: None };
+        if flags & HAS_TARGET != 0 {
+            let (target, behind) = FarEnd::split(rest)?;
+            (origin.target, rest) = (Some(target), behind);
         }
+        if flags & HAS_KEY != 0 {
+            origin.key = Some(std::str::from_utf8(std::mem::take(&mut rest)).ok()?.to_owned());
+        }
+        rest.is_empty().then_some(origin)
+    }
+}
+
+/// A version as snapshots have it, and as history has one without shared values.
+pub(crate) fn put_history_row(out: &mut Vec<u8>, number: Option<Timestamp>, block: &[u8]) {
+    put_item(out, number, None, block);
+}
+
+/// A version as snapshots have it.
+pub(crate) fn put_item(out: &mut Vec<u8>, number: Option<Timestamp>, origin: Option<&Origin>, block: &[u8]) {
+    out.push(number.map_or(0, |_| HAS_TIMESTAMP) | origin.map_or(0, |_| HAS_ORIGIN));
+    if let Some(number) = number {
+        out.extend_from_slice(&number.0.to_le_bytes());
+    }
+    if let Some(origin) = origin.map(Origin::encode) {
+        out.put_u32_le(u32::try_from(origin.len()).expect("keys are bounded"));
+        out.extend(origin);
     }
     out.extend_from_slice(block);
 }
 
-/// The number that a version has of its own, and its block.
-pub(crate) fn split_history_row(row: &[u8]) -> Result<(Option<Timestamp>, &[u8]), StoreError> {
+/// The flags of a version's row, its explicit timestamp, and the rest.
+pub(crate) fn split_version_prefix(row: &[u8]) -> Result<(u8, Option<Timestamp>, &[u8]), StoreError> {
     let parsed = match row.split_first() {
-        Some((0, block)) => Some((None, block)),
-        Some((1, rest)) => rest
+        Some((&flags, _)) if flags & !(HAS_TIMESTAMP | HAS_ORIGIN | HAS_SHARED_VALUES) != 0 => None,
+        Some((&flags, rest)) if flags & HAS_TIMESTAMP == 0 => Some((flags, None, rest)),
+        Some((&flags, rest)) => rest
             .split_first_chunk()
-            .map(|(number, block)| (Some(Timestamp(u64::from_le_bytes(*number))), block)),
-        _ => None,
+            .map(|(number, rest)| (flags, Some(Timestamp(u64::from_le_bytes(*number))), rest)),
+        None => None,
     };
     parsed.ok_or(StoreError::Damaged("a version"))
 }
 
-/// The block of a version.
-pub(crate) fn parse_history_row(row: &Bytes) -> Result<Bytes, StoreError> {
-    split_history_row(row).map(|(_, block)| row.slice_ref(block))
+/// Splits off bytes that begin with their length.
+pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(u32::from_le_bytes(*length) as usize)
+}
+
+/// A version in a snapshot.
+#[derive(Debug, Default)]
+pub(crate) struct VersionItem<'i> {
+    pub(crate) timestamp: Option<Timestamp>,
+    pub(crate) origin: Option<Origin>,
+    pub(crate) block: &'i [u8],
+}
+
+impl<'i> VersionItem<'i> {
+    pub(crate) fn parse(value: &'i [u8]) -> Result<Self, StoreError> {
+        let (flags, timestamp, rest) = split_version_prefix(value)?;
+        let parts = match flags & !HAS_TIMESTAMP {
+            0 => Some((None, rest)),
+            HAS_ORIGIN => {
+                split_counted(rest).and_then(|(origin, block)| Some((Some(Origin::parse(origin)?), block)))
+            }
+            _ => None,
+        };
+        let (origin, block) = parts.ok_or(StoreError::Damaged("a version"))?;
+        Ok(Self { timestamp, origin, block })
+    }
 }
 
 pub(crate) fn version_key(group: GroupId, version: Cid) -> Vec<u8> {

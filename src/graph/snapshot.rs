@@ -429,16 +429,17 @@ pub(super) fn take(
     value: &Bytes,
     rows: &mut impl Rows,
 ) -> Result<(), ImportError> {
+    let refusal = |error| match error {
+        StoreError::Damaged(what) => ImportError::Damaged(what),
+        error => error.into(),
+    };
     let Some((entity, index)) = content::split_key(key) else {
         builder.sums.add(row_sum(key, value));
-        builder.note(key, value);
+        builder.note(key, value).map_err(refusal)?;
         rows.add(key, &[value]);
         return Ok(());
     };
-    builder.take_row(entity, index, value, rows).map_err(|error| match error {
-        StoreError::Damaged(what) => ImportError::Damaged(what),
-        error => error.into(),
-    })
+    builder.take_row(entity, index, value, rows).map_err(refusal)
 }
 
 /// What an item adds to the digest of a stream of this version. The key is one within the group.

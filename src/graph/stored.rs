@@ -10,10 +10,11 @@ use crate::{
     graph::{
         Block, Cid, Generation, Kind,
         block::{EdgeBlock, NodeBlock, VersionBlock},
-        changes::{Activation, ChangeRow},
+        changes::{Activation, ChangeRow, Getter},
         digest::version_sum,
+        history::{Horizon, shared_values},
         index, keys, level, numeric_id, released,
-        rows::{self, FarEnd, Head, When},
+        rows::{self, FarEnd, Head, Origin, VersionItem, When},
     },
     limits::LABEL_BYTES_MAX,
     raft::{GroupId, Index},
@@ -26,7 +27,7 @@ pub(crate) trait Rows {
     fn add(&mut self, key: &[u8], row: &[&[u8]]);
     /// A row that later versions replace, as this one may do.
     fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool);
-    /// Removes an index row of the node that is being written.
+    /// Removes a row, if it is there.
     fn unset(&mut self, key: &[u8]);
 }
 
@@ -96,14 +97,10 @@ impl Later {
     pub(crate) fn at(view: &impl ReadView, group: GroupId, place: &[u8]) -> Result<Self, StoreError> {
         let (index, key) = rows::parse_version_row(group, place)?;
         let row = view.get(&key)?.ok_or(StoreError::Damaged("the entity of a version"))?;
-        let (head, block) = Head::split(&row)?;
-        let block = if head.index == index {
-            row.slice_ref(block)
-        } else {
-            let row = view.get(&rows::history_key(&key, index))?;
-            rows::parse_history_row(&row.ok_or(StoreError::Damaged("a version that is missing"))?)?
-        };
-        Ok(Self { kind: head.kind(), index, block })
+        let identity = Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?);
+        let entity = Stored::of_row(identity, key, &row)?;
+        let (_, block) = entity.version_at(index, &mut |key| view.get(key))?;
+        Ok(Self { kind: entity.head.kind(), index, block })
     }
 }
 
@@ -168,7 +165,7 @@ impl Stored {
         }
     }
 
-    /// The log index and the block of the first version.
+    /// The log index and the block of the first version. The entity must not be truncated.
     pub(crate) fn first(&self, view: &impl ReadView) -> Result<(Index, Bytes), StoreError> {
         if self.head.version.is_none() {
             return Ok((self.head.index, self.block.clone()));
@@ -180,7 +177,65 @@ impl Stored {
             ControlFlow::Break(())
         })?;
         let (index, row) = first.ok_or(StoreError::Damaged("an entity's first version"))?;
-        Ok((index, rows::parse_history_row(&row)?))
+        Ok((index, shared_values::read(&self.key, &row, &mut |key| view.get(key))?.1))
+    }
+
+    /// The version with this log index, current or superseded.
+    pub(crate) fn version_at(&self, index: Index, get: Getter<'_>) -> Result<(When, Bytes), StoreError> {
+        if index == self.head.index {
+            return Ok((self.head.when(), self.block.clone()));
+        }
+        let row = get(&rows::history_key(&self.key, index))?
+            .ok_or(StoreError::Damaged("a version that is missing"))?;
+        let (number, block) = shared_values::read(&self.key, &row, get)?;
+        Ok((When { index, number }, block))
+    }
+
+    /// The entity as it was in one of its versions.
+    pub(crate) fn rewound(mut self, when: When, block: Bytes) -> Result<Self, StoreError> {
+        let head = &mut self.head;
+        if when.index == head.index {
+            return Ok(self);
+        }
+        (head.index, head.number) = (when.index, when.number);
+        (head.version, head.generation, head.deleted) = match Block::decode(&block) {
+            Ok(Block::Version(version)) => (
+                Some(Cid::of(&block)),
+                version.generation,
+                if mutant!(M264) { head.deleted } else { version.deleted },
+            ),
+            Ok(Block::Node(_) | Block::Edge(_)) => (None, Generation::FIRST, false),
+            Err(_) => return Err(StoreError::Damaged("a block")),
+        };
+        Ok(Self { block, ..self })
+    }
+
+    pub(crate) fn write_head(&self, rows: &mut impl Rows, is_new: bool) {
+        rows.set(&self.key, &self.head.row(&self.block, &mut [0; _]), is_new);
+    }
+
+    /// The keys of the rows that follow from the key in the entity's head.
+    pub(crate) fn key_rows(&self, group: GroupId) -> Vec<Vec<u8>> {
+        let Some(key) = &self.head.key else { return Vec::new() };
+        let by_key = (self.head.kind() == Kind::Node).then(|| keys::row_key(group, key, self.identity));
+        let by_id = numeric_id::in_key(key).map(|id| numeric_id::row_key(group, id, self.identity));
+        by_key.into_iter().chain(by_id).map(Vec::from).collect()
+    }
+
+    /// Removes the key of an erased entity, which may be personal data.
+    pub(crate) fn forget_key(&mut self, group: GroupId, rows: &mut impl Rows) {
+        self.key_rows(group).iter().for_each(|key| rows.unset(key));
+        self.head.key = None;
+        self.write_head(rows, false);
+    }
+
+    /// Gives an erased node the key of its first block back, when that is created again.
+    pub(crate) fn restore_key(&mut self, group: GroupId, first: &[u8], rows: &mut impl Rows) {
+        if let (None, Ok(Some(key))) = (&self.head.key, NodeBlock::key_of(first)) {
+            self.head.key = Some(key.to_owned());
+            self.key_rows(group).iter().for_each(|key| rows.set(key, &[], false));
+            self.write_head(rows, false);
+        }
     }
 
     /// The CID of the current version.
@@ -237,11 +292,45 @@ impl Stored {
         };
         let head = Head::first(when, Some(target));
         let key = rows::out_key(group, edge.source, &edge.label, identity);
-        rows.add(&rows::cid_key(group, rows::EDGE, identity), &rows::edge_row(&edge.source, &edge.label));
-        let source = rows::in_row(&FarEnd { node: edge.source, ..target }, false);
-        rows.set(&rows::in_key(group, edge.target, &edge.label, identity), &[&source], true);
+        Self::link(group, (edge.source, &edge.label, identity), target, false, rows);
         Self::begin(group, identity, &key, &head, &block, rows, sums);
         Self { identity, key, head, block }
+    }
+
+    /// Writes the rows that lead to an edge from its identity and from its target.
+    fn link(
+        group: GroupId,
+        (source, label, identity): (Cid, &str, Cid),
+        target: FarEnd,
+        deleted: bool,
+        rows: &mut impl Rows,
+    ) {
+        rows.add(&rows::cid_key(group, rows::EDGE, identity), &rows::edge_row(&source, label));
+        let source = rows::in_row(&FarEnd { node: source, ..target }, deleted);
+        rows.set(&rows::in_key(group, target.node, label, identity), &[&source], true);
+    }
+
+    /// Writes a truncated entity in its oldest retained version.
+    fn write_truncated(
+        &self,
+        group: GroupId,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) -> Result<(), StoreError> {
+        let (head, identity) = (&self.head, self.identity);
+        if let Some(target) = head.target {
+            Self::link(group, rows::parse_edge_key(&self.key)?, target, head.deleted, rows);
+        } else {
+            index::keys(group, identity, &self.block).iter().for_each(|key| rows.set(key, &[], true));
+            if head.deleted || head.generation > Generation::FIRST {
+                rows.set(&rows::ended_key(group, identity), &[&rows::ended_row(head.living())], true);
+            }
+        }
+        self.write_head(rows, true);
+        self.key_rows(group).iter().for_each(|key| rows.add(key, &[]));
+        rows.add(&rows::version_key(group, self.version()), &[&rows::version_row(&self.key, head.index)]);
+        sums.content = sums.content.wrapping_add(version_sum(self.version(), head.when()));
+        Ok(())
     }
 
     fn begin(
@@ -277,9 +366,8 @@ impl Stored {
         sums: &mut Sums,
     ) -> Result<(), StoreError> {
         let Next { version, generation, deleted, when, activation } = next;
-        let mut old = Vec::new();
-        rows::put_history_row(&mut old, self.head.number, &[]);
-        rows.add(&rows::history_key(&self.key, self.head.index), &[&old, &self.block]);
+        let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
+        shared_values::write(&self.key, self.head.when(), &self.block, timestamp.is_some(), rows);
         rows.add(&rows::version_key(group, version), &[&rows::version_row(&self.key, when.index)]);
         if self.head.version.is_none() && self.head.kind() == Kind::Node {
             let key =
@@ -293,8 +381,7 @@ impl Stored {
                 // It may be there from a version before the activation.
                 rows.set(key, &[], false);
             }
-            let is_active = activation.is_some_and(|activation| when.index >= activation.index);
-            if let Some(timestamp) = when.number.filter(|_| is_active) {
+            if let Some(timestamp) = timestamp {
                 for key in old.difference(&new) {
                     rows.unset(key);
                     rows.set(&index::retired_key(key, timestamp), &[], false);
@@ -306,7 +393,7 @@ impl Stored {
         self.head.deleted = deleted;
         (self.head.index, self.head.number) = (when.index, when.number);
         self.block = block;
-        rows.set(&self.key, &self.head.row(&self.block, &mut [0; _]), false);
+        self.write_head(rows, false);
         match self.head.target {
             _ if before.deleted == deleted => {}
             Some(target) => {
@@ -335,19 +422,31 @@ pub(crate) struct Builder {
     group: GroupId,
     last: Option<Stored>,
     activation: Option<Activation>,
+    pub(crate) horizon: Horizon,
     pub(crate) sums: Sums,
 }
 
 impl Builder {
     pub(crate) fn new(group: GroupId, with_released: bool) -> Self {
-        Self { group, last: None, activation: None, sums: Sums::new(with_released) }
+        Self {
+            group,
+            last: None,
+            activation: None,
+            horizon: Horizon::default(),
+            sums: Sums::new(with_released),
+        }
     }
 
-    /// Notes an item that is no version. The feature level comes before all versions, and says which have change rows.
-    pub(crate) fn note(&mut self, key: &[u8], value: &[u8]) {
-        if rows::table_of(key) == Some(rows::LEVEL) && key.len() == rows::KEY_PREFIX {
-            self.activation = level::parse_row(value).and_then(|(_, activation)| activation);
+    /// Notes an item that is no version. The feature level and the horizon come before all versions, and say which have change rows.
+    pub(crate) fn note(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        match rows::table_of(key).filter(|_| key.len() == rows::KEY_PREFIX) {
+            Some(rows::LEVEL) => {
+                self.activation = level::parse_row(value).and_then(|(_, activation)| activation);
+            }
+            Some(rows::HORIZON) => self.horizon = Horizon::parse(value)?,
+            _ => {}
         }
+        Ok(())
     }
 
     /// The entity whose version came last.
@@ -355,7 +454,7 @@ impl Builder {
         self.last.as_ref()
     }
 
-    /// Takes a version as history has it.
+    /// Takes a version as a snapshot has it.
     ///
     /// # Errors
     /// Like [`Builder::take`].
@@ -366,8 +465,62 @@ impl Builder {
         row: &Bytes,
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
-        let (number, block) = rows::split_history_row(row)?;
-        self.take(key, When { index, number }, row.slice_ref(block), rows)
+        let VersionItem { timestamp, origin, block } = VersionItem::parse(row)?;
+        let (when, block) = (When { index, number: timestamp }, row.slice_ref(block));
+        let Some(origin) = origin else { return self.take(key, when, block, rows) };
+        self.begin_truncated(key, origin, when, block, rows)?;
+        self.log_change(when, None, rows);
+        Ok(())
+    }
+
+    fn begin_truncated(
+        &mut self,
+        key: &[u8],
+        Origin { target, key: own_key }: Origin,
+        when: When,
+        block: Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let damaged = StoreError::Damaged("a version that cannot begin a truncated entity");
+        let Block::Version(VersionBlock { identity, generation, deleted, properties, .. }) =
+            decode_storable(&block)?
+        else {
+            return Err(damaged);
+        };
+        let is_own_row = match (rows::table_of(key), target) {
+            (Some(rows::NODE), None) => rows::parse_node_key(key) == Ok(identity),
+            (Some(rows::OUT), Some(_)) => rows::parse_edge_key(key)
+                .is_ok_and(|(_, label, edge)| edge == identity && label.len() <= LABEL_BYTES_MAX),
+            _ => false,
+        };
+        // A partition without a horizon has its whole history.
+        let is_possible =
+            self.horizon != Horizon::default() && self.last.as_ref().is_none_or(|last| last.key != key);
+        // Each generation takes two log entries.
+        let has_generation = (Generation::FIRST.0..=when.index.0).contains(&generation.0);
+        if !is_own_row || !is_possible || !has_generation || (deleted && !properties.is_empty()) {
+            return Err(damaged);
+        }
+        let version = Some(Cid::of(&block));
+        let head = Head {
+            deleted,
+            generation,
+            version,
+            key: own_key,
+            is_truncated: true,
+            ..Head::first(when, target)
+        };
+        let entity = self.last.insert(Stored { identity, key: key.to_vec(), head, block });
+        entity.write_truncated(self.group, rows, &mut self.sums)
+    }
+
+    fn log_change(&self, when: When, predecessor: Option<Index>, rows: &mut impl Rows) {
+        let entity = self.last.as_ref().expect("a version was just written");
+        let change = ChangeRow { identity: entity.identity, kind: entity.head.kind(), when, predecessor };
+        let key = change.key(self.group, self.activation);
+        if let Some(key) = key.filter(|key| !self.horizon.has_collected(key) || mutant!(M374)) {
+            change.write(&key, rows);
+        }
     }
 
     /// Takes a version. Its entity's row must have this key.
@@ -383,9 +536,7 @@ impl Builder {
     ) -> Result<(), StoreError> {
         let predecessor = self.last.as_ref().filter(|last| last.key == key).map(|last| last.head.index);
         self.write(key, when, block, rows)?;
-        let entity = self.last.as_ref().expect("a version was just written");
-        let change = ChangeRow { identity: entity.identity, kind: entity.head.kind(), when, predecessor };
-        change.write(self.group, self.activation, rows);
+        self.log_change(when, predecessor, rows);
         Ok(())
     }
 

@@ -61,7 +61,7 @@ impl Place {
         Self(key[KEY_PREFIX - 1..].to_vec())
     }
 
-    fn row(&self, group: GroupId) -> Vec<u8> {
+    pub(super) fn row(&self, group: GroupId) -> Vec<u8> {
         [&rows::group_prefix(group)[..], &self.0].concat()
     }
 
@@ -70,7 +70,7 @@ impl Place {
         self.0.last_chunk().map(|digest| Cid::from_digest(*digest))
     }
 
-    fn is_sound(&self, group: GroupId) -> bool {
+    pub(super) fn is_sound(&self, group: GroupId) -> bool {
         let row = self.row(group);
         match self.0.first() {
             Some(&NODE) => rows::parse_node_key(&row).is_ok(),
@@ -243,9 +243,12 @@ pub(super) fn decode(
     let is_sound = (writes.len() < 2 || writes.iter().all(|write| written.insert(&write.place)))
         && reads.iter().all(|read| read.place.is_sound(group))
         && writes.iter().all(|write| write.place.is_sound(group) && is_of(write));
-    let mut print = Fingerprint::default();
-    print.copy_from_slice(&blake3::hash(body).as_bytes()[..16]);
-    is_sound.then(|| (Some(Request::new(client_id, request_id, acked_below, print)), entry))
+    is_sound.then(|| (Some(Request::new(client_id, request_id, acked_below, fingerprint(body))), entry))
+}
+
+/// Tells a retry of an entry from another one under the same request id.
+pub(super) fn fingerprint(body: &[u8]) -> Fingerprint {
+    *blake3::hash(body).as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
 /// Whether a write's blocks can belong to the entity of its row.
@@ -273,7 +276,7 @@ fn is_version_of(place: &Place, version: &VersionBlock) -> bool {
     (!version.deleted || version.properties.is_empty()) && place.identity() == Some(version.identity)
 }
 
-fn exactly<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
+pub(super) fn exactly<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
     let value = postcard::from_bytes(bytes).ok()?;
     // Only the canonical encoding is accepted.
     (postcard::to_allocvec(&value).ok()? == bytes).then_some(value)
@@ -575,7 +578,7 @@ impl<S: ReadView> Applying<'_, S> {
         }
     }
 
-    fn current(&mut self, place: &Place) -> Result<Option<Stored>, StoreError> {
+    pub(super) fn current(&mut self, place: &Place) -> Result<Option<Stored>, StoreError> {
         let identity = damaged(place.identity())?;
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
     }

@@ -172,7 +172,9 @@ impl<S: ReadView> Applying<'_, S> {
         if reads.predicates.is_empty() {
             return Ok(Validity::Valid);
         }
-        if self.activation.is_none_or(|activation| since <= activation.floor && !mutant!(M321)) {
+        if self.activation.is_none_or(|activation| since <= activation.floor && !mutant!(M321))
+            || !self.horizon.keeps_changes_since(since)
+        {
             return Ok(Validity::Conflict);
         }
         let (rows_max, mut examined) = (bound!(ONE_PHASE_ROWS_MAX), 0);

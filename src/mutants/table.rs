@@ -763,4 +763,22 @@ mutants! {
         "an index that is built, or takes a large round, while a transaction is open";
     M373 Node Safety "a search through an index misses the transaction's own writes",
         "a write of an indexed property before a search in one transaction";
+    M374 Transactions Safety "an import derives the change rows of collected versions",
+        "a snapshot that is installed after collection has begun";
+    M375 Transactions Safety "a read does not check the horizon",
+        "a read of a snapshot or of changes that collection has passed";
+    M376 Transactions Safety "collection passes an unresolved intent",
+        "a commit below the horizon whose intent outlasts a later change";
+    M377 Transactions Safety "a feed resumes at the next timestamp",
+        "a consumer that restarts within a timestamp";
+    M378 Transactions Safety "erasure ignores locks",
+        "an intent on an entity while it is erased";
+    M379 Transactions Safety "validation trusts change rows that were collected",
+        "a transaction that outlasts the retention, and a write to what it has read";
+    M380 Transactions Safety "a feed includes the timestamp at which it was admitted",
+        "a single write at the clock after the feed has read it";
+    M381 Transactions Safety "a read of the past may name a timestamp that was not issued",
+        "a new leader that commits below that timestamp";
+    M382 Transactions Safety "a replica says that nothing has changed when the change is collected",
+        "a replica that applies a write and its collection in one batch";
 }

@@ -468,6 +468,7 @@ struct Loaded<S> {
     recovery: Recovery,
     held: Held,
     absent: BTreeSet<PeerId>,
+    anchors: crate::placement::TimeAnchors,
 }
 
 impl<S: GraphStore> Loaded<S> {
@@ -501,7 +502,7 @@ impl<S: GraphStore> Loaded<S> {
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);
         let (peer, level, numbers) = (membership.peer, last.level(), last.numbers());
-        let absent = last.absent().clone();
+        let (absent, anchors) = (last.absent().clone(), last.anchors().clone());
         let held = Held {
             peer,
             begun,
@@ -511,11 +512,11 @@ impl<S: GraphStore> Loaded<S> {
             meta: last.into_state(),
         };
         held.forget_ended(&store, &mut writer, &mut recovery)?;
-        Ok(Self { store, writer, recovery, held, absent })
+        Ok(Self { store, writer, recovery, held, absent, anchors })
     }
 
     fn launch(self, node: &BringUp, membership: &Membership) -> Result<Assembled, ClusterError> {
-        let Self { store, mut writer, recovery, held, absent } = self;
+        let Self { store, mut writer, recovery, held, absent, anchors } = self;
         if let Some(torn) = &recovery.torn {
             tracing::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
@@ -556,6 +557,9 @@ impl<S: GraphStore> Loaded<S> {
             reserved: held.numbers.into(),
             registers: watch::channel(Arc::new(held.registers)).0,
             known: 0.into(),
+            timestamp_age: Default::default(),
+            anchors: RwLock::new(Arc::new(anchors)),
+            scrubbed: 0.into(),
             timestamps_wanted,
             blocking_fence: watch::Sender::default(),
             hints: RwLock::default(),
@@ -691,6 +695,13 @@ impl<S: GraphStore> Loaded<S> {
         });
         let transactions =
             Transactions::start(Arc::clone(&coordinator), wanted, budget, scheduler, files, index_directory)?;
+        let scrubber = super::service::Scrubber {
+            coordinator: Arc::clone(&coordinator),
+            transactions: Arc::downgrade(&transactions),
+            queue: queue.clone(),
+            data_dir: node.config.data_dir.clone(),
+        };
+        tokio::spawn(scrubber.run());
         node.services.open(Serving::new(
             coordinator,
             own_session,

@@ -38,6 +38,12 @@ impl TimeAnchors {
         self.0.len() <= ANCHORS_MAX && self.0.is_sorted_by(|one, next| one.timestamp < next.timestamp)
     }
 
+    /// All of them.
+    #[must_use]
+    pub fn as_slice(&self) -> &[TimeAnchor] {
+        &self.0
+    }
+
     /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -57,6 +63,14 @@ impl TimeAnchors {
         let place = self.0.iter().rposition(|anchor| anchor.unix_micros <= unix_micros)?;
         let timestamp = self.0[place].timestamp.saturating_add(unix_micros - self.0[place].unix_micros);
         Some(self.0.get(place + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1)))
+    }
+}
+
+impl FromIterator<TimeAnchor> for TimeAnchors {
+    fn from_iter<I: IntoIterator<Item = TimeAnchor>>(anchors: I) -> Self {
+        let mut all = Self::EMPTY;
+        anchors.into_iter().for_each(|anchor| all.push(anchor));
+        all
     }
 }
 

@@ -15,6 +15,8 @@ pub enum Register {
     Catalogue,
     /// Who may log on.
     Users,
+    /// How long history is kept, and what was erased. From feature level 9.
+    Retention,
 }
 
 /// All values.

@@ -10,6 +10,7 @@ use super::{
     notification::NameKind,
     numeric_id::{EntityRef, derived_id, scan_for_ids},
     pool::Pool,
+    procedures::HistoryProcedure,
     projection::{EntityKind, IndexKey, Projection},
     search::{SearchIndex, SearchView},
     temporary::TemporaryFiles,
@@ -346,6 +347,23 @@ pub trait Graph: Send {
         async { Err(Failure { code: Error::SEMANTIC, message }) }
     }
 
+    /// Has the rest of a statement read the graph as it was at the moment of its `AS OF`.
+    #[doc(hidden)]
+    fn read_as_of(&mut self, _moment: &Value) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Err(Failure::no_history()) }
+    }
+
+    /// A page of the rows of a procedure about history.
+    #[doc(hidden)]
+    fn call_history(
+        &mut self,
+        _procedure: HistoryProcedure,
+        _arguments: &[Value],
+        _after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Vec<Value>>, Failure>> + Send {
+        async { Err(Failure::no_history()) }
+    }
+
     /// The user who runs the statement.
     ///
     /// # Errors
@@ -494,6 +512,19 @@ impl<G: Graph> Graph for &mut G {
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
         (**self).create_search_index(index, if_missing).await
+    }
+
+    async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
+        (**self).read_as_of(moment).await
+    }
+
+    async fn call_history(
+        &mut self,
+        procedure: HistoryProcedure,
+        arguments: &[Value],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, Failure> {
+        (**self).call_history(procedure, arguments, after).await
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {
@@ -854,6 +885,10 @@ pub struct Failure {
 }
 
 impl Failure {
+    fn no_history() -> Self {
+        Self { code: Error::SEMANTIC, message: "This graph keeps no history".into() }
+    }
+
     /// A transaction is not that of one statement, and cannot be committed by it.
     pub(crate) fn no_batches() -> Self {
         // Libraries look for the words "tried to execute in an explicit transaction", and then repeat the statement by itself.

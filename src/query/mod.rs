@@ -62,6 +62,8 @@ pub(crate) use self::excerpt::excerpt;
 pub(crate) use self::numeric_id::NumericIds;
 #[cfg(feature = "node")]
 pub(crate) use self::numeric_id::{derived_id, scan_for_ids};
+#[doc(hidden)]
+pub use self::procedures::HistoryProcedure;
 pub use self::{
     context::Context,
     csv::{CsvFiles, CsvFormat, CsvPage, CsvReader},

@@ -6,6 +6,7 @@ use super::{
     binder::{BoundStatement, bind},
     context::Context,
     error::Error,
+    eval::evaluate,
     executor::{Pipeline, Row, Run, Session, rows_bytes},
     graph::{Counted, Graph},
     meter::{Holding, Meter},
@@ -166,7 +167,11 @@ impl Statement {
             graph.expect_changes();
         }
         let mut session = Session { run: Run::new(context, parameters, *width, meter)?, graph };
-        if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {
+        if let Some(moment) = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain) {
+            let moment =
+                stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))?;
+            Box::pin(session.graph.read_as_of(&moment)).await?;
+        } else if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {
             session.run.notifications = Box::pin(checks.run(&mut session.graph, &schema)).await;
         }
         (session.run.schema, session.run.temporary_files) = (schema, session.graph.temporary_files());

@@ -344,7 +344,7 @@ pub struct StoreTuning {
     pub write_buffer_bytes: u64,
     /// Bits of bloom filter per key (10: about 1 % of look-ups of absent keys touch the disk).
     pub bloom_bits_per_key: u32,
-    /// Has no effect any more: one thread merges tables.
+    /// Compactions that may run at once (2). With more than one, flushed tables do not wait for a long compaction.
     pub compaction_threads: usize,
     /// How often the log is told what of it the store has on disk, and may forget that (10 s).
     pub persist_interval: Duration,
@@ -356,7 +356,7 @@ impl Default for StoreTuning {
             cache_bytes: 32 << 20,
             write_buffer_bytes: 64 << 20,
             bloom_bits_per_key: 10,
-            compaction_threads: 1,
+            compaction_threads: 2,
             persist_interval: Duration::from_secs(10),
         }
     }

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use crate::{
     backup::restore,
     harness::{Cluster, PATIENCE, eventually},
+    metrics::{scrape, series},
 };
 
 /// The release's program made it: a graph with updates, a node in its second life and a deleted edge; `expected.jsonl` and
@@ -32,13 +33,17 @@ fn text(path: &Path) -> String {
     fs::read_to_string(path).expect("a file of the archive")
 }
 
+async fn exported(cluster: &Cluster) -> BTreeSet<String> {
+    cluster.command(&["export"]).await.success().stdout.lines().map(str::to_owned).collect()
+}
+
 /// Everything is there, and the members agree on it.
 async fn check(cluster: &Cluster, left: &Path) {
     cluster.until_serving().await;
-    let exported = cluster.command(&["export"]).await.success().stdout;
-    let [exported, expected] = [exported, text(&left.join("expected.jsonl"))]
-        .map(|lines| lines.lines().map(str::to_owned).collect::<BTreeSet<_>>());
-    assert_eq!(exported, expected);
+    assert_eq!(
+        exported(cluster).await,
+        text(&left.join("expected.jsonl")).lines().map(str::to_owned).collect()
+    );
     let history: serde_json::Value = serde_json::from_str(&text(&left.join("history.json"))).expect("JSON");
     let identity = history[0]["version"].as_str().expect("the first version is the identity");
     let told = cluster.command(&["node", "history", identity, "--output", "json"]).await.success();
@@ -67,6 +72,16 @@ async fn a_directory_of_release_0_1_goes_on_after_kills_at_any_moment() {
     assert_eq!(cluster.terminate(0).await, 0);
     cluster.launch(0);
     check(&cluster, &left).await;
+    // Versions from before the upgrade are collected too.
+    let graph = exported(&cluster).await;
+    cluster.command(&["retention", "1s"]).await.success();
+    eventually("collection", PATIENCE, async || {
+        let versions = series(&scrape(&cluster.addresses()[0]).1).get("kotoba_history_versions").copied();
+        (versions == Some(0.0)).then_some(()).ok_or(format!("{versions:?}"))
+    })
+    .await;
+    assert_eq!(exported(&cluster).await, graph);
+    cluster.command(&["verify"]).await.success();
     cluster.finish();
 }
 

@@ -135,6 +135,7 @@ pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("deletions-refused", 20),
     ("duplicates-refused", 10),
     ("edges-committed", 10),
+    ("feeds-compared", 10),
     ("leader-timestamps-delayed", 20),
     ("leaders-crashed-at-a-step", 20),
     ("leaders-deposed-at-a-step", 20),

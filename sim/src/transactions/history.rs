@@ -30,6 +30,10 @@ pub(crate) struct History {
     pub(crate) audits: Vec<(Timestamp, Read)>,
     pub(crate) single_reads: Vec<SingleRead>,
     pub(crate) admissions: Vec<Admission>,
+    /// Garbage collection has begun, so a deleted edge may be absent.
+    pub(crate) collects: bool,
+    /// The checker has run, and erasure may have changed the past since.
+    pub(crate) is_checked: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -104,6 +108,8 @@ pub(crate) struct Mutation {
     /// `None` deletes the entity.
     pub(crate) content: Option<Content>,
     pub(crate) version: Cid,
+    /// The transaction took the entity for absent.
+    pub(crate) is_first: bool,
 }
 
 /// A write outside a transaction.

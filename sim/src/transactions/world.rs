@@ -1,7 +1,7 @@
 //! The state that all tasks of a run share.
 
 use kotoba_db_cluster::{
-    graph::{feed::Feed, guard::Deferred},
+    graph::{feed::Feed, guard::Deferred, history::Retention},
     raft::Index,
     txn::{AppendCounts, Attempt},
 };
@@ -37,6 +37,8 @@ pub(crate) struct World {
     pub(crate) oracle: OracleGroup,
     pub(crate) catalogue: Catalogue,
     pub(crate) feed: Feed<GraphCopy>,
+    /// The meta group's register.
+    pub(crate) retention: Retention,
     /// Single writes that partitions handed back for a constraint check, with their partitions.
     pub(crate) deferred: Vec<(usize, OperationId, Deferred)>,
     /// Duplicate requests in the network, and running coordinators.
@@ -69,6 +71,7 @@ impl World {
             oracle: OracleGroup::new(profile.reservation),
             catalogue: Catalogue::default(),
             feed: Feed::new(GraphCopy::default()),
+            retention: Retention::default(),
             deferred: Vec::new(),
             in_flight: 0,
             wants_rival: false,

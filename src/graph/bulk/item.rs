@@ -3,11 +3,14 @@
 use crate::{
     graph::{
         Cid, EdgeBlock, content,
+        cut::Cut,
         digest::{row_sum, version_sum},
         guard::Defined,
+        history::Horizon,
         level,
         rows::{
-            self, CLOCK, COUNTERS, GUARD, HELD, INTENT, KEY_PREFIX, LEVEL, OUTCOME, RECORD, SESSION, When,
+            self, CLOCK, COUNTERS, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, OUTCOME, Origin, RECORD,
+            SESSION, VersionItem, When,
         },
         session::Counters,
         transaction::parse_clock,
@@ -31,7 +34,7 @@ pub(crate) struct Item {
 impl Item {
     /// A new node, whose identity is the CID of `block`.
     pub(crate) fn node(group: GroupId, identity: Cid, block: &[u8], index: Index) -> Self {
-        Self::version(&rows::node_key(group, identity), identity, block, When::at(index))
+        Self::version(&rows::node_key(group, identity), identity, None, block, When::at(index))
     }
 
     /// A new edge, and `block` as its encoding. `group` is that of its source.
@@ -40,6 +43,7 @@ impl Item {
         Self::version(
             &rows::out_key(group, edge.source, &edge.label, identity),
             identity,
+            None,
             block,
             When::at(index),
         )
@@ -56,14 +60,26 @@ impl Item {
         group_of: impl Fn(Cid) -> GroupId,
     ) -> Result<Self, StoreError> {
         let (entity, index) = content::split_key(key).ok_or(StoreError::Damaged("a version's key"))?;
-        let (own, block) = rows::split_history_row(value)?;
+        let VersionItem { timestamp, origin, block } = VersionItem::parse(value)?;
         let entity = [&rows::group_prefix(group_of(node_of(entity)?)), &entity[KEY_PREFIX - 1..]].concat();
-        Ok(Self::version(&entity, Cid::of(block), block, When { index, number: Some(own.unwrap_or(clock)) }))
+        let when = When { index, number: Some(timestamp.unwrap_or(clock)) };
+        Ok(Self::version(&entity, Cid::of(block), origin.as_ref(), block, when))
     }
 
     /// The feature level of a partition.
     pub(crate) fn level(group: GroupId, level: FeatureLevel) -> Self {
         Self::plain(level::key(group), level::row(level).into())
+    }
+
+    /// The horizon of a partition that has versions of all these. `None`: they have their whole history.
+    pub(crate) fn horizon<'c>(group: GroupId, cuts: impl Iterator<Item = &'c Cut>) -> Option<Self> {
+        let merged = |one: Horizon, other: &Horizon| Horizon {
+            oldest: one.oldest.max(other.oldest),
+            unerased: one.unerased.max(other.unerased),
+            ..one
+        };
+        let horizon = cuts.filter_map(|cut| cut.horizon.as_ref()).fold(Horizon::default(), merged);
+        (horizon != Horizon::default()).then(|| Self::plain(Horizon::key(group), horizon.encode()))
     }
 
     /// The clock of a partition from `index` on.
@@ -85,9 +101,9 @@ impl Item {
         Self { sum: row_sum(&key, &value), key, value }
     }
 
-    fn version(entity: &[u8], version: Cid, block: &[u8], when: When) -> Self {
+    fn version(entity: &[u8], version: Cid, origin: Option<&Origin>, block: &[u8], when: When) -> Self {
         let mut value = Vec::with_capacity(1 + size_of::<Timestamp>() + block.len());
-        rows::put_history_row(&mut value, when.number, block);
+        rows::put_item(&mut value, when.number, origin, block);
         Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum: version_sum(version, when) }
     }
 }
@@ -130,7 +146,7 @@ impl Role {
             Some(SESSION | OUTCOME) => Self::Session,
             Some(GUARD) => Self::Constraints(Defined::parse(value)?.guard.version),
             Some(INTENT) => Self::Intent,
-            Some(COUNTERS | LEVEL | HELD | RECORD) => Self::Local,
+            Some(COUNTERS | LEVEL | HORIZON | HELD | RECORD) => Self::Local,
             _ => return Err(StoreError::Damaged("a row that cannot move to another partition")),
         })
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Until, executor::Executor};
+use super::executor::Executor;
 use crate::{
     graph::{
         Kind,
@@ -51,7 +51,7 @@ impl<V: ReadView> Executor<'_, V> {
         let range = changes::range(self.group, since, request.timestamp);
         let mut rows = ChangeScan::new(view, range, request.after.as_deref(), self.hints.changes.as_deref());
         while let Some((key, row)) = rows.next()? {
-            if matches!(&request.until, Some(Until::Place(last)) if key > *last) {
+            if self.is_beyond_end(&key) {
                 break;
             }
             let change = ChangeRow::parse(&key, &row)?;
@@ -63,10 +63,7 @@ impl<V: ReadView> Executor<'_, V> {
             if let Some(visible) = visible.filter(|visible| visible.head.index == change.when.index) {
                 self.add_as_seen(0, &visible)?;
             }
-            self.examined += 1;
-            let has_limit = request.until.is_none() && self.examined >= request.limit as usize;
-            if self.is_refused || self.is_full() || has_limit {
-                self.answer.resume = Some(key);
+            if self.ends_page_at(key) {
                 break;
             }
         }

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::{
-    CLOSED, Edge, Ends, Filter, Found, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, pages::Page,
-    passes, reader::MvccReader,
+    CLOSED, Edge, Ends, Filter, Found, Hints, HistoryQuery, Quota, ReadOp, ReadRequest, ReadResponse, Until,
+    pages::Page, passes, reader::MvccReader,
 };
 use crate::{
     graph::{
-        Block, Cid, Generation, cut, index,
+        Block, Cid, Generation, cut, history, index,
         rows::{self, KEY_PREFIX, LABELLED, NODE, OUT, VALUED, label_part},
         stored::Stored,
         transaction, validation,
@@ -36,6 +36,12 @@ pub(crate) fn read_with(
     }
     if let ReadOp::Conflicts(query) = look.question {
         return validation::validate(view, group, look, query, hints);
+    }
+    // The check uses the view that is read, so no collection can come between. A read of changes checks where they begin.
+    let reads_snapshot =
+        !matches!(look.question, ReadOp::Changes(_) | ReadOp::History(HistoryQuery::Changes { .. }));
+    if reads_snapshot && hints.retained.is_none_or(|retained| look.timestamp < retained) {
+        history::check_snapshot(history::oldest_snapshot(view, group)?, look.timestamp)?;
     }
     let moment = match hints.sees_all {
         true => MvccReader::latest(view, group, look.timestamp),
@@ -150,6 +156,7 @@ impl<V: ReadView> Executor<'_, V> {
                 self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
             }
             ReadOp::Changes(query) => self.changes(*query)?,
+            ReadOp::History(query) => self.history(*query)?,
             ReadOp::NumericIds(query) => self.numeric_ids(query)?,
             ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
         }
@@ -270,6 +277,12 @@ impl<V: ReadView> Executor<'_, V> {
         if matches!(self.look.question, ReadOp::Names { .. }) {
             return self.add_names(stored);
         }
+        let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };
+        self.push(of, stored, block)
+    }
+
+    /// Adds a result with these bytes in the place of its block.
+    pub(super) fn push(&mut self, of: u32, stored: &Stored, block: Vec<u8>) -> Result<(), StoreError> {
         let edge = match stored.head.target {
             None => None,
             Some(ends) => {
@@ -282,8 +295,7 @@ impl<V: ReadView> Executor<'_, V> {
                 })
             }
         };
-        self.bytes += stored.block.len() + 128;
-        let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };
+        self.bytes += stored.block.len().max(block.len()) + 128;
         self.is_refused |= !(self.quota.reserve)(size_of::<Found>() + block.len());
         self.answer.found.push(Found {
             of,

@@ -36,6 +36,7 @@ impl<V: ReadView> Executor<'_, V> {
             ReadOp::Record(_)
             | ReadOp::Conflicts(_)
             | ReadOp::Changes(_)
+            | ReadOp::History(_)
             | ReadOp::NumericIds(IdQuery::AnyIn(_)) => (Vec::new(), Vec::new()),
         }
     }
@@ -46,7 +47,7 @@ impl<V: ReadView> Executor<'_, V> {
         if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(M186) {
             return Ok(met);
         }
-        if let ReadOp::Changes(_) = self.look.question {
+        if let ReadOp::Changes(_) | ReadOp::History(_) = self.look.question {
             return self.all_met();
         }
         let asked = match self.look.question {
@@ -117,7 +118,7 @@ impl<V: ReadView> Executor<'_, V> {
                 let (source, ..) = rows::parse_edge_key(&row)?;
                 asked.0.contains(source.digest())
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) => false,
+            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) | ReadOp::History(_) => false,
             ReadOp::Names { of_edges } => is_node != *of_edges,
             ReadOp::In(_) if is_node => false,
             ReadOp::In(_) => {
@@ -148,6 +149,7 @@ impl NamedEntities {
             | ReadOp::Record(_)
             | ReadOp::Conflicts(_)
             | ReadOp::Changes(_)
+            | ReadOp::History(_)
             | ReadOp::NumericIds(_)
             | ReadOp::Names { .. } => BTreeSet::new(),
         })

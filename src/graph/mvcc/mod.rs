@@ -5,6 +5,7 @@
 
 mod changes;
 mod executor;
+mod history;
 mod intents;
 mod numeric_ids;
 mod pages;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::executor::read_with;
 pub use self::{
     changes::{ChangeQuery, Entities},
+    history::{HistoryQuery, VersionChange},
     numeric_ids::IdQuery,
 };
 pub use super::index::{Brief, brief};
@@ -63,6 +65,8 @@ pub enum ReadOp {
     Changes(ChangeQuery),
     /// The numeric ids of entities, or the entities with numeric ids. From feature level 9.
     NumericIds(IdQuery),
+    /// Versions with their timestamps. From feature level 9.
+    History(HistoryQuery),
 }
 
 /// A filter on nodes.
@@ -208,7 +212,7 @@ impl ReadResponse {
 /// Executes a read request.
 ///
 /// # Errors
-/// If the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row, or the snapshot is below the horizon.
 pub fn look(view: &impl ReadView, group: GroupId, look: &ReadRequest) -> Result<ReadResponse, StoreError> {
     read_with(view, group, &look.borrowed(), &Hints::default(), Quota::UNLIMITED)
 }
@@ -240,6 +244,8 @@ impl Quota<'_> {
 pub(crate) struct Hints {
     /// The view is closed at this timestamp, and perhaps at a later one.
     pub(super) closed: Timestamp,
+    /// A snapshot that the view has lost no version of.
+    pub(super) retained: Option<Timestamp>,
     /// All versions are below the reader's timestamp.
     pub(super) sees_all: bool,
     /// The keys of all intents, except those that the reader ignores.

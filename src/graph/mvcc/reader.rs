@@ -1,10 +1,13 @@
 //! Entities as a transaction sees them: the last version below its timestamp.
 
-use std::ops::ControlFlow;
+use std::{cell::OnceCell, ops::ControlFlow};
+
+use bytes::Bytes;
 
 use crate::{
     graph::{
-        Block, Cid,
+        Cid, changes,
+        history::shared_values,
         read::{Detail, Entity, entity_of},
         rows::{self, When},
         stored::Stored,
@@ -15,6 +18,9 @@ use crate::{
     txn::Timestamp,
 };
 
+/// History rows that one seek passes.
+const PROBE_ROWS: usize = 8;
+
 /// A partition's snapshot at a timestamp.
 #[derive(Debug)]
 pub struct MvccReader<'v, V> {
@@ -23,6 +29,8 @@ pub struct MvccReader<'v, V> {
     number: Timestamp,
     /// Versions without a timestamp of their own are visible below this log index.
     unseen: Index,
+    /// About the log index at which the partition passed the timestamp.
+    passed_at: OnceCell<Option<Index>>,
 }
 
 impl<'v, V: ReadView> MvccReader<'v, V> {
@@ -31,12 +39,18 @@ impl<'v, V: ReadView> MvccReader<'v, V> {
     /// # Errors
     /// If the store fails or holds a damaged row.
     pub fn new(view: &'v V, group: GroupId, number: Timestamp) -> Result<Self, StoreError> {
-        Ok(Self { view, group, number, unseen: first_unseen(view, group, number)? })
+        Ok(Self {
+            view,
+            group,
+            number,
+            unseen: first_unseen(view, group, number)?,
+            passed_at: OnceCell::new(),
+        })
     }
 
     /// The snapshot below a timestamp that the partition clock has not reached.
     pub(crate) fn latest(view: &'v V, group: GroupId, number: Timestamp) -> Self {
-        Self { view, group, number, unseen: Index(u64::MAX) }
+        Self { view, group, number, unseen: Index(u64::MAX), passed_at: OnceCell::new() }
     }
 
     pub(crate) fn sees(&self, when: When) -> bool {
@@ -44,9 +58,13 @@ impl<'v, V: ReadView> MvccReader<'v, V> {
     }
 
     /// The visible version of a row, if there is one.
-    pub(crate) fn seen(&self, mut stored: Stored) -> Result<Option<Stored>, StoreError> {
-        let is_there = self.sees(stored.head.when()) || self.go_back(&mut stored)?;
-        Ok(is_there.then_some(stored))
+    pub(crate) fn seen(&self, stored: Stored) -> Result<Option<Stored>, StoreError> {
+        if self.sees(stored.head.when()) {
+            return Ok(Some(stored));
+        }
+        let Some((index, row)) = self.last_visible(&stored)? else { return Ok(None) };
+        let (number, block) = shared_values::read(&stored.key, &row, &mut |key| self.view.get(key))?;
+        stored.rewound(When { index, number }, block).map(Some)
     }
 
     /// The visible version of a node, deleted or not.
@@ -77,42 +95,85 @@ impl<'v, V: ReadView> MvccReader<'v, V> {
         Ok(Some(entity))
     }
 
-    /// Replaces the current version by the last visible one. Returns false if none is visible.
-    fn go_back(&self, stored: &mut Stored) -> Result<bool, StoreError> {
-        let prefix = rows::history_prefix(&stored.key);
-        let (mut found, mut failure) = (None, None);
-        self.view.scan(&KeyRange::prefix(&prefix), Order::Descending, &mut |key, row| {
-            let index = key[prefix.len()..].try_into().map(u64::from_be_bytes);
-            let parsed = index.map_err(|_| StoreError::Damaged("a version's key"));
-            match parsed.and_then(|index| Ok((Index(index), rows::split_history_row(row)?))) {
-                Ok((index, (number, block))) => {
-                    let when = When { index, number };
-                    if !self.sees(when) {
-                        return ControlFlow::Continue(());
-                    }
-                    found = Some((when, bytes::Bytes::copy_from_slice(block)));
-                }
-                Err(error) => failure = Some(error),
-            }
-            ControlFlow::Break(())
-        })?;
-        if let Some(error) = failure {
-            return Err(error);
+    /// The history row of an entity's last visible version. Timestamps never fall within a history, so this is a search over log
+    /// indexes: first among the latest versions, then around the index of the reader's timestamp, then by bisection.
+    fn last_visible(&self, entity: &Stored) -> Result<Option<(Index, Bytes)>, StoreError> {
+        let mut search = Search { low: 0, high: entity.head.index.0, found: None };
+        if entity.head.version.is_some() {
+            self.probe(entity, &mut search, entity.head.index.0, Order::Descending)?;
         }
-        let Some((when, block)) = found else { return Ok(false) };
-        let head = &mut stored.head;
-        (head.index, head.number) = (when.index, when.number);
-        let first = (None, crate::graph::Generation::FIRST, false);
-        (head.version, head.generation, head.deleted) = match Block::decode(&block) {
-            Ok(Block::Version(version)) => (
-                Some(Cid::of(&block)),
-                version.generation,
-                if mutant!(M264) { head.deleted } else { version.deleted },
-            ),
-            Ok(Block::Node(_) | Block::Edge(_)) => first,
-            Err(_) => return Err(StoreError::Damaged("a block")),
-        };
-        stored.block = block;
-        Ok(true)
+        let mut is_first = true;
+        while entity.head.version.is_some() && search.low < search.high {
+            let guess = if std::mem::take(&mut is_first) { self.passed_at()? } else { None };
+            let pivot = guess.map_or(search.low.midpoint(search.high), |index| index.0);
+            self.probe(entity, &mut search, pivot, Order::Ascending)?;
+            if search.low <= pivot {
+                self.probe(entity, &mut search, pivot, Order::Descending)?;
+            }
+        }
+        Ok(search.found)
     }
+
+    /// Narrows a search by the rows from `pivot` on, or by those below it if none from there on is visible.
+    fn probe(
+        &self,
+        entity: &Stored,
+        search: &mut Search,
+        pivot: u64,
+        order: Order,
+    ) -> Result<(), StoreError> {
+        let pivot = pivot.clamp(search.low, search.high);
+        let (start, end) = if order == Order::Ascending { (pivot, search.high) } else { (search.low, pivot) };
+        let key = |index| rows::history_key(&entity.key, Index(index));
+        let (mut rows, mut failure, mut is_cut_short) = (0, None, false);
+        let mut visit = |key: &[u8], row: &[u8]| {
+            let when =
+                When { index: rows::parse_history_key(key)?, number: rows::split_version_prefix(row)?.1 };
+            let is_visible = self.sees(when);
+            if is_visible {
+                (search.low, search.found) =
+                    (when.index.0 + 1, Some((when.index, Bytes::copy_from_slice(row))));
+            } else {
+                search.high = when.index.0;
+            }
+            let is_boundary = is_visible == (order == Order::Descending);
+            rows += 1;
+            is_cut_short = !is_boundary && rows == bound!(PROBE_ROWS);
+            Ok(is_boundary || is_cut_short)
+        };
+        if start < end {
+            self.view.scan(
+                &KeyRange { start: key(start), end: Some(key(end)) },
+                order,
+                &mut |key, row| {
+                    match visit(key, row) {
+                        Ok(false) => return ControlFlow::Continue(()),
+                        Ok(true) => {}
+                        Err(error) => failure = Some(error),
+                    }
+                    ControlFlow::Break(())
+                },
+            )?;
+        }
+        if !is_cut_short {
+            // No row from the pivot on is visible, except those that were just found.
+            search.high = if order == Order::Ascending { search.low.max(pivot) } else { search.low };
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn passed_at(&self) -> Result<Option<Index>, StoreError> {
+        if let Some(index) = self.passed_at.get() {
+            return Ok(*index);
+        }
+        let index = changes::first_index_from(self.view, self.group, self.number)?;
+        Ok(*self.passed_at.get_or_init(|| index))
+    }
+}
+
+/// A search for the last visible version. A later one than `found` can only have a log index from `low` on and below `high`.
+struct Search {
+    low: u64,
+    high: u64,
+    found: Option<(Index, Bytes)>,
 }

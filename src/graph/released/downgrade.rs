@@ -86,7 +86,7 @@ impl<V: ReadView + Clone> Downgrade<V> {
                 self.builder.sums.add(row_sum(key, value));
                 continue;
             };
-            let (number, block) = rows::split_history_row(value)?;
+            let rows::VersionItem { timestamp: number, block, .. } = rows::VersionItem::parse(value)?;
             if Marks::may_be_in(block)
                 && Block::decode_with_marks(block).is_ok_and(|(_, marks)| !marks.is_empty())
             {

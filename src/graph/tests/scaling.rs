@@ -90,6 +90,23 @@ fn a_page_of_history_decodes_only_its_versions() {
     }
 }
 
+#[test]
+fn a_past_version_is_found_without_reading_the_later_ones() {
+    let mut bench = Bench::at_level(FeatureLevel::CURRENT);
+    let node = bench.ok(create_node("counter")).cid;
+    let versions = Vec::from_iter((1..=4000).map(|at| {
+        enter(&mut bench, &Entry::Advance(Timestamp(at)));
+        bench.ok(update_node(node, "x", at.cast_signed())).version
+    }));
+    let store = Counting(bench.store, Arc::default());
+    for (version, at) in versions.iter().zip(1..).step_by(37) {
+        let question = ReadOp::Nodes(vec![*node.digest()]);
+        let found = look(&store, GROUP, &ReadRequest { timestamp: Timestamp(at + 1), question, ..seek(&[]) });
+        assert_eq!(found.unwrap().found[0].version, *version.digest());
+        assert!(store.take_count() < 40, "at {at}");
+    }
+}
+
 const WRITER: Holder =
     Holder { attempt: Attempt { age: Timestamp(1), coordinator: 1, number: 1 }, primary: GROUP };
 

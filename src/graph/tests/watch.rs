@@ -151,7 +151,7 @@ proptest! {
             for (question, before) in questions.iter().zip(before) {
                 for reader in [number + 1, number / 2] {
                     let plain = history.plain(question, reader);
-                    prop_assert!(!history.store.finds_nothing(GROUP, question) || plain == ReadResponse::default());
+                    prop_assert!(!history.store.finds_nothing(GROUP, question, Timestamp(u64::MAX)) || plain == ReadResponse::default());
                     prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
                 }
                 prop_assert!(!is_unchanged || was_locked || history.plain(question, number + 1) == before);
@@ -198,7 +198,9 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
 #[test]
 fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     let mut history = History::new();
-    let lacks = |history: &History| [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x)));
+    let lacks = |history: &History| {
+        [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x), Timestamp(u64::MAX)))
+    };
     history.store.look(GROUP, &history.asking(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
     assert_eq!(lacks(&history), [true, true]);
     (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));

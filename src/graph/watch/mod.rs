@@ -33,9 +33,10 @@ use self::{
 };
 use super::{
     Applied, applied, changes, cut,
+    history::Horizon,
     level::activation_of,
-    mvcc::{ChangeQuery, Hints, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
-    rows::{self, APPLIED, CHANGE, CLOCK, HELD, IMPORTING, INTENT, LEVEL, RECORD},
+    mvcc::{ChangeQuery, Hints, HistoryQuery, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
+    rows::{self, APPLIED, CHANGE, CLOCK, HELD, HORIZON, IMPORTING, INTENT, LEVEL, RECORD},
     transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
     validation::ConflictQuery,
 };
@@ -82,6 +83,8 @@ struct Watch {
     /// No version has a higher timestamp. Without change rows this is the clock.
     newest: Timestamp,
     has_change_rows: bool,
+    /// No version was collected that this snapshot or a later one needs.
+    retained: Timestamp,
     /// The highest timestamp at which the store was seen closed.
     closed: Timestamp,
     /// The [`HELD`] keys of all intents, which sort by transaction.
@@ -110,13 +113,14 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
-    pub fn finds_nothing(&self, group: GroupId, question: &ReadOp) -> bool {
+    pub fn finds_nothing(&self, group: GroupId, question: &ReadOp, timestamp: Timestamp) -> bool {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(M265))
                 && match question {
                     ReadOp::Conflicts(query) => watch.newest < query.since,
-                    ReadOp::Changes(query) => watch.newest < query.since,
-                    _ => watch.filters.lack_all(question),
+                    ReadOp::Changes(ChangeQuery { since, .. })
+                    | ReadOp::History(HistoryQuery::Changes { since, .. }) => watch.newest < *since,
+                    _ => timestamp >= watch.retained && watch.filters.lack_all(question),
                 }
         };
         self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
@@ -159,9 +163,10 @@ impl<S: GraphStore> Watched<S> {
         }
         let mut hints = Hints {
             closed: watch.closed,
+            retained: Some(watch.retained),
             sees_all: watch.newest < look.timestamp,
             locked: watch.intents(group, &look.ignored),
-            first_locks: matches!(look.question, ReadOp::Changes(_))
+            first_locks: matches!(look.question, ReadOp::Changes(_) | ReadOp::History(_))
                 .then(|| watch.first_locks(group))
                 .flatten(),
             lacking: watch.filters.lacking(look.question),
@@ -174,7 +179,8 @@ impl<S: GraphStore> Watched<S> {
             names: None,
             changes: match look.question {
                 ReadOp::Conflicts(ConflictQuery { since, .. })
-                | ReadOp::Changes(ChangeQuery { since, .. }) => {
+                | ReadOp::Changes(ChangeQuery { since, .. })
+                | ReadOp::History(HistoryQuery::Changes { since, .. }) => {
                     watch.recent.between(group, *since, look.timestamp)
                 }
                 _ => None,
@@ -353,14 +359,19 @@ impl Post {
         })?;
         let clock = clock_of(view, group)?;
         let activation = activation_of(view, group)?;
+        let horizon = Horizon::of(view, group)?;
         let newest = match activation {
-            Some(activation) => activation.floor.max(changes::newest(view, group)?.unwrap_or_default()),
+            Some(activation) => activation
+                .floor
+                .max(changes::newest(view, group)?.unwrap_or_default())
+                .max(horizon.last_removed()),
             None => clock,
         };
         self.watch = Some(Watch {
             clock,
             newest,
             has_change_rows: activation.is_some(),
+            retained: horizon.oldest,
             closed: Timestamp::ZERO,
             locked,
             applied: index,
@@ -430,6 +441,13 @@ impl Watch {
                     self.newest = self.newest.max(changes::timestamp_of(key)?);
                     self.recent.note(key);
                 }
+                (HORIZON, Some(row)) => {
+                    // A change row may have come and gone within the batch.
+                    let horizon = Horizon::parse(row).ok()?;
+                    self.retained = horizon.oldest;
+                    self.newest =
+                        self.newest.max(if mutant!(M382) { Timestamp::ZERO } else { horizon.last_removed() });
+                }
                 (INTENT, _) => {}
                 (HELD, Some(_)) => {
                     unlocked.remove(key);
@@ -440,7 +458,6 @@ impl Watch {
                     self.filters.note(key);
                     self.catalogue.as_mut().map_or(Ok(()), |catalogue| catalogue.note(key, row)).ok()?;
                 }
-                (_, None) if rows::is_of_graph(key) && !rows::is_of_index(key) => return None,
                 (_, None) => {}
             }
         }
@@ -484,8 +501,9 @@ impl<S: GraphStore> GraphStore for Watched<S> {
             }
             start = end;
         }
-        let versions =
-            (0..batch.len()).filter(|&at| rows::table_of(batch.change(at).key) == Some(CHANGE)).count();
+        let is_version =
+            |change: &Change<'_>| change.value.is_some() && rows::table_of(change.key) == Some(CHANGE);
+        let versions = batch.changes().filter(is_version).count();
         let committed = self.store.commit(batch);
         self.versions.fetch_add(versions as u64, Relaxed);
         for (post, unlocked) in earlier.into_iter().chain(last) {
@@ -520,6 +538,10 @@ impl<S: GraphStore> GraphStore for Watched<S> {
 
     fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
         self.store.begin_persist(all)
+    }
+
+    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
+        self.store.scrub(request)
     }
 
     fn is_full(&self) -> bool {

@@ -9,6 +9,7 @@ use super::{read_some, shorter};
 use crate::{
     graph::{
         Block, Cid,
+        history::shared_values,
         mvcc::{Names, reader::MvccReader},
         rows::{self, HISTORY, Head, KEY_PREFIX, NODE, OUT},
         stored::Stored,
@@ -56,7 +57,7 @@ impl NameCatalogue {
             // The version may have come and gone within one batch.
             Some(HISTORY) => {
                 let place = key.get(KEY_PREFIX..key.len().saturating_sub(8)).unwrap_or_default();
-                self.add(&[&key[..KEY_PREFIX - 1], place].concat(), rows::split_history_row(row)?.1)
+                self.add(&[&key[..KEY_PREFIX - 1], place].concat(), &shared_values::outline(row)?)
             }
             _ => Ok(()),
         }

@@ -41,11 +41,14 @@ use crate::{
     graph::{
         bulk::HistoryDigest,
         cut::Cut,
+        history::Retention,
         snapshot::{self, ImportError, SnapshotHeader},
         watch::Watched,
     },
     level::FeatureLevel,
-    placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, RegisterChange, Registers},
+    placement::{
+        GenesisMember, MetaGroup, NodeId, PartitionId, Register, RegisterChange, Registers, TimeAnchors,
+    },
     raft::Position,
     runtime::fs::{self, File},
     storage::{
@@ -58,6 +61,7 @@ use crate::{
 
 /// The file that makes a backup complete.
 pub(crate) const MANIFEST: &str = "backup.json";
+const ANCHORS: &str = "anchors.json";
 /// Of a backup with partitions above the first feature level: programs that cannot do more refuse it.
 const FORMAT_LEVELS: u32 = 2;
 /// Of one with a number or registers.
@@ -125,6 +129,35 @@ impl Manifest {
         Self { format, number, registers, ..self }
     }
 
+    /// The same backup, restored to an earlier snapshot. Its constraints may be younger than that, and are checked again.
+    ///
+    /// # Errors
+    /// If the backup has no such snapshot.
+    pub(crate) fn rewound(self, to: Timestamp) -> Result<Self, ClusterError> {
+        let refusal = |what| ClusterError::new(ErrorCode::Usage, what);
+        let Some(own) = self.number else {
+            return Err(refusal(
+                "the backup has no timestamps: its cluster never had a transaction".to_owned(),
+            ));
+        };
+        if to.0 > own {
+            return Err(refusal(format!(
+                "timestamp {to} is later than the backup, which has timestamp {own}"
+            )));
+        }
+        let mut registers =
+            self.registers().ok_or_else(|| unusable(Path::new(MANIFEST), &"its registers are damaged"))?;
+        if Catalogue::decode(registers.get(Register::Catalogue))?.constraints().next().is_some() {
+            renew_constraints(&mut registers, 0)?;
+        }
+        Ok(self.with(Some(to.0), &registers))
+    }
+
+    /// The snapshot that a restore gives.
+    pub(crate) fn timestamp(&self) -> Option<Timestamp> {
+        self.number.map(Timestamp)
+    }
+
     fn registers(&self) -> Option<Registers> {
         let Some(text) = &self.registers else { return Some(Registers::default()) };
         let bytes = BASE64.decode(text.as_bytes()).ok()?;
@@ -180,6 +213,43 @@ pub(crate) fn inspect(dir: &Path, partition: PartitionId) -> Result<SavedPartiti
     read().map_err(|error| unusable(&path, &error))
 }
 
+/// Checks that a partition's file still has the snapshot at a timestamp.
+///
+/// # Errors
+/// If collection had passed it when the file was written.
+pub(crate) fn check_retained(
+    dir: &Path,
+    partition: PartitionId,
+    timestamp: Timestamp,
+) -> Result<(), ClusterError> {
+    let path = dir.join(file_name(partition));
+    survey(&path, partition, Some(timestamp)).map(drop).map_err(|error| failed(&path, error))
+}
+
+/// Writes the cluster's time anchors beside the manifest, where released programs do not look.
+///
+/// # Errors
+/// If the file cannot be written.
+pub(crate) fn write_anchors(dir: &Path, anchors: &TimeAnchors) -> Result<(), ClusterError> {
+    let (path, json) = (dir.join(ANCHORS), serde_json::to_vec(anchors).expect("numbers always become JSON"));
+    let written =
+        File::create(&path).and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
+    written.map_err(|error| unwritable(&path, &error))
+}
+
+/// The time anchors of a backup. One from before feature level 9 has none.
+///
+/// # Errors
+/// If the file is damaged.
+pub(crate) fn read_anchors(dir: &Path) -> Result<TimeAnchors, ClusterError> {
+    let path = dir.join(ANCHORS);
+    match fs::read(&path) {
+        Ok(json) => serde_json::from_slice(&json).map_err(|error| unusable(&path, &error)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(TimeAnchors::default()),
+        Err(error) => Err(unusable(&path, &error)),
+    }
+}
+
 /// Verifies the checksums of a partition's file, and finds what a restore at this number leaves out.
 fn survey(
     path: &Path,
@@ -199,6 +269,9 @@ fn survey(
 fn failed(path: &Path, error: ImportError) -> ClusterError {
     match error {
         ImportError::Store(StoreError::Damaged(what)) => unusable(path, &ImportError::Damaged(what)),
+        ImportError::Store(error @ StoreError::Expired { .. }) => {
+            ClusterError::new(ErrorCode::Expired, format!("{}: {error}", path.display()))
+        }
         ImportError::Store(error) => error.into(),
         error => unusable(path, &error),
     }
@@ -273,12 +346,16 @@ impl<'a> Backup<'a> {
             return Err(unusable(&dir.join(MANIFEST), &"it names no partition"));
         }
         let mut level = if registers.version() > 0 { FeatureLevel::CATALOGUE } else { FeatureLevel::FIRST };
+        if !registers.get(Register::Retention).is_empty() {
+            level = FeatureLevel::CHANGE_ROWS;
+        }
         let (mut cuts, mut positions) = (Vec::new(), Vec::new());
         for (partition, saved) in (0..).map(PartitionId).zip(&manifest.partitions) {
             let path = dir.join(file_name(partition));
             let (found, position, cut) = survey(&path, partition, manifest.number.map(Timestamp))
                 .map_err(|error| failed(&path, error))?;
-            level = level.max(found.level);
+            // Programs of lower levels cannot read a partition whose history is truncated.
+            level = level.max(if cut.horizon.is_some() { FeatureLevel::CHANGE_ROWS } else { found.level });
             if found != (SavedPartition { level: found.level, ..saved.clone() }) {
                 return Err(unusable(&dir.join(&saved.file), &"it is not the file that was saved"));
             }
@@ -343,7 +420,9 @@ impl<'a> Backup<'a> {
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
         // Readers would miss what has a larger number than they get.
-        let numbers = self.cuts.iter().map(|cut| cut.clock.0).fold(0, u64::max);
+        let retention = Retention::decode(self.registers.get(Register::Retention)).unwrap_or_default();
+        let issued = retention.horizon().max(retention.erased).0;
+        let numbers = self.cuts.iter().map(|cut| cut.clock.0).fold(issued, u64::max);
         let first = MetaGroup::new(membership.first_state()?.into_state(), self.level)
             .with(numbers, self.registers.clone());
         first_state::begin(&store, &mut writer, membership, &first, |store, partition| {

@@ -239,6 +239,7 @@ impl Rewrite<'_> {
             backup.cuts.iter().map(|cut| cut.clock.0).chain(backup.manifest.number).fold(0, u64::max);
         for group in shape.groups() {
             writer.add(&Item::clock(group, shape.position.index, Timestamp(latest.saturating_add(1))))?;
+            Item::horizon(group, backup.cuts.iter()).iter().try_for_each(|horizon| writer.add(horizon))?;
             if let Some((_, row)) = &constraints {
                 writer.add(&Item::constraints(group, row))?;
             }

@@ -40,6 +40,8 @@ pub(super) struct Schedule {
     /// As counted when it was last told.
     promises_broken: u64,
     lags: LagTracker,
+    /// Until then the logs keep nothing for followers, because they hold erased data.
+    pub(super) purges_until: Option<Instant>,
 }
 
 impl<V: Send + 'static> Driver<V> {
@@ -140,8 +142,9 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.housekeeping.persisting = false;
         // Entries that a follower still needs may be in the oldest segment of all: it gets a snapshot then.
-        let keep_bytes = if self.log_is_long() { 0 } else { self.settings.keep_bytes };
-        let most_bytes = if self.log_must_shrink() { 0 } else { u64::MAX };
+        let is_scrubbing = self.housekeeping.purges_until.is_some_and(|until| Instant::now() < until);
+        let keep_bytes = if self.log_is_long() || is_scrubbing { 0 } else { self.settings.keep_bytes };
+        let most_bytes = if self.log_must_shrink() || is_scrubbing { 0 } else { u64::MAX };
         // Witnesses wait for no state. Left to themselves, quiet ones would keep old segments for ever.
         let witnesses = self.node.groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
         let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();

@@ -24,6 +24,7 @@ mod payloads;
 mod read_admission;
 mod replicas;
 mod requests;
+mod scrub;
 mod settings;
 pub(crate) mod threads;
 mod transfers;
@@ -466,6 +467,8 @@ impl<V: Send + 'static> Driver<V> {
             Command::Status(reply) => {
                 let _ = reply.send(self.status());
             }
+            Command::ScrubLog { request, reply } => _ = reply.send(self.scrub_log(request)),
+            Command::ScrubSnapshots(reply) => self.scrub_snapshots(reply),
             Command::Stop(reply) => self.stopping = Some(reply),
         }
     }

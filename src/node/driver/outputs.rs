@@ -129,9 +129,13 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Hands this turn's writes to the log writer, as one.
     pub(super) fn submit_writes(&mut self) {
-        if self.writes.is_empty() {
-            return;
+        if !self.writes.is_empty() {
+            self.submit();
         }
+    }
+
+    /// The same, also without writes.
+    pub(super) fn submit(&mut self) {
         self.next_submission += 1;
         let tag = self.next_submission;
         // The next turn gathers in the same memory.

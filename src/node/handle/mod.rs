@@ -11,6 +11,7 @@ pub(crate) mod flushes;
 pub(crate) mod metrics;
 mod recency;
 pub(crate) mod status;
+pub(crate) mod timestamp_age;
 
 use std::{
     collections::BTreeSet,
@@ -33,11 +34,14 @@ use self::{
     metrics::Metrics,
     recency::Recency,
     status::{GroupFault, GroupStatus},
+    timestamp_age::TimestampAge,
 };
 use crate::{
     graph::{Outcome, single::Report, transaction::Answer},
     level::FeatureLevel,
-    placement::{LevelRefusal, MetaGroup, MetaOutcome, MetaState, Plan, Registers, health::HealthView},
+    placement::{
+        LevelRefusal, MetaGroup, MetaOutcome, MetaState, Plan, Registers, TimeAnchors, health::HealthView,
+    },
     raft::{
         Body, GroupId, GroupMap, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term,
         TransferOutcome,
@@ -106,6 +110,10 @@ pub(crate) enum Command {
     HealthChanged,
     /// What every group of this node is doing.
     Status(oneshot::Sender<Vec<GroupStatus>>),
+    /// Go on removing from the log's files what was applied at the first such request; answered with whether that is done.
+    ScrubLog { request: u64, reply: oneshot::Sender<bool> },
+    /// Remove the snapshot files of earlier states; answered with whether that has succeeded.
+    ScrubSnapshots(oneshot::Sender<bool>),
     /// Flush, persist and stop.
     Stop(oneshot::Sender<()>),
 }
@@ -208,6 +216,11 @@ pub(crate) struct Shared {
     pub(crate) reserved: AtomicU64,
     /// The highest timestamp that this node knows to have been issued.
     pub(crate) known: AtomicU64,
+    pub(crate) timestamp_age: TimestampAge,
+    /// The meta group's time anchors, as far as they are known here.
+    pub(crate) anchors: RwLock<Arc<TimeAnchors>>,
+    /// The timestamp of the last erasure that this node has removed from its files.
+    pub(crate) scrubbed: AtomicU64,
     /// The meta group's registers, as far as they are known here. Their version only rises.
     pub(crate) registers: watch::Sender<Arc<Registers>>,
     /// Partitions whose leader, which is this node in that term, needs a timestamp.
@@ -378,6 +391,10 @@ impl Shared {
         Arc::clone(&self.registers.borrow())
     }
 
+    pub(crate) fn anchors(&self) -> Arc<TimeAnchors> {
+        Arc::clone(&self.anchors.read().expect("no holder of this lock panics"))
+    }
+
     /// Remembers registers that are committed, unless later ones are known.
     pub(crate) fn learn_registers(&self, registers: &Registers) {
         self.registers.send_if_modified(|known| {
@@ -394,6 +411,10 @@ impl Shared {
         self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
         self.reserved.fetch_max(meta.numbers(), Ordering::AcqRel);
         self.learn_registers(meta.registers());
+        let latest = |anchors: &TimeAnchors| anchors.as_slice().last().map(|anchor| anchor.timestamp);
+        if latest(meta.anchors()) > latest(&self.anchors()) {
+            *self.anchors.write().expect("no holder of this lock panics") = Arc::new(meta.anchors().clone());
+        }
         let (absent, meta) = (meta.absent().clone(), meta.into_state());
         let mut known = self.meta.write().expect("no holder of this lock panics");
         if meta.map.epoch < known.map.epoch {
@@ -419,6 +440,20 @@ pub(crate) struct NodeHandle {
 }
 
 impl NodeHandle {
+    /// See [`Command::ScrubLog`].
+    pub(crate) async fn scrub_log(&self, request: u64) -> Result<bool, RequestError> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Command::ScrubLog { request, reply }).await?;
+        answer.await.map_err(|_| RequestError::Stopping)
+    }
+
+    /// See [`Command::ScrubSnapshots`].
+    pub(crate) async fn scrub_snapshots(&self) -> Result<bool, RequestError> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Command::ScrubSnapshots(reply)).await?;
+        answer.await.map_err(|_| RequestError::Stopping)
+    }
+
     /// An index at or above every write to a group that was completed before the call. A replica that follows a
     /// leader asks that one.
     pub(crate) async fn read(

@@ -143,6 +143,7 @@ pub(super) struct Ledger {
     /// Those that are over, and when that must be written down.
     done: Vec<(u64, Index)>,
     settle_at: Option<Instant>,
+    must_rewrite: bool,
 }
 
 impl Ledger {
@@ -161,6 +162,7 @@ impl Ledger {
             records: Vec::new(),
             done: Vec::new(),
             settle_at: None,
+            must_rewrite: false,
         }
     }
 
@@ -411,6 +413,12 @@ impl Ledger {
         next.into_iter().for_each(|first| self.admit(first));
     }
 
+    /// Has the next write begin the log anew. Returns the last entry that this purges.
+    pub(super) fn rewrite(&mut self, now: Instant) -> (GroupId, Index) {
+        (self.must_rewrite, self.settle_at) = (true, Some(now));
+        (GROUP, self.log.last())
+    }
+
     /// What the log has to take in, and the writes that are durable with it.
     pub(super) fn write(&mut self, now: Instant) -> Option<(GroupWrite, Vec<u64>)> {
         if self.records.is_empty() && self.settle_at.is_none_or(|at| now < at) {
@@ -425,7 +433,7 @@ impl Ledger {
                 Record::Refused { .. } | Record::Done { .. } => None,
             })
             .collect();
-        let anew = self.is_mostly_stale();
+        let anew = mem::take(&mut self.must_rewrite) || self.is_mostly_stale();
         if anew {
             records = self.items.iter().flat_map(|(&number, item)| item.records(number)).collect();
         }

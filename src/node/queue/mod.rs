@@ -92,6 +92,10 @@ enum Ask {
         from: u64,
         answer: oneshot::Sender<Vec<v1::RefusedWrite>>,
     },
+    Scrub {
+        request: u64,
+        answer: oneshot::Sender<bool>,
+    },
     /// Forgets a refused write, and takes it again under a session, where there is one.
     Decide {
         number: u64,
@@ -264,6 +268,15 @@ impl Queue {
         self.ask(Ask::Refused { from, answer }, refused).await
     }
 
+    /// Rewrites the queue's log without the writes that are done. Returns whether `request` is fulfilled.
+    ///
+    /// # Errors
+    /// Where the node is stopping.
+    pub(crate) async fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
+        let (answer, done) = oneshot::channel();
+        self.ask(Ask::Scrub { request, answer }, done).await
+    }
+
     /// Forgets a refused write, or has it carried out again as a new one.
     ///
     /// # Errors
@@ -421,6 +434,21 @@ impl Keeper {
         }
     }
 
+    /// Goes on removing delivered writes from the log's files. Returns whether that is done.
+    fn scrub(&mut self, request: u64) -> bool {
+        let Some(log) = &self.log else { return self.open_at.is_none() && self.broken.is_none() };
+        let now = Instant::now();
+        if log.scrub(request, || vec![self.ledger.rewrite(now)]) {
+            return true;
+        }
+        // The writer goes on before each write.
+        self.submissions += 1;
+        _ = log.submit(WalRequest { tag: self.submissions, writes: Vec::new() });
+        // Writes that are delivered meanwhile must not keep their segment.
+        self.write(now + SETTLE_WITHIN);
+        false
+    }
+
     /// Submissions to the log are durable, or failed.
     fn on_written(&mut self, tags: &[u64], result: &Result<(), ClusterError>) {
         if let Err(error) = result {
@@ -466,6 +494,7 @@ impl Keeper {
                     Err(error) => _ = answer.send(Err(error)),
                 }
             }
+            Ask::Scrub { request, answer } => _ = answer.send(self.scrub(request)),
             Ask::Refused { from, answer } => {
                 let _ = answer.send(self.refused(from));
             }

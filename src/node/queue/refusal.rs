@@ -22,6 +22,7 @@ pub(super) const fn is_refusal(code: ErrorCode) -> bool {
         | ErrorCode::WrongKind
         | ErrorCode::Constraint
         | ErrorCode::ChangedSince
+        | ErrorCode::Expired
         | ErrorCode::MembersRefused
         | ErrorCode::UsersRefused => true,
         // The write's session can never admit it.

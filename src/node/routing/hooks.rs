@@ -1,6 +1,6 @@
 //! Transaction hooks: what single reads and writes request from the node's transactions, which are built on top of them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -9,6 +9,8 @@ use super::Coordinator;
 use crate::{
     error::ClusterError,
     graph::transaction::Concern,
+    level::FeatureLevel,
+    node::handle::timestamp_age::Refresh,
     placement::PartitionId,
     raft::{Index, ReadMode},
     txn::Holder,
@@ -19,6 +21,8 @@ use crate::{
 pub(crate) enum TransactionHook {
     /// Learn how far the oracle has issued timestamps.
     LearnTimestamp,
+    /// The same, but only if that is quick. It never fails.
+    RefreshTimestamp,
     /// Commit a constrained write that a partition has returned. Its session tells afterwards whether that succeeded.
     Commit(PartitionId, Bytes),
     /// Resolve the intents of those of these transactions that have committed. The others are not waited for.
@@ -49,6 +53,20 @@ impl Coordinator {
             self.barriers.fresh(partition, mode).await
         })
         .await
+    }
+
+    /// Whether a single write has to wait for a recent timestamp. A cluster without transactions does not depend on the oracle.
+    pub(crate) fn needs_recent_timestamp(&self) -> bool {
+        let shared = &self.handle.shared;
+        let has_times =
+            shared.reserved.load(Ordering::Relaxed) > 0 && shared.level() >= FeatureLevel::CHANGE_ROWS;
+        let Some(hooks) = self.hooks.get().filter(|_| has_times) else { return false };
+        let refresh = shared.timestamp_age.due();
+        if refresh == Refresh::InBackground {
+            // A node that is stopping needs none.
+            _ = hooks.send((TransactionHook::RefreshTimestamp, oneshot::channel().0));
+        }
+        refresh == Refresh::First
     }
 
     /// Runs a hook. The queue is bounded by the requests in progress.

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     error::{ClusterError, ErrorCode},
+    graph::history::Usage,
     level::FeatureLevel,
     node::{handle::status::GroupStatus, peers::PeerCounters},
     placement::{MetaState, PartitionId, health::HealthView},
@@ -48,13 +49,18 @@ struct Sight {
     log_segments: u64,
     store: StoreFigures,
     peers: PeerCounters,
+    history: Option<Usage>,
+    is_erasure_pending: bool,
 }
 
 impl Sight {
-    async fn of(Serving { coordinator, queue, .. }: &Serving) -> Result<Self, ClusterError> {
+    async fn of(
+        Serving { coordinator, queue, transactions, usage, .. }: &Serving,
+    ) -> Result<Self, ClusterError> {
         let groups = coordinator.handle.status().await;
         let groups = groups.map_err(|error| crate::node::handle::of_request(error, PartitionId(0)))?;
         let (shared, routing) = (&coordinator.handle.shared, &coordinator.routing);
+        let history = usage.get(coordinator).await;
         Ok(Self {
             own: shared.peer,
             meta: routing.meta(),
@@ -69,6 +75,8 @@ impl Sight {
                 + 1,
             store: shared.metrics.store.figures(),
             peers: coordinator.peers.counters(),
+            history,
+            is_erasure_pending: transactions.scrubbed() < transactions.retention()?.erased,
         })
     }
 
@@ -202,6 +210,24 @@ impl Collector for Sight {
 
         figures.counter("wal_written_bytes", "Bytes written to the log", self.log_bytes)?;
         figures.gauge("wal_segments", "Files that the log consists of", self.log_segments)?;
+        let history = |figure: fn(Usage) -> u64| self.history.map(|usage| (Vec::new(), figure(usage)));
+        figures.family(
+            Gauge,
+            "history_versions",
+            "Superseded versions in this node's replicas",
+            history(|usage| usage.versions),
+        )?;
+        figures.family(
+            Gauge,
+            "history_bytes",
+            "Rows of history there, before compression",
+            history(|usage| usage.bytes),
+        )?;
+        figures.gauge(
+            "erasure_pending",
+            "1 while this node's files may hold erased data",
+            self.is_erasure_pending,
+        )?;
         let StoreFigures { buffered_bytes, waits, flushes, merges, disk_bytes, .. } = self.store;
         figures.gauge("store_buffer_bytes", "Bytes of the graph that are in memory only", buffered_bytes)?;
         figures.gauge("store_disk_bytes", "Bytes of the graph store's tables", disk_bytes)?;

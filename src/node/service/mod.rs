@@ -16,6 +16,7 @@ mod fairness;
 mod fitness;
 pub(crate) mod healing;
 pub(crate) mod health;
+pub(crate) mod history;
 pub(crate) mod http;
 mod levels;
 mod members;
@@ -23,6 +24,7 @@ pub(crate) mod membership;
 pub(crate) mod metrics;
 mod reads_service;
 mod replication;
+mod scrubber;
 mod slow;
 pub(crate) mod status;
 mod timing;
@@ -50,6 +52,7 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::access::Access;
+pub(crate) use self::scrubber::Scrubber;
 use self::{access::Permit, members::Hop, slow::SlowStatements};
 use super::{reads::Reads, state::views::VerifyViews};
 use crate::{
@@ -83,6 +86,7 @@ pub(crate) struct Serving {
     pub(crate) own_session: Arc<OwnSession>,
     users: Arc<Users>,
     slow: Arc<SlowStatements>,
+    usage: Arc<history::usage::UsageMeter>,
 }
 
 impl Serving {
@@ -95,7 +99,17 @@ impl Serving {
     ) -> Self {
         let reads = Reads::new(Arc::clone(&coordinator));
         let users = Arc::clone(&transactions.users);
-        Self { coordinator, reads, verify, queue, transactions, own_session, users, slow: Arc::default() }
+        Self {
+            coordinator,
+            reads,
+            verify,
+            queue,
+            transactions,
+            own_session,
+            users,
+            slow: Arc::default(),
+            usage: Arc::default(),
+        }
     }
 }
 
@@ -209,6 +223,10 @@ impl Services {
         routes
             .add_service(v1::replication_service_server::ReplicationServiceServer::new(self.clone()))
             .add_service(UserServiceServer::new(self.clone()))
+            .add_service(
+                v1::history_service_server::HistoryServiceServer::new(self.clone())
+                    .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
+            )
             .add_service(reflection().build_v1().map_err(broken)?)
             // What older clients ask for; it answers the same.
             .add_service(reflection().build_v1alpha().map_err(broken)?)

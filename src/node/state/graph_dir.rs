@@ -48,6 +48,7 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
         write_buffer_bytes: tuning.write_buffer_bytes,
         #[expect(clippy::cast_precision_loss, reason = "a handful of bits")]
         bloom_bits_per_row: tuning.bloom_bits_per_key as f32,
+        compaction_threads: tuning.compaction_threads,
     };
 
     if !TablesStore::exists(&tables)? {
@@ -130,6 +131,17 @@ fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), Sto
     });
     TablesStore::import(tables, options, rows)?;
     tracing::info!("converted the graph store: {done} rows in {:.1?}", began.elapsed());
+    Ok(())
+}
+
+/// Removes the damaged stores that were kept, which may hold erased data.
+pub(crate) fn remove_damaged(data_dir: &Path) -> io::Result<()> {
+    for store in [TABLES, OLD] {
+        match fs::remove_dir_all(data_dir.join(store).with_extension("damaged")) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use crate::{
     error::ClusterError,
     graph::{
         Cid, Kind, Marks, Properties, Value,
+        history::{Usage, UsageScan},
         mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
         read::{HistoryPage, Page, PageOf},
         transaction::{Concern, Left},
@@ -76,7 +77,7 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         quota: Quota<'_>,
     ) -> Result<ReadResponse, ClusterError>;
     /// Whether it is known from memory that a look would find nothing, and meet nobody.
-    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp) -> bool {
+    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp, _timestamp: Timestamp) -> bool {
         false
     }
     /// Whether a small read, or [`Self::is_unchanged`], may still take long.
@@ -117,6 +118,18 @@ pub(crate) trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// About how many nodes or edges have a label, where that can be told.
     fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {
         None
+    }
+    /// Whether collection up to a horizon would have work.
+    fn is_collectable(&self, _partition: PartitionId, _horizon: Timestamp) -> Result<bool, ClusterError> {
+        Ok(false)
+    }
+    /// One step of a measurement.
+    fn measure_history(&self, _: PartitionId, _: &mut UsageScan) -> Result<Option<Usage>, ClusterError> {
+        Ok(Some(Usage::default()))
+    }
+    /// See [`GraphStore::scrub`](crate::storage::graph_store::GraphStore::scrub).
+    fn scrub(&self, _request: u64) -> Result<bool, ClusterError> {
+        Ok(true)
     }
     /// The transactions whose locks may hide something from a reader.
     fn holders(&self, partition: PartitionId, concern: Concern<'_>)

@@ -50,6 +50,8 @@ pub(crate) enum BuildJob<V> {
     Inspect { group: GroupId, id: SnapshotId },
     /// Remove the snapshots of a group whose replica has ended here.
     Forget { group: GroupId },
+    /// Remove all built snapshots, and the received ones that are not ahead of their replicas. They may hold erased data.
+    Scrub { applied: Vec<(GroupId, Index)>, reply: tokio::sync::oneshot::Sender<bool> },
 }
 
 /// Something for the snapshot worker to do.
@@ -114,12 +116,38 @@ impl SnapshotBuilder {
             BuildJob::Build { group, view } => self.build(group, view),
             BuildJob::Check { group, position, bytes } => self.check(group, position, bytes),
             BuildJob::Inspect { group, id } => self.inspect(group, id),
+            BuildJob::Scrub { applied, reply } => {
+                let scrubbed = self
+                    .scrub(&applied)
+                    .inspect_err(|error| tracing::warn!("a snapshot cannot be removed: {error}"));
+                _ = reply.send(scrubbed.is_ok());
+            }
             BuildJob::Forget { group } => {
                 self.built.remove(&group);
                 // Behind everything that was built. A worker that is gone has nothing to remove.
                 let _ = self.worker.send(SnapshotJob::Forget { group });
             }
         }
+    }
+
+    fn scrub(&mut self, applied: &[(GroupId, Index)]) -> io::Result<()> {
+        // Whoever asks for a part of one hears that it is gone.
+        self.built.clear();
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let is_outdated = match Vec::from_iter(name.split('-'))[..] {
+                ["built", ..] => true,
+                ["received", group, index, _] => applied.iter().any(|(own, applied)| {
+                    group.parse() == Ok(own.0) && index.parse().is_ok_and(|index| Index(index) <= *applied)
+                }),
+                _ => false,
+            };
+            if is_outdated {
+                fs::remove_file(&path)?;
+            }
+        }
+        Ok(())
     }
 
     fn build<V: ReadView>(&mut self, group: GroupId, view: V) {

@@ -11,6 +11,7 @@ use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
         self, Cid, Downgrade, DowngradeError, Kind,
+        history::{self, Usage, UsageScan},
         mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
         read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf, VersionRecord},
         sample, snapshot,
@@ -172,8 +173,25 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.0.look(partition.group(), look, quota).map_err(failed(partition))
     }
 
-    fn finds_nothing(&self, partition: PartitionId, question: &ReadOp) -> bool {
-        self.0.finds_nothing(partition.group(), question)
+    fn finds_nothing(&self, partition: PartitionId, question: &ReadOp, timestamp: Timestamp) -> bool {
+        self.0.finds_nothing(partition.group(), question, timestamp)
+    }
+
+    fn is_collectable(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
+        let group = partition.group();
+        history::is_collectable(&self.0.group_view(group), group, horizon).map_err(failed(partition))
+    }
+
+    fn measure_history(
+        &self,
+        partition: PartitionId,
+        scan: &mut UsageScan,
+    ) -> Result<Option<Usage>, ClusterError> {
+        scan.step(&self.0.group_view(partition.group())).map_err(failed(partition))
+    }
+
+    fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
+        Ok(self.0.scrub(request)?)
     }
 
     fn may_scan_long(&self, partition: PartitionId, question: Option<&ReadOp>) -> bool {
@@ -237,6 +255,12 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
         let (group, view) = (partition.group(), self.0.group_view(partition.group()));
         let level = graph::level_of(&view, group).map_err(failed(partition))?.partition_format();
+        let is_released =
+            !matches!(format, BackupFormat::UpTo(readable) if readable >= FeatureLevel::CHANGE_ROWS);
+        if is_released && history::has_horizon(&view, group).map_err(failed(partition))? {
+            let reason = format!("partition {} has collected or erased history", partition.0);
+            return Err(backup::refusal(&reason, FeatureLevel::CHANGE_ROWS));
+        }
         match format {
             BackupFormat::First { latest } if level > FeatureLevel::FIRST => {
                 let refused = move |error| match error {
@@ -318,6 +342,7 @@ fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
             StoreError::Full { .. } => ErrorCode::DiskFull,
             StoreError::Damaged(_) => ErrorCode::DataDirDamaged,
             StoreError::NoState(_) => ErrorCode::Unavailable,
+            StoreError::Expired { .. } => ErrorCode::Expired,
         };
         ClusterError::new(code, format!("partition {} cannot be read on this node: {error}", partition.0))
     }

@@ -57,6 +57,8 @@ pub(super) enum Call {
     Barrier(Index),
     /// Asks for the closed timestamps of partitions.
     Closed(Vec<u32>),
+    /// Asks for the last erasure that the node has removed from its files.
+    Scrubbed,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,6 +76,7 @@ pub(super) enum Reply {
     LogEnd(Option<LogEnd>),
     Barrier(Option<Index>),
     Closed(Vec<Option<Timestamp>>),
+    Scrubbed(Timestamp),
 }
 
 /// Serves other nodes' calls for as long as this node coordinates transactions.
@@ -140,6 +143,7 @@ impl Transactions {
             Call::LogEnd => Ok(Reply::LogEnd(self.coordinator.handle.ask_fence(FenceCommand::LogEnd).await)),
             Call::Barrier(fence) => Ok(Reply::Barrier(self.serve_barrier(fence).await)),
             Call::Closed(partitions) => Ok(Reply::Closed(self.serve_closed(&partitions))),
+            Call::Scrubbed => Ok(Reply::Scrubbed(self.scrubbed())),
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let response = Box::pin(self.answer_within(request, window, &memory())).await?;

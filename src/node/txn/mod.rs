@@ -12,6 +12,7 @@ mod commit;
 mod contention;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+pub(crate) mod history;
 mod locks;
 mod projection;
 mod read;
@@ -178,6 +179,8 @@ impl Transactions {
         tokio::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
         ProjectionService::start(&transactions);
         tokio::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
+        tokio::spawn(history::retention::advance(Arc::downgrade(&transactions)));
+        tokio::spawn(history::retention::collect(Arc::downgrade(&transactions)));
         ClosingService::start(&transactions);
         SearchService::start(&transactions, index_directory);
         Ok(transactions)
@@ -249,6 +252,8 @@ impl Transactions {
             scope: Scope::Explicit,
             projection: None,
             locality: Locality::Distributed,
+            tense: Tense::Present,
+            feed: None,
         }
     }
 
@@ -325,6 +330,17 @@ pub(crate) struct Transaction {
     scope: Scope,
     projection: Option<Arc<Slot>>,
     locality: Locality,
+    tense: Tense,
+    /// The feed of a `db.changes` between two pages, and where it ends.
+    feed: Option<Box<(history::feed::FeedReader, Timestamp)>>,
+}
+
+/// Whether a transaction reads the present.
+#[derive(Debug)]
+enum Tense {
+    Present,
+    /// It reads the past. For a statement with `AS OF`, this has the transaction that goes on afterwards.
+    Past(Option<Box<Transaction>>),
 }
 
 /// Whether a transaction writes.

@@ -264,6 +264,7 @@ impl Pipeline {
                 self.look_at_target(token, target, target_partition);
             }
             Need::Number => self.ask_for(token, TransactionHook::LearnTimestamp),
+            Need::RecentTimestamp => self.ask_for(token, TransactionHook::RefreshTimestamp),
             Need::Level => {
                 let what = "the write needs feature level 4: a member runs an earlier version, is away, or holds the level down";
                 self.again(token, Attempt::not_done(ErrorCode::Unavailable, what));

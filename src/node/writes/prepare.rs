@@ -52,6 +52,8 @@ pub(crate) enum Need {
     Edge { edge: Cid, hint: Option<PartitionId> },
     /// Whether the client's number was given out. A clock that is raised beyond them would hide writes from all readers.
     Number,
+    /// A timestamp that tells about when the write was made.
+    RecentTimestamp,
     /// A feature level that the cluster does not have yet.
     Level,
 }
@@ -204,6 +206,7 @@ impl Coordinator {
                 return Need::Level;
             }
             Some(known) if write.extras.after > known => return Need::Number,
+            Some(_) if self.needs_recent_timestamp() => return Need::RecentTimestamp,
             Some(_) | None => {}
         }
         let key = match &write.operation {

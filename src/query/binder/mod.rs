@@ -68,6 +68,8 @@ pub(crate) struct BoundStatement {
     pub(crate) privilege: Privilege,
     /// What it does in place of a plan.
     pub(crate) user_command: Option<UserCommand<Operand>>,
+    /// The moment whose graph it reads.
+    pub(crate) as_of: Option<Expr>,
     pub(crate) benefit: Benefit,
     /// Slots of its widest row.
     pub(crate) width: usize,
@@ -78,6 +80,24 @@ pub(crate) struct BoundStatement {
 }
 
 pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
+    let bound = bind_body(statement, procedures)?;
+    let Some(moment) = &statement.as_of else { return Ok(bound) };
+    let refuse = |message: &str| Err(Error::syntax("InvalidClauseComposition", moment.at, message));
+    if bound.writes || bound.user_command.is_some() {
+        return refuse("A statement with AS OF only reads: db.revert() brings earlier contents back");
+    }
+    let (budget, usage) = (Budget::default(), Usage::default());
+    let mut binder = Binder::new(procedures, &budget, &usage, Scope::default());
+    let (as_of, _) = binder.expression(moment)?;
+    if !binder.plan.is_empty() {
+        return refuse("The moment of AS OF cannot read the graph: pass it as a parameter");
+    }
+    let width = bound.width.max(budget.width_max.get());
+    // The projection has only the present.
+    Ok(BoundStatement { as_of: Some(as_of), benefit: Benefit::None, width, ..bound })
+}
+
+fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
     let (mut parameters, usage) = (statement.parameters.clone(), Usage::default());
     match &statement.body {
         Body::Query(query) => {
@@ -112,6 +132,7 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
                 benefit: Benefit::of(&binder.plan, width),
                 privilege: privilege::of_query(&binder.plan),
                 user_command: None,
+                as_of: None,
                 plan: binder.plan,
                 writes,
                 columns,

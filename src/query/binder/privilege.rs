@@ -14,8 +14,8 @@ pub(super) fn of_query(plan: &Plan) -> Privilege {
 
 fn of_operator(operator: &Operator) -> Privilege {
     let own = match operator {
-        _ if operator.writes() => Privilege::Write,
         Operator::Procedure { procedure, .. } => procedure.privilege(),
+        _ if operator.writes() => Privilege::Write,
         // It only works on the rows of others.
         _ if operator.is_relational() => Privilege::OwnAccount,
         _ => Privilege::Read,

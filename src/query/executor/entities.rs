@@ -199,9 +199,9 @@ impl<G: Graph> Session<G> {
         for (key, value) in keys.zip(fetched) {
             let lost = || {
                 Error::run(
-                    Error::DATABASE,
+                    "Neo.TransientError.Transaction.Outdated",
                     "",
-                    "The projection has an entity that the graph lacks: report this",
+                    "An entity was erased during the transaction: run it again, and report this if nothing was erased",
                 )
             };
             let (value, before) = (value.ok_or_else(lost)?, entities.memory.bytes());

@@ -70,6 +70,7 @@ impl Cursor<'_> {
             () if self.eat_word("PROFILE") => Mode::Profile,
             () => Mode::Run,
         };
+        let as_of = self.eat_words(&["AS", "OF"]).then(|| self.expression()).transpose()?;
         let body = match self.schema_command()? {
             Some(command) => Body::Schema(command.into()),
             None if let Some(command) = self.user_command()? => Body::Users(command.into()),
@@ -80,6 +81,7 @@ impl Cursor<'_> {
         if *self.peek() == Token::End {
             Ok(Statement {
                 mode,
+                as_of,
                 body,
                 levels: self.deepest / 2 + self.tallest,
                 parameters: self.parameters(),

@@ -53,7 +53,9 @@ fn of_patterns(plan: &[Operator]) -> Benefit {
         let own = match operator {
             Operator::Match(pattern) if is_local(pattern) => Benefit::Small,
             Operator::Match(_) => Benefit::Large,
-            Operator::Procedure { procedure, .. } if procedure.text_search() == Some(EntityKind::Node) => Benefit::Small,
+            Operator::Procedure { procedure, .. } if procedure.text_search() == Some(EntityKind::Node) => {
+                Benefit::Small
+            }
             _ => Benefit::None,
         };
         operator.plans().into_iter().map(|inner| of_patterns(inner)).fold(own, Benefit::max)

@@ -560,6 +560,7 @@ impl Operator {
             | Self::Batches { .. }
             | Self::Delete { .. }
             | Self::ChangeSchema { .. } => true,
+            Self::Procedure { procedure, .. } => procedure.writes,
             _ => self.children().any(Self::writes),
         }
     }

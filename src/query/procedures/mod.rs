@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `registry` | the built-in procedures; `docs/procedures.md` is generated from it |
 //! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
+//! | `history` | the procedures that the graph runs itself |
 //! | `native` | the other bodies, which only read |
 //! | `rules` | the rows of `SHOW INDEXES` and `SHOW CONSTRAINTS` |
 //! | `subgraph` | the search of `apoc.path` |
 //! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
 
+mod history;
 mod native;
 mod registry;
 mod rules;
@@ -17,6 +19,7 @@ mod users;
 
 use std::sync::{Arc, LazyLock};
 
+pub use self::history::HistoryProcedure;
 pub(super) use self::native::KERNEL_VERSION;
 use self::native::Native;
 use super::{
@@ -58,6 +61,8 @@ enum Body {
     Native(Native),
     /// A full-text search, whose rows come a page at a time.
     TextSearch(EntityKind),
+    /// The graph runs it, a page of rows at a time.
+    History(HistoryProcedure),
     /// A query that sees the arguments as variables. A column that it does not return is null.
     Cypher(Arc<Query>),
 }
@@ -145,6 +150,7 @@ impl Procedure {
         match self.body {
             Body::Native(native) => native.privilege(),
             Body::Table(_) | Body::TextSearch(_) => Privilege::Read,
+            Body::History(procedure) => procedure.privilege(),
             Body::Cypher(_) => Privilege::default(),
         }
     }
@@ -157,6 +163,10 @@ impl Procedure {
     /// What it finds, if it is a full-text search.
     pub(crate) fn text_search(&self) -> Option<EntityKind> {
         if let Body::TextSearch(entity) = self.body { Some(entity) } else { None }
+    }
+
+    pub(crate) fn history(&self) -> Option<HistoryProcedure> {
+        if let Body::History(procedure) = self.body { Some(procedure) } else { None }
     }
 
     pub(crate) fn check_types(&self, arguments: &[Value]) -> Result<(), Error> {
@@ -191,7 +201,7 @@ impl Procedure {
                 let hits = rows.iter().filter(|row| row.iter().zip(arguments).all(is_same));
                 Ok(hits.map(|row| row[self.arguments.len()..].to_vec()).collect())
             }
-            Body::TextSearch(_) => unreachable!("the executor opens a cursor"),
+            Body::TextSearch(_) | Body::History(_) => unreachable!("the executor opens a cursor"),
             Body::Cypher(_) => unreachable!("the binder makes it a subquery"),
         }
     }

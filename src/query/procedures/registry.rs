@@ -1,21 +1,22 @@
 //! The built-in procedures. Their names, arguments and columns are those that programs for Neo4j and APOC use.
 
 use super::{
-    Body, Procedure,
+    Body, HistoryProcedure, Procedure,
     native::{self, Native, column},
     users::Listing,
 };
-use crate::query::{EntityKind, Value};
+use crate::query::{EntityKind, Privilege, Value};
 
 #[derive(Clone, Copy)]
 enum Source {
     Rust(Native),
     TextSearch(EntityKind),
+    History(HistoryProcedure),
     Reads(&'static str),
     Writes(&'static str),
 }
 
-use Source::{Reads, Rust, TextSearch, Writes};
+use Source::{History, Reads, Rust, TextSearch, Writes};
 
 const META_GRAPH: Source = Reads(include_str!("cypher/meta_graph.cypher"));
 const NOTHING: Source = Rust(Native::Report(|_, _| Vec::new()));
@@ -141,6 +142,11 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::AwaitIndexes),
     ),
     (
+        "db.changes(from = null :: ANY, to = null :: ANY) :: (cursor :: STRING, timestamp :: INTEGER, time :: ANY, operation :: STRING, kind :: STRING, elementId :: STRING, version :: STRING, type :: STRING, start :: STRING, end :: STRING, before :: MAP, after :: MAP)",
+        "The [change feed](history.md#the-change-feed), in commit order.",
+        History(HistoryProcedure::Changes),
+    ),
+    (
         "db.constraints(types = null :: LIST<STRING>) :: (id :: INTEGER, name :: STRING, type :: STRING, entityType :: STRING, labelsOrTypes :: LIST<STRING>, \
          properties :: LIST<STRING>, ownedIndex :: STRING, propertyType :: STRING, options :: MAP, createStatement :: STRING)",
         "`SHOW CONSTRAINTS`.",
@@ -162,9 +168,19 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Writes("SET entity[key] = toFloatList(vector) RETURN entity AS node"),
     ),
     (
+        "db.erase(entities :: ANY, options = {} :: MAP) :: (nodes :: INTEGER, relationships :: INTEGER, unknown :: LIST<STRING>, pending :: LIST<STRING>)",
+        "[Erases](history.md#erasure) entities from the graph, its history and all files. Takes `historyOnly` and `wait`.",
+        History(HistoryProcedure::Erase),
+    ),
+    (
         "db.findNodes(labels :: ANY, properties :: MAP) :: (node :: NODE)",
         "Seeks the nodes with some labels and property values. Neo4j has no such procedure.",
         Rust(Native::FindNodes),
+    ),
+    (
+        "db.history(entity :: ANY) :: (timestamp :: INTEGER, time :: ANY, operation :: STRING, version :: STRING, labels :: LIST<STRING>, properties :: MAP)",
+        "The retained versions of a node, a relationship or an element id, oldest first.",
+        History(HistoryProcedure::Versions),
     ),
     (
         "db.index.fulltext.awaitEventuallyConsistentIndexRefresh() :: ()",
@@ -230,6 +246,31 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::Report(|schema, _| column(&schema.kinds))),
     ),
     (
+        "db.retention() :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
+        "How long [history is kept](history.md#retention).",
+        History(HistoryProcedure::Retention),
+    ),
+    (
+        "db.retention.hold(name :: STRING, duration :: DURATION, from = null :: ANY) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
+        "Keeps the history from a moment on, by default the present, for some time.",
+        History(HistoryProcedure::Hold),
+    ),
+    (
+        "db.retention.release(name :: STRING) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
+        "Ends a hold.",
+        History(HistoryProcedure::Release),
+    ),
+    (
+        "db.retention.set(period :: DURATION) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
+        "Sets the retention. Null keeps history for ever.",
+        History(HistoryProcedure::SetRetention),
+    ),
+    (
+        "db.revert(from :: ANY, to = null :: ANY, options = {} :: MAP) :: (operation :: STRING, kind :: STRING, elementId :: STRING, newElementId :: STRING)",
+        "[Undoes](history.md#undo) the changes between two moments. Takes `dryRun`.",
+        History(HistoryProcedure::Revert),
+    ),
+    (
         "db.schema.nodeTypeProperties() :: (nodeType :: STRING, nodeLabels :: LIST<STRING>, propertyName :: STRING, propertyTypes :: LIST<STRING>, mandatory :: BOOLEAN)",
         "The properties of each combination of labels, and whether all its nodes have them.",
         Reads(concat!(
@@ -251,6 +292,11 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "db.schema.visualization() :: (nodes :: LIST<NODE>, relationships :: LIST<RELATIONSHIP>)",
         "The same as `apoc.meta.graph`.",
         Reads("CALL apoc.meta.graph() YIELD nodes, relationships RETURN nodes, relationships"),
+    ),
+    (
+        "db.timestamp() :: (timestamp :: INTEGER, time :: ANY)",
+        "The snapshot that the statement reads.",
+        History(HistoryProcedure::Timestamp),
     ),
     (
         "dbms.clientConfig() :: (name :: STRING, description :: STRING, value :: STRING)",
@@ -319,10 +365,12 @@ pub(super) fn built_in() -> impl Iterator<Item = Procedure> {
         let body = match source {
             Rust(native) => Body::Native(native),
             TextSearch(entity) => Body::TextSearch(entity),
+            History(procedure) => Body::History(procedure),
             Reads(text) | Writes(text) => Body::cypher(text),
         };
         Procedure {
-            writes: matches!(source, Writes(_)),
+            writes: matches!(source, Writes(_))
+                || matches!(source, History(procedure) if procedure.privilege() > Privilege::Read),
             ..Procedure::new(signature, description, body).expect("a valid signature")
         }
     })

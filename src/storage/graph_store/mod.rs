@@ -66,6 +66,14 @@ pub enum StoreError {
     /// The group has no state here, or its import did not finish: it needs a snapshot.
     #[error("group {0} has no complete state in this store; it needs a snapshot")]
     NoState(u32),
+    /// A read needs history that is no longer kept.
+    #[error("timestamp {wanted} is no longer retained: the history of a partition begins at {oldest}")]
+    Expired {
+        /// The timestamp of the read.
+        wanted: u64,
+        /// The lowest one that can be read.
+        oldest: u64,
+    },
 }
 
 /// The order of a scan.
@@ -185,6 +193,16 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
     /// nothing more should be committed before.
     fn is_full(&self) -> bool {
         false
+    }
+
+    /// Goes on removing the bytes of deleted rows from the store's files. Returns whether all are gone that were deleted before
+    /// the first call with this `request`. By default the store has no files.
+    ///
+    /// # Errors
+    /// Like [`GraphStore::persist`].
+    #[doc(hidden)]
+    fn scrub(&self, _request: u64) -> Result<bool, StoreError> {
+        Ok(true)
     }
 
     /// What the store has done so far.

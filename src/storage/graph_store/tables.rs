@@ -179,6 +179,10 @@ impl GraphStore for TablesStore {
         Ok(Persisting { committed, durable })
     }
 
+    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
+        Ok(self.0.scrub(request)?)
+    }
+
     fn is_full(&self) -> bool {
         self.0.is_full()
     }

@@ -88,6 +88,13 @@ impl Generations {
         Ok(self.generation(latest))
     }
 
+    /// The directories of all generations but one. A retired one goes with its last reader.
+    pub(super) fn others(&self, own: &Generation) -> io::Result<Vec<PathBuf>> {
+        let paths =
+            fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        Ok(paths.into_iter().filter(|path| path.is_dir() && *path != own.path).collect())
+    }
+
     /// Where the generation behind another one is to be written.
     pub(super) fn begin(&self, number: u64) -> io::Result<PathBuf> {
         let path = self.name(number).with_extension(UNFINISHED);

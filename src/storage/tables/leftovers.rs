@@ -31,6 +31,12 @@ impl Leftovers {
         lock(&self.finished).extend(tables);
     }
 
+    /// The tables that were spared, with their files.
+    pub(super) fn spared(&self) -> Vec<(u64, PathBuf)> {
+        let tables = self.directory.join(TABLES_FOLDER);
+        lock(&self.finished).iter().map(|table| (*table, tables.join(table.to_string()))).collect()
+    }
+
     /// Removes all other files. Nobody may write a table meanwhile, and those of the manifest on disk must have been spared.
     ///
     /// # Errors

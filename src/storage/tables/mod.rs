@@ -10,6 +10,7 @@
 //! Readers take what is in memory and the tables as of then, under a lock that is never held while the disk works.
 
 mod buffer;
+mod compaction;
 mod generation;
 mod leftovers;
 mod manifest;
@@ -18,6 +19,7 @@ mod pile;
 mod read;
 mod rebuild;
 mod rows;
+mod scrub;
 mod sections;
 mod sieve;
 mod tree;
@@ -72,11 +74,18 @@ pub struct TablesOptions {
     pub write_buffer_bytes: u64,
     /// Bits of bloom filter per row: 10 makes one read in a hundred look at a table in vain. Default 10.
     pub bloom_bits_per_row: f32,
+    /// Compactions of different levels that may run at once. Default 2.
+    pub compaction_threads: usize,
 }
 
 impl Default for TablesOptions {
     fn default() -> Self {
-        Self { cache_bytes: 32 << 20, write_buffer_bytes: 32 << 20, bloom_bits_per_row: 10.0 }
+        Self {
+            cache_bytes: 32 << 20,
+            write_buffer_bytes: 32 << 20,
+            bloom_bits_per_row: 10.0,
+            compaction_threads: 2,
+        }
     }
 }
 
@@ -251,8 +260,9 @@ struct Store {
     buffer: RwLock<Buffer>,
     /// Held while rows are written to the tables.
     writing: Mutex<()>,
-    /// Held while tables are merged. Taken before `writing`.
-    merging: Mutex<()>,
+    /// Shared while tables are merged. Taken before `writing`.
+    merging: RwLock<()>,
+    scrub: Mutex<Option<scrub::Scrub>>,
     /// The last merge found no room on the disk.
     cannot_merge: AtomicBool,
     /// Held by whoever replaces the version, so that a later one never gives way to an earlier one.
@@ -263,6 +273,9 @@ struct Store {
     progressed: Condvar,
     counters: Counters,
 }
+
+/// Runs one compaction. Returns whether one was due.
+type Compaction = fn(&Tree) -> Result<bool, Error>;
 
 /// The tables, and where they are.
 #[derive(Debug)]
@@ -315,7 +328,8 @@ impl Tables {
             options: options.clone(),
             buffer: RwLock::new(Buffer::new(spaces, next, version)),
             writing: Mutex::default(),
-            merging: Mutex::default(),
+            merging: RwLock::default(),
+            scrub: Mutex::default(),
             cannot_merge: AtomicBool::default(),
             publishing: Mutex::default(),
             signals: Arc::default(),
@@ -420,6 +434,11 @@ impl Tables {
         }
     }
 
+    /// See [`GraphStore::scrub`](crate::storage::graph_store::GraphStore::scrub).
+    pub(crate) fn scrub(&self, request: u64) -> Result<bool, Error> {
+        self.store.scrub(request)
+    }
+
     /// Whether rows wait in memory because the disk has no room.
     pub(crate) fn is_full(&self) -> bool {
         self.store.read().full
@@ -443,7 +462,7 @@ impl Tables {
     /// Merges what there is, whatever the store's own thread does.
     #[cfg(test)]
     pub(crate) fn merge_now(&self) {
-        self.store.merge(Tree::tidy);
+        self.store.merge(|tree| tree.compact(true));
     }
 
     #[cfg(test)]
@@ -456,7 +475,7 @@ impl Tables {
     pub(crate) fn wait_for_merges(&self) {
         let signals = &self.store.signals;
         let orders = lock(&signals.orders);
-        let merging = |orders: &mut workers::Orders| orders.merge || orders.merging;
+        let merging = |orders: &mut workers::Orders| orders.merge || orders.merging > 0;
         let _unused = signals.ordered.wait_while(orders, merging).unwrap_or_else(PoisonError::into_inner);
     }
 
@@ -619,12 +638,30 @@ impl Store {
         }
     }
 
-    /// Merges tables until there is no need any more, by whichever rule says so.
-    fn merge(&self, merge: fn(&Tree) -> Result<bool, Error>) {
-        let _alone = lock(&self.merging);
+    /// Rebuilds damaged tables, unless another thread has just done that.
+    fn rebuild_damaged(&self) -> Result<(), Error> {
+        let _alone = self.merging.write().unwrap_or_else(PoisonError::into_inner);
+        if self.place().generation.damaged.load(Relaxed) { self.rebuild() } else { Ok(()) }
+    }
+
+    /// Runs one compaction and publishes it. Returns whether there was one.
+    fn compact(&self, place: &Arc<Place>, step: Compaction) -> Result<bool, Error> {
+        let _shared = self.merging.read().unwrap_or_else(PoisonError::into_inner);
+        if !Arc::ptr_eq(place, &self.place()) || !step(&place.tree)? {
+            return Ok(false);
+        }
+        self.publish(place, |buffer, version| buffer.version = version);
+        Ok(true)
+    }
+
+    /// Merges tables until there is no need any more, or other threads have the levels that need it.
+    fn merge(&self, step: Compaction) {
         let remove_leftovers = || {
-            let _no_flush = lock(&self.writing);
-            self.place().tree.remove_leftovers();
+            // Another thread's unfinished tables would look the same.
+            if let Ok(_alone) = self.merging.try_write() {
+                let _no_flush = lock(&self.writing);
+                self.place().tree.remove_leftovers();
+            }
         };
         let mut intervals = 1;
         loop {
@@ -632,7 +669,8 @@ impl Store {
             let place = self.place();
             // A reader may notice the same damage while tables are merged.
             let is_known = place.generation.damaged.load(Relaxed);
-            let merged = if is_known { self.rebuild().map(|()| true) } else { merge(&place.tree) };
+            let merged =
+                if is_known { self.rebuild_damaged().map(|()| true) } else { self.compact(&place, step) };
             let is_full = matches!(merged, Err(Error::Full { .. }));
             if !self.cannot_merge.swap(is_full, Relaxed) && is_full {
                 tracing::warn!("no room to merge tables of the graph store; next: enlarge the disk");
@@ -640,8 +678,6 @@ impl Store {
             match merged {
                 Ok(false) => return,
                 Ok(true) => {
-                    let place = self.place();
-                    self.publish(&place, |buffer, version| buffer.version = version);
                     self.counters.merges.fetch_add(1, Relaxed);
                     self.tell();
                     intervals = 1;

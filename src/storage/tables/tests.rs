@@ -261,7 +261,7 @@ fn a_store_that_closes_does_not_wait_for_a_merge() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (tree, generation) = unmerged(directory.path());
     tree.stop_merging();
-    assert_eq!(tree.tidy(), Ok(false));
+    assert_eq!(tree.compact(true), Ok(false));
     assert_eq!(tree.newest_runs(), 3);
     assert_eq!(tree.version(&generation).range(Vec::new(), None).flatten().count(), 300);
 }
@@ -285,7 +285,7 @@ fn only_tables_that_nobody_can_need_are_left_over() {
     let (tree, generation) = unmerged(directory.path());
     let (reader, current) = (tree.version(&generation), generation.path.join("current"));
     let earlier = fs::read(&current).expect("it names the manifest");
-    assert_eq!(tree.tidy(), Ok(true));
+    assert_eq!(tree.compact(true), Ok(true));
     fs::write(generation.path.join("tables/99"), b"half a table").expect("there is room");
 
     // As after a change of the manifest that failed at its end.

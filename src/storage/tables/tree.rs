@@ -9,9 +9,9 @@ use std::{
     collections::BTreeSet,
     fmt, io,
     ops::Bound,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
 };
@@ -21,7 +21,7 @@ use lsm_tree::{
     AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SeqNo,
     SequenceNumberCounter, UserKey, UserValue,
     compaction::{
-        Leveled,
+        CompactionStrategy, MoveDown, PullDown,
         filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict},
     },
     config::{
@@ -32,20 +32,20 @@ use lsm_tree::{
 
 use super::{
     Error, Space, TablesOptions,
+    compaction::{LEVEL_0_TABLES, LEVELS, Level, Scheduler, Step},
     generation::Generation,
     leftovers::Leftovers,
+    lock,
     manifest::Current,
     pace::{OVERDUE_MAX, Pace},
     sections,
     sieve::Newest,
 };
 
-/// Tables of the first level that start a merge. Few merges write less; a read looks into all of these tables, but their
-/// filters tell it nearly always which one to open.
-const LEVEL_0_TABLES: u8 = 32;
 /// More than the library can write down in its manifest. Nothing may be added before a merge has made room.
 pub(super) const LEVEL_0_RUNS_MAX: usize = 128;
-const TABLE_BYTES: u64 = 32 << 20;
+/// A full compaction is due when one space has ended for so many living ones.
+const SPACES_PER_ENDED: usize = 4;
 /// Keys up to this length are looked up without an allocation.
 const SHORT_KEY_BYTES: usize = 128;
 /// Table files that are kept open.
@@ -54,8 +54,7 @@ const OPEN_FILES: usize = 128;
 /// A directory of tables.
 pub(super) struct Tree {
     tables: AnyTree,
-    merging: Arc<Leveled>,
-    tidying: Arc<Leveled>,
+    scheduler: Mutex<Scheduler>,
     living: Arc<Living>,
     newest: Newest,
     leftovers: Leftovers,
@@ -118,15 +117,11 @@ impl Tree {
         let next = tables.get_highest_persisted_seqno().map_or(0, |highest| highest + 1);
         sequence.set(next);
         visible.set(next);
-        let merge_from =
-            |runs| Arc::new(Leveled::default().with_l0_threshold(runs).with_table_target_size(TABLE_BYTES));
         // Six bits for each of the smallest rows that there are.
         let newest = Newest::new(usize::try_from(options.write_buffer_bytes / 128).unwrap_or(usize::MAX));
-        let (merging, tidying) = (merge_from(LEVEL_0_TABLES), merge_from(2));
         Ok(Self {
             tables,
-            merging,
-            tidying,
+            scheduler: Mutex::default(),
             living,
             newest,
             leftovers: Leftovers::new(directory),
@@ -151,7 +146,7 @@ impl Tree {
         self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
         let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect();
         let sifted = self.newest.sift(&newest);
-        let overdue = newest.len().saturating_sub(LEVEL_0_TABLES.into());
+        let overdue = newest.len().saturating_sub(LEVEL_0_TABLES);
         self.living.urge.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
         if generation.damaged.load(Relaxed) {
             self.hurry();
@@ -212,45 +207,80 @@ impl Tree {
 
     /// Says whose rows are still wanted: merges drop all others. Call it only when the disk says the same.
     pub(super) fn keep_only(&self, living: BTreeSet<Space>) {
-        *self.living.spaces.lock().unwrap_or_else(PoisonError::into_inner) = living;
+        let mut spaces = lock(&self.living.spaces);
+        let ended = spaces.difference(&living).count() as u32;
+        *spaces = living;
+        // An ended space has no tombstones that would bring a full compaction about.
+        let ended = self.living.ended.fetch_add(ended, Relaxed) + ended;
+        if ended > 0 && ended as usize * SPACES_PER_ENDED >= spaces.len() {
+            self.request_full_compaction();
+        }
     }
 
-    /// Merges tables where there is a need. Returns whether it did something.
+    /// Runs the next compaction that is due. Returns whether there was one. `is_idle`: hardly anything is being written.
     ///
     /// # Errors
     /// Where the disk fails, has no room, or a table is damaged. All rows are as they were.
-    pub(super) fn merge(&self) -> Result<bool, Error> {
-        self.merge_by(&self.merging)
-    }
-
-    /// Merges what nobody has to, so that reads look into fewer tables: only where it writes a small multiple of what is new.
-    ///
-    /// # Errors
-    /// Like [`Tree::merge`].
-    pub(super) fn tidy(&self) -> Result<bool, Error> {
-        let (version, newest) = (self.tables.current_version(), self.newest_runs());
-        let mut sizes = version.iter_levels().map(|level| level.size());
-        let is_worth_it = newest > 1 && sizes.next().unwrap_or(0) * 4 >= sizes.sum();
-        if is_worth_it { self.merge_by(&self.tidying) } else { Ok(false) }
-    }
-
-    fn merge_by(&self, strategy: &Arc<Leveled>) -> Result<bool, Error> {
+    pub(super) fn compact(&self, is_idle: bool) -> Result<bool, Error> {
         self.settle().map_err(|error| Error::of_io("merge", &error))?;
-        let before = self.tables.current_version().id();
+        let step = {
+            // The levels are read under the lock, so they include every step that has ended.
+            let mut scheduler = lock(&self.scheduler);
+            scheduler.begin(&self.levels(), is_idle)
+        };
+        let Some(step) = step else { return Ok(false) };
+        let strategy: Arc<dyn CompactionStrategy> = match step {
+            Step::Move(level) => Arc::new(MoveDown(level, level + 1)),
+            Step::Merge { from, into, .. } => Arc::new(PullDown(from, into)),
+        };
         // Old rows are of use to nobody: versions hold tables, not sequence numbers.
-        match self.tables.compact(Arc::clone(strategy) as _, SeqNo::MAX) {
-            Ok(()) => Ok(self.tables.current_version().id() != before),
-            Err(_) if self.is_stopped() => Ok(false),
-            Err(error) => Err(failed("merge")(error)),
+        let compacted = self.tables.compact(strategy, SeqNo::MAX);
+        lock(&self.scheduler).end(step, compacted.is_ok());
+        match compacted {
+            _ if self.is_stopped() => Ok(false),
+            compacted => compacted.map(|()| true).map_err(failed("merge")),
         }
     }
 
-    /// Removes what flushes and merges left that failed. None may be under way.
-    pub(super) fn remove_leftovers(&self) {
-        self.leftovers.spare(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
-        if let Err(error) = self.settle().and_then(|()| self.leftovers.remove()) {
-            tracing::debug!("unfinished tables of the graph store stay for now: {error}");
+    fn levels(&self) -> [Level; LEVELS] {
+        let mut levels = [Level::default(); LEVELS];
+        for (own, level) in levels.iter_mut().zip(self.tables.current_version().iter_levels()) {
+            (own.runs, own.tables, own.bytes) = (level.run_count(), level.table_count(), level.size());
+            for table in level.iter().flat_map(|run| run.iter()) {
+                own.rows += table.metadata.item_count;
+                own.tombstones += table.tombstone_count();
+            }
         }
+        levels
+    }
+
+    /// Returns the count of [`Self::full_compactions`] that includes the request.
+    pub(super) fn request_full_compaction(&self) -> u64 {
+        self.living.ended.store(0, Relaxed);
+        lock(&self.scheduler).request_full()
+    }
+
+    pub(super) fn full_compactions(&self) -> u64 {
+        lock(&self.scheduler).completed()
+    }
+
+    /// The files of tables that compactions have replaced. Some may be gone already.
+    pub(super) fn obsolete_files(&self) -> Vec<PathBuf> {
+        let spared = self.leftovers.spared();
+        let current =
+            BTreeSet::from_iter(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+        spared.into_iter().filter(|(id, _)| !current.contains(id)).map(|(_, path)| path).collect()
+    }
+
+    /// Removes what flushes and merges left that failed. None may be under way. Returns whether that has succeeded.
+    pub(super) fn remove_leftovers(&self) -> bool {
+        self.leftovers.spare(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+        let removed = self.settle().and_then(|()| self.leftovers.remove());
+        removed
+            .inspect_err(|error| {
+                tracing::debug!("unfinished tables of the graph store stay for now: {error}")
+            })
+            .is_ok()
     }
 
     /// Ends a merge that is under way, and all later ones. The tables stay as they were.
@@ -366,6 +396,8 @@ impl DoubleEndedIterator for UntilFailure {
 #[derive(Debug, Default)]
 struct Living {
     spaces: Mutex<BTreeSet<Space>>,
+    /// Spaces that have ended since the last full compaction was requested.
+    ended: AtomicU32,
     urge: Arc<Urge>,
 }
 
@@ -383,7 +415,7 @@ impl Factory for Living {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        let spaces = self.spaces.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let spaces = lock(&self.spaces).clone();
         Box::new(Filter { spaces, last: None, urge: Arc::clone(&self.urge), pace: Pace::default() })
     }
 }

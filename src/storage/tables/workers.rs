@@ -1,4 +1,4 @@
-//! The two threads of a store, and how they are told to flush, to merge and to end.
+//! The threads of a store, and how they are told to flush, to merge and to end.
 
 use std::{
     io,
@@ -6,8 +6,11 @@ use std::{
     sync::{Arc, Condvar, Mutex, PoisonError},
 };
 
-use super::{Error, QUIET_INTERVAL, RETRY_INTERVAL, Store, lock, tree::Tree};
+use super::{Error, QUIET_INTERVAL, RETRY_INTERVAL, Store, lock};
 use crate::runtime::thread;
+
+/// More compactions never have different levels.
+const USEFUL_THREADS_MAX: usize = 3;
 
 /// What the threads are to do.
 #[derive(Debug, Default)]
@@ -20,7 +23,10 @@ pub(super) struct Signals {
 pub(super) struct Orders {
     pub(super) flush: bool,
     pub(super) merge: bool,
-    pub(super) merging: bool,
+    /// Threads that merge.
+    pub(super) merging: u32,
+    /// Counts the orders to merge that threads have taken.
+    taken: u64,
     stop: bool,
     /// Threads that run.
     working: u32,
@@ -42,7 +48,8 @@ impl Signals {
     /// Returns false as soon as somebody orders a merge, and true where nobody does for some time.
     pub(super) fn merges_nothing(&self) -> bool {
         let orders = lock(&self.orders);
-        let none = |orders: &mut Orders| !orders.stop && !orders.merge;
+        let taken = orders.taken;
+        let none = |orders: &mut Orders| !orders.stop && !orders.merge && orders.taken == taken;
         let waited = self.ordered.wait_timeout_while(orders, QUIET_INTERVAL, none);
         waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
@@ -67,19 +74,24 @@ impl Workers {
                 store.flush();
             }
         })?;
-        workers.begin("store-merge", |store| {
-            let begin = |orders: &mut Orders| {
-                orders.merging = take(&mut orders.merge);
-                orders.merging
-            };
-            while store.signals.wait_for_order(begin) {
-                store.merge(Tree::merge);
-                store.signals.order(|orders| orders.merging = false);
-                if store.is_quiet() {
-                    store.merge(Tree::tidy);
+        for _ in 0..store.options.compaction_threads.clamp(1, USEFUL_THREADS_MAX) {
+            workers.begin("store-merge", |store| {
+                let begin = |orders: &mut Orders| {
+                    orders.merging += u32::from(orders.merge);
+                    orders.taken += u64::from(orders.merge);
+                    take(&mut orders.merge)
+                };
+                while store.signals.wait_for_order(begin) {
+                    // Threads that wait for a quiet moment learn that there is none.
+                    store.signals.ordered.notify_all();
+                    store.merge(|tree| tree.compact(false));
+                    store.signals.order(|orders| orders.merging -= 1);
+                    if store.is_quiet() {
+                        store.merge(|tree| tree.compact(true));
+                    }
                 }
-            }
-        })?;
+            })?;
+        }
         Ok(workers)
     }
 

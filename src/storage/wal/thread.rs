@@ -4,6 +4,9 @@
 //! batch: the longer a flush takes, the more the next one carries. A second thread prepares the
 //! file of the next segment, so that the writer seldom has to.
 
+#[cfg(feature = "node")]
+mod scrubbing;
+
 use std::{
     collections::VecDeque,
     fmt,
@@ -15,6 +18,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+#[cfg(feature = "node")]
+use self::scrubbing::Scrubbing;
 use super::{
     Disk, GroupWrite, SpareOrder, SpareReady, WalCounters, WalWriter, WriteError, WriteReceipt,
     prepare_spare, writer::Staging,
@@ -138,6 +143,8 @@ impl std::error::Error for WalClosed {}
 pub struct WalHandle<T> {
     requests: Outbox<WalRequest<T>>,
     metrics: Arc<WalMetrics>,
+    #[cfg(feature = "node")]
+    scrubbing: Scrubbing,
     thread: Thread<Result<(), WriteError>>,
 }
 
@@ -165,12 +172,19 @@ impl<T: Send + 'static> WalHandle<T> {
             ordered: order.is_some(),
             carried: VecDeque::new(),
             is_busy: false,
+            #[cfg(feature = "node")]
+            scrubbing: Scrubbing::default(),
         };
         if let Some(order) = order {
             shift.send_order(order);
         }
-        let thread = thread::spawn(THREAD, shift.run(queue))?;
-        Ok(Self { requests, metrics, thread })
+        Ok(Self {
+            requests,
+            metrics,
+            #[cfg(feature = "node")]
+            scrubbing: shift.scrubbing.clone(),
+            thread: thread::spawn(THREAD, shift.run(queue))?,
+        })
     }
 
     /// Queues a request. It is answered by an event, unless the thread was told to end.
@@ -179,6 +193,17 @@ impl<T: Send + 'static> WalHandle<T> {
     /// Where the thread has ended.
     pub fn submit(&self, request: WalRequest<T>) -> Result<(), WalClosed> {
         self.requests.send(request).map_err(|_| WalClosed)
+    }
+
+    /// Has the writer remove entries from all files, once they are purged: `through` is asked for the last one of each group at
+    /// the first call with a `request`. Returns whether that is done. The writer goes on before each write, also an empty one.
+    #[cfg(feature = "node")]
+    pub(crate) fn scrub(
+        &self,
+        request: u64,
+        through: impl FnOnce() -> Vec<(super::GroupId, crate::raft::Index)>,
+    ) -> bool {
+        self.scrubbing.request(request, through)
     }
 
     /// The writer's figures.
@@ -192,7 +217,7 @@ impl<T: Send + 'static> WalHandle<T> {
     /// # Errors
     /// Where the log could not be written to its end.
     pub async fn close(self) -> Result<(), WriteError> {
-        let Self { requests, metrics: _, thread } = self;
+        let Self { requests, thread, .. } = self;
         drop(requests);
         // A panic in a hook: what was answered is durable all the same.
         let panicked = Err(WriteError::Fault(crate::raft::WriteFault::WriteFailed));
@@ -232,11 +257,18 @@ struct Shift<D, T> {
     carried: VecDeque<WalRequest<T>>,
     /// Whether the last batch had [`BUSY_WRITES`].
     is_busy: bool,
+    #[cfg(feature = "node")]
+    scrubbing: Scrubbing,
 }
 
 impl<D: Disk, T> Shift<D, T> {
     async fn run(mut self, mut queue: Inbox<WalRequest<T>>) -> Result<(), WriteError> {
         while let Some((writes, mut tags)) = self.next_batch(&mut queue).await {
+            // Before the write, whose receipt tells where a new segment has moved entries.
+            #[cfg(feature = "node")]
+            if !tags.is_empty() {
+                self.scrubbing.advance(&mut self.writer);
+            }
             let result = self.write(&mut queue, &writes).await;
             if result == Err(WriteError::Full) {
                 // Nobody is left to wait for room. What came later may rest on this, and is not written either.

@@ -5,6 +5,8 @@
 //! change durable, so a refused write leaves nothing behind.
 
 mod encoder;
+#[cfg(feature = "node")]
+mod scrub;
 mod segment;
 mod spare;
 mod staging;
@@ -30,6 +32,8 @@ use super::{
 use crate::raft::{GroupMap, HardState, Position, SnapshotMeta, WriteFault};
 
 use encoder::{Encoder, apply, size_of};
+#[cfg(feature = "node")]
+pub(super) use scrub::Scrub;
 use segment::Begin;
 use spare::SPARE_SUFFIX;
 pub use spare::{SpareOrder, SpareReady, prepare_spare};
@@ -52,6 +56,8 @@ pub struct WalWriter<D> {
     moved: Vec<(GroupId, Position, Place)>,
     spares: Vec<SpareReady>,
     spares_ordered: u64,
+    /// Older segments may hold erased data, so their files are removed and not used again.
+    first_recyclable: SegmentNumber,
     /// Whether there is a file to note in how far the log is flushed.
     notes: bool,
     fault: Option<WriteFault>,
@@ -219,6 +225,7 @@ impl<D: Disk> WalWriter<D> {
             moved: Vec::new(),
             spares: Vec::new(),
             spares_ordered: 0,
+            first_recyclable: SegmentNumber(0),
             notes: false,
             fault: None,
             counters: WalCounters::default(),

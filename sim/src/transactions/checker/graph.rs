@@ -13,9 +13,10 @@ use crate::transactions::{
     history::{Action, Mutation, OperationId, Single},
 };
 
-#[derive(Default)]
 pub(super) struct Graph {
     entities: BTreeMap<Cid, Entity>,
+    /// Whether garbage collection may have removed deleted edges. That has no place in the serial order.
+    collects: bool,
 }
 
 struct Entity {
@@ -42,6 +43,21 @@ impl Entity {
 }
 
 impl Graph {
+    pub(super) fn new(collects: bool) -> Self {
+        Self { entities: BTreeMap::new(), collects }
+    }
+
+    /// Whether an entity may count as absent when this is its last version.
+    pub(super) fn is_collectable(&self, entity: Cid, version: Option<&Version>) -> bool {
+        self.collects
+            && version.is_some_and(|version| version.content.is_none())
+            && self.entities.get(&entity).is_some_and(|entity| entity.ends.is_some())
+    }
+
+    pub(super) fn may_be_absent(&self, entity: Cid) -> bool {
+        self.is_collectable(entity, self.versions(entity).last())
+    }
+
     pub(super) fn versions(&self, entity: Cid) -> &[Version] {
         self.entities.get(&entity).map_or(&[], |entity| &entity.versions)
     }
@@ -107,7 +123,11 @@ impl Graph {
                     names.properties.extend(content.properties.keys().map(|&name| name.to_owned()));
                 }
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) | ReadOp::NumericIds(_) => {
+            ReadOp::Record(_)
+            | ReadOp::Conflicts(_)
+            | ReadOp::Changes(_)
+            | ReadOp::History(_)
+            | ReadOp::NumericIds(_) => {
                 unreachable!("clients do not ask this")
             }
         }
@@ -116,7 +136,8 @@ impl Graph {
 
     /// Applies a transaction's write.
     pub(super) fn mutate(&mut self, writer: OperationId, write: &Mutation) {
-        let is_new = !self.entities.contains_key(&write.identity);
+        let is_new = !self.entities.contains_key(&write.identity)
+            || write.is_first && self.may_be_absent(write.identity);
         if is_new {
             self.insert(writer, &write.origin, write.partition);
         }
@@ -153,6 +174,9 @@ impl Graph {
 
     fn writable(&self, single: &Single) -> Result<&Content, GraphError> {
         let cid = single.subject;
+        if self.may_be_absent(cid) && matches!(single.outcome, Some((Err(GraphError::NotFound { .. }), _))) {
+            return Err(GraphError::NotFound { cid });
+        }
         let ends = self.entities.get(&cid).ok_or(GraphError::NotFound { cid })?.ends.as_ref();
         let has_target = single.target == ends.map(|ends| (ends.target, ends.target_generation));
         self.content(cid).filter(|_| has_target).ok_or(GraphError::Deleted { cid })
@@ -174,7 +198,9 @@ impl Graph {
             }
         }
         let identity = origin.identity();
-        match self.versions(identity).last().map(|current| &current.content) {
+        let is_first = matches!(single.outcome, Some((Ok(receipt), _)) if receipt.version == identity);
+        let current = self.versions(identity).last().filter(|_| !(is_first && self.may_be_absent(identity)));
+        match current.map(|current| &current.content) {
             None => self.insert(writer, &origin, single.partition),
             Some(None) => self.append(writer, identity, Some(origin.content)),
             Some(Some(content)) if *content == origin.content => return Ok((identity, Change::Unchanged)),
@@ -186,8 +212,9 @@ impl Graph {
     fn insert(&mut self, writer: OperationId, origin: &Origin, partition: usize) {
         let (block, content) = (origin.block().to_vec(), Some(origin.content.clone()));
         let identity = Cid::of(&block);
-        let versions = vec![Version { cid: identity, generation: Generation::FIRST, content, writer, block }];
-        self.entities.insert(identity, Entity { identity, partition, ends: origin.ends.clone(), versions });
+        let new = Entity { identity, partition, ends: origin.ends.clone(), versions: Vec::new() };
+        let version = Version { cid: identity, generation: Generation::FIRST, content, writer, block };
+        self.entities.entry(identity).or_insert(new).versions.push(version);
     }
 
     fn append(&mut self, writer: OperationId, identity: Cid, content: Option<Content>) {

@@ -14,6 +14,9 @@ use crate::check::Verdict;
 
 pub(super) fn check(history: &History) -> Verdict {
     replies(history)?;
+    if history.is_checked {
+        return Ok(());
+    }
     let graph = replay::replay(history)?;
     real_time::check(history, &graph)?;
     admissions(history)

@@ -49,8 +49,11 @@ fn single_reads(history: &History, graph: &Graph) -> Verdict {
             .zip(&counts)
             .filter(|(earlier, _)| earlier.entity == read.entity && earlier.ended <= read.begun);
         let least = earlier.map(|(_, count)| *count).chain(acknowledged.map(|at| at + 1)).max().unwrap_or(0);
-        let count =
-            (least..=versions.len()).find(|&count| explains(versions[..count].last(), read.observation));
+        let is_absent = matches!(read.observation, Observation::Version(None));
+        let count = (least..=versions.len()).find(|&count| {
+            let version = versions[..count].last();
+            explains(version, read.observation) || is_absent && graph.is_collectable(read.entity, version)
+        });
         ensure!(
             count.is_some(),
             Linearizability,

@@ -24,7 +24,7 @@ type Owners = BTreeMap<Scalar, Cid>;
 
 /// Returns the final graph.
 pub(super) fn replay(history: &History) -> Result<Graph, Violation> {
-    let (mut graph, mut constraints) = (Graph::default(), BTreeMap::new());
+    let (mut graph, mut constraints) = (Graph::new(history.collects), BTreeMap::new());
     for (Position(at, _), step) in serial_order(history) {
         match step {
             Step::Audit(read) => compare(&graph, read, None, format_args!("the audit of snapshot {at}"))?,
@@ -86,8 +86,11 @@ fn serial_order(history: &History) -> Vec<(Position, Step<'_>)> {
 fn compare(graph: &Graph, read: &Read, properties: Option<&[Name]>, reader: Arguments<'_>) -> Verdict {
     let Read { partition, question, .. } = read;
     let (found, names) = graph.read(*partition, question);
-    let [serial, actual] = [&found, &read.found]
-        .map(|found| Vec::from_iter(found.iter().map(|found| project(found, properties))));
+    let is_compared =
+        |found: &&Found| !(found.deleted && graph.may_be_absent(Cid::from_digest(found.identity)));
+    let [serial, actual] = [&found, &read.found].map(|found| {
+        Vec::from_iter(found.iter().filter(is_compared).map(|found| project(found, properties)))
+    });
     let (same_entities, same_names) = if read.is_complete {
         (serial == actual, names == read.names)
     } else {

@@ -18,6 +18,7 @@ fn creation(key: u8) -> Mutation {
     let content = Content { labels: ["A"].into(), properties: [("x", Scalar::Int(1))].into() };
     let origin = Origin { key: Some(key.to_string()), ends: None, content: content.clone() };
     Mutation {
+        is_first: true,
         partition: 0,
         identity: origin.identity(),
         version: origin.identity(),
@@ -28,7 +29,7 @@ fn creation(key: u8) -> Mutation {
 
 /// A scan that returned these nodes.
 fn scan(keys: &[u8]) -> Read {
-    let (mut graph, question) = (Graph::default(), ReadOp::NodesLike(vec![Filter::default()]));
+    let (mut graph, question) = (Graph::new(false), ReadOp::NodesLike(vec![Filter::default()]));
     keys.iter().for_each(|key| graph.mutate(0, &creation(*key)));
     Read { found: graph.read(0, &question).0, is_complete: true, ..Read::new(0, question) }
 }

@@ -13,6 +13,7 @@ use kotoba_db_cluster::{
         watch::{CachedTable, Watched},
     },
     raft::{GroupId, Index, Position, Term},
+    storage::graph_store::StoreError,
     txn::Record,
 };
 
@@ -81,7 +82,7 @@ impl Replica {
     }
 
     /// Serves one page, as a node does.
-    pub(crate) fn read(&self, request: &ReadRequest, quota: Quota<'_>) -> ReadResponse {
+    pub(crate) fn read(&self, request: &ReadRequest, quota: Quota<'_>) -> Result<ReadResponse, StoreError> {
         serve(&self.store, self.group, request, quota)
     }
 
@@ -105,8 +106,13 @@ impl Replica {
         let (store, group, request) =
             (self.store.clone(), self.group, ReadRequest { until: Some(Until::End), ..request });
         around_next_commit(move || {
-            let (page, left) = (intact(look(&store, group, &request)), intact(left_of(&store, group)));
-            assert_eq!(serve(&store, group, &request, Quota::UNLIMITED), page, "a read during a commit");
+            let (page, left) =
+                (unless_expired(look(&store, group, &request)), intact(left_of(&store, group)));
+            assert_eq!(
+                unless_expired(serve(&store, group, &request, Quota::UNLIMITED)),
+                page,
+                "a read during a commit"
+            );
             let is_committed = |attempt| {
                 left.0.iter().any(|(of, record)| *of == attempt && matches!(record, Record::Committed { .. }))
             };
@@ -121,9 +127,18 @@ impl Replica {
     }
 }
 
-fn serve(store: &Watched<Store>, group: GroupId, request: &ReadRequest, quota: Quota<'_>) -> ReadResponse {
-    if store.finds_nothing(group, &request.question) {
-        return ReadResponse::default();
+fn serve(
+    store: &Watched<Store>,
+    group: GroupId,
+    request: &ReadRequest,
+    quota: Quota<'_>,
+) -> Result<ReadResponse, StoreError> {
+    if store.finds_nothing(group, &request.question, request.timestamp) {
+        return Ok(ReadResponse::default());
     }
-    intact(store.look(group, &request.borrowed(), quota))
+    store.look(group, &request.borrowed(), quota)
+}
+
+fn unless_expired(page: Result<ReadResponse, StoreError>) -> Option<ReadResponse> {
+    (!matches!(page, Err(StoreError::Expired { .. }))).then(|| intact(page))
 }

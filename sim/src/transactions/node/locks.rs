@@ -27,7 +27,7 @@ pub(super) async fn record(sim: &Sim, holder: Holder) -> Option<Record> {
     let index = admission::read_index(sim, primary).await;
     let index = if mutant!(M202) { index.saturating_sub(3) } else { index };
     let request = reader::request(ReadOp::Record(holder.attempt), Timestamp::ZERO);
-    sim.with(|world| replica_at(world, primary, index).read(&request, Quota::UNLIMITED).record)
+    sim.with(|world| intact(replica_at(world, primary, index).read(&request, Quota::UNLIMITED)).record)
 }
 
 /// Asks the primary to abort a transaction, and applies its decision to `partition`.

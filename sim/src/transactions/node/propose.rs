@@ -4,6 +4,7 @@ use kotoba_db_cluster::{
     graph::{
         GraphError,
         guard::Terms,
+        history::HistoryEntry,
         transaction::{Entry, entry_bytes},
     },
     txn::{Outcome, Reach},
@@ -67,6 +68,14 @@ pub(crate) async fn outcome(sim: &Sim, proposal: &Proposal) -> Outcome {
 pub(crate) async fn once(sim: &Sim, session: &Session, partition: usize, entry: &Entry) -> Outcome {
     let ticket = session.ticket();
     outcome(sim, &encode(&ticket, partition, &Terms::default(), entry)).await
+}
+
+/// The same for an entry that removes history.
+pub(crate) async fn history(sim: &Sim, session: &Session, partition: usize, entry: &HistoryEntry) -> Outcome {
+    let ticket = session.ticket();
+    let name = if let HistoryEntry::Collect(_) = entry { "Collect" } else { "Erase" };
+    let payload = entry.encode(ticket.client(), ticket.id, ticket.acked_below);
+    outcome(sim, &Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Other, name }).await
 }
 
 pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &Terms, entry: &Entry) -> Proposal {

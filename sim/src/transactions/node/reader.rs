@@ -10,6 +10,7 @@ use kotoba_db_cluster::{
         transaction::{Place, Seen},
     },
     raft::Index,
+    storage::graph_store::StoreError,
     txn::{
         Attempt, LeaderWindow, LocalReads, LockAction, LockResolver, PropertySet, Reach, Reader, Timestamp,
     },
@@ -23,6 +24,7 @@ use crate::{
         cluster::{group_of, intact, partition_of},
         executor::Sim,
         faults,
+        history::Read,
         world::World,
     },
 };
@@ -79,7 +81,20 @@ impl Snapshot {
         self.sim.with(|world| world.choices.one_of(Topic::ReadMode, 5, &[u32::MAX, u32::MAX, 1, 2, 3]))
     }
 
-    /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction.
+    /// Reads all pages of one partition.
+    pub(crate) async fn read_to_end(&mut self, partition: usize, question: ReadOp) -> Read {
+        let mut read = Read::new(partition, question.clone());
+        let mut request = ReadRequest { limit: self.page_limit(), ..request(question, self.timestamp()) };
+        while !read.is_complete {
+            let page = self.page(partition, &request).await.expect("only validation gives up");
+            request.after.clone_from(&page.resume);
+            read.push(page);
+        }
+        read
+    }
+
+    /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction, or the horizon. Any other
+    /// reader that meets the horizon tells its session, and never returns.
     pub(crate) async fn page(&mut self, partition: usize, request: &ReadRequest) -> Option<ReadResponse> {
         let (sim, session, timestamp) = (&self.sim, &self.session, self.timestamp());
         faults::delay(sim).await;
@@ -92,7 +107,13 @@ impl Snapshot {
         let mut resolutions = BTreeMap::new();
         loop {
             request.admitted = Index(index as u64);
-            let mut page = sim.with(|world| self.serve(world, partition, &request));
+            let Some(mut page) = sim.with(|world| self.serve(world, partition, &request)) else {
+                if self.validator.is_none() {
+                    session.has_expired_read.set(true);
+                    std::future::pending::<()>().await;
+                }
+                return None;
+            };
             // The changes seem to have been scanned before the intent was resolved.
             if mutant!(M337) && !resolutions.is_empty() && matches!(request.question, ReadOp::Conflicts(_)) {
                 page.found.clear();
@@ -132,20 +153,25 @@ impl Snapshot {
         }
     }
 
-    fn serve(&self, world: &mut World, partition: usize, request: &ReadRequest) -> ReadResponse {
+    fn serve(&self, world: &mut World, partition: usize, request: &ReadRequest) -> Option<ReadResponse> {
         let full = Quota::UNLIMITED.page_bytes;
         let page_bytes = world.choices.one_of(Topic::ReadMode, 3, &[full, full, 500, 100]);
         let is_verified = !world.choices.chance(Topic::ReadMode, 4, 600);
+        let horizon = world.retention.horizon();
         let replica = replica_at(world, partition, request.admitted.0 as usize);
         let page = replica
             .read(request, Quota { page_bytes, wants_blocks: self.validator.is_none(), ..Quota::UNLIMITED });
+        let page = match page {
+            Err(StoreError::Expired { wanted, .. }) if wanted < horizon.0 => return None,
+            page => intact(page),
+        };
         if is_verified {
             let verdict = replica.verify(request, &page);
             world.require(verdict);
             world.partitions[partition].last_read = Some(request.clone());
         }
         world.trace.event(world.nanos(), partition as u32, &(page.digest(), &page.met));
-        page
+        Some(page)
     }
 }
 

@@ -1,6 +1,10 @@
 //! Client sessions, which make retries idempotent.
 
-use std::{cell::RefCell, collections::BTreeSet, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    rc::Rc,
+};
 
 use kotoba_db_cluster::graph::RequestId;
 
@@ -11,6 +15,8 @@ pub(crate) struct Session {
     name: Rc<str>,
     acknowledges: bool,
     ids: Rc<RefCell<Ids>>,
+    /// A read was refused because of the horizon, and waits to be dropped.
+    pub(crate) has_expired_read: Rc<Cell<bool>>,
 }
 
 #[derive(Default)]
@@ -32,6 +38,7 @@ impl Session {
             name: name.into(),
             acknowledges: sim.with(|world| world.profile.acknowledges),
             ids: Rc::default(),
+            has_expired_read: Rc::default(),
         }
     }
 

@@ -68,7 +68,7 @@ fn access_paths(directory: &Directory) -> Vec<ReadOp> {
 fn read_pages(replica: &Replica, partition: usize, mut request: ReadRequest) -> Read {
     let mut read = Read::new(partition, request.question.clone());
     while !read.is_complete {
-        let page = replica.read(&request, Quota::UNLIMITED);
+        let page = intact(replica.read(&request, Quota::UNLIMITED));
         request.after.clone_from(&page.resume);
         read.push(page);
     }

@@ -74,6 +74,11 @@ impl Client {
         self.sim.with(|world| world.directory.origins[&entity].clone())
     }
 
+    /// Runs `work`, and drops it once the horizon has passed one of its reads.
+    pub(super) async fn unless_expired<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.sim.unless(|_| self.session.has_expired_read.take(), work).await
+    }
+
     pub(super) fn begin(&self, kind: Kind) -> OperationId {
         self.sim.with(|world| world.history.begin(kind, self.id, world.time))
     }

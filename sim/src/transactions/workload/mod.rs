@@ -1,10 +1,13 @@
-//! The phases of a run: load a graph, run clients under faults, heal, and audit. Some runs end with a nearly quiet graph, or with
-//! weak reads.
+//! The phases of a run: load a graph, run clients under faults, heal, and audit. Some runs end with a nearly quiet graph, with
+//! weak reads, or with garbage collection.
 
 mod audit;
+mod change_feed;
 mod client;
 mod constraints;
+mod erasure;
 mod generate;
+mod retention;
 mod single;
 mod statements;
 mod transaction;
@@ -59,6 +62,9 @@ pub(super) async fn run(sim: Sim) {
     } else if operator.chance(400) {
         admit_above_audit(&operator).await;
         weak_reads::run(&operator).await;
+    } else if operator.chance(800) {
+        admit_above_audit(&operator).await;
+        retention::run(&operator).await;
     }
 }
 

@@ -200,7 +200,14 @@ impl<'c> Transaction<'c> {
             (Cid::of(then.as_ref().unwrap_or(&block)), self.client.partition_of(identity));
         (
             Write { place, block, then },
-            Mutation { partition, identity, origin, content: content.cloned(), version },
+            Mutation {
+                partition,
+                identity,
+                origin,
+                content: content.cloned(),
+                version,
+                is_first: self.known[&identity].is_none(),
+            },
         )
     }
 

@@ -39,7 +39,8 @@ fn classify(path: &str) -> Option<Requirement> {
             "ClusterService",
             "GetEntity" | "GetEntityStream" | "GetBlock" | "Neighbors" | "History" | "Query" | "Scan"
             | "Status",
-        ) => User(Some(Reader)),
+        )
+        | ("HistoryService", "Changes" | "GetHistory" | "GetAnchors") => User(Some(Reader)),
         ("ClusterService", "ExecuteOperation" | "ExecuteStream" | "ListRefused" | "SettleRefused") => {
             User(Some(Editor))
         }

@@ -31,7 +31,7 @@ use crate::{
         },
         users::Login,
     },
-    query::{Error, Failure, Map, Summary},
+    query::{Error, Failure, Map, Summary, Value},
     types::{QueryOptions, ReadLevel},
 };
 
@@ -237,7 +237,11 @@ impl Requests {
             chosen.level = ReadLevel::Strong;
         }
         routes::admit(&self.guest.services, serving, routing, chosen.level).map_err(failure)?;
+        let as_of = ["kotoba.as_of", "asOf"].iter().find_map(|key| options.metadata.get(*key));
+        let as_of =
+            as_of.filter(|moment| **moment != Value::Null).map(|moment| serving.transactions.moment(moment));
         Ok(BeginOptions {
+            as_of: as_of.transpose().map_err(failure)?,
             timeout: options.timeout,
             only_reads: options.access == Access::Read || self.database == SYSTEM,
             is_administrative: options.access == Access::Write,

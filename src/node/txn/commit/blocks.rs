@@ -96,14 +96,18 @@ impl Transaction {
         let mut lives = [Generation::FIRST; 2];
         for (life, node) in lives.iter_mut().zip(nodes) {
             if !self.write_set.has_created(&node.0) {
-                let base = self.write_set.base(&node.0).filter(|base| !base.deleted).ok_or_else(|| {
-                    let cid = Cid::from_digest(node.0);
-                    ClusterError::new(
-                        ErrorCode::EndpointMissing,
-                        format!("node {cid} of a relationship is deleted"),
-                    )
-                })?;
-                *life = Generation(base.generation);
+                let is_revived = self.write_set.is_revived(&node.0);
+                let base =
+                    self.write_set.base(&node.0).filter(|base| !base.deleted || is_revived).ok_or_else(
+                        || {
+                            let cid = Cid::from_digest(node.0);
+                            ClusterError::new(
+                                ErrorCode::EndpointMissing,
+                                format!("node {cid} of a relationship is deleted"),
+                            )
+                        },
+                    )?;
+                *life = Generation(base.generation + u64::from(is_revived));
             }
         }
         Ok(lives)
@@ -204,7 +208,13 @@ impl Transaction {
             }
             (None, now) => {
                 let base = self.write_set.base(identity.digest()).ok_or_else(crate::node::txn::conflict)?;
-                Ok(write(version(base, now)?, None))
+                match (self.write_set.is_revived(identity.digest()), now) {
+                    (true, None) => Ok(None),
+                    (true, now) => {
+                        Ok(write(version(Base { generation: base.generation + 1, ..base }, now)?, None))
+                    }
+                    (false, now) => Ok(write(version(base, now)?, None)),
+                }
             }
         }
     }

@@ -56,12 +56,16 @@ pub(crate) async fn run(
             count = asked.recv_many(&mut arrived, 4096) => if count == 0 { return; },
         }
         let Some(transactions) = transactions.upgrade() else { return };
-        let mut allocating = Vec::new();
+        let (mut allocating, mut refreshing) = (Vec::new(), Vec::new());
         for (hook, reply) in arrived.drain(..) {
             let (partition, bytes) = match hook {
                 TransactionHook::Commit(partition, bytes) => (partition, bytes),
                 TransactionHook::LearnTimestamp => {
                     allocating.push(reply);
+                    continue;
+                }
+                TransactionHook::RefreshTimestamp => {
+                    refreshing.push(reply);
                     continue;
                 }
                 TransactionHook::Finish(partition, holders) => {
@@ -95,6 +99,13 @@ pub(crate) async fn run(
             tokio::spawn(async move {
                 transactions.answer_batch(partition, batch).await;
                 let _ = ended.send(());
+            });
+        }
+        if !refreshing.is_empty() {
+            let transactions = Arc::clone(&transactions);
+            tokio::spawn(async move {
+                transactions.refresh_timestamp().await;
+                tell(refreshing, &Ok(()));
             });
         }
         if !allocating.is_empty() {

@@ -78,6 +78,8 @@ pub(crate) struct WriteSet {
     grown: usize,
     /// Nodes that were deleted while they had relationships, which the transaction has yet to delete.
     pub(crate) pending_deletes: BTreeSet<NodeId>,
+    /// Deleted entities that a revert has given their next generation.
+    revived: BTreeSet<Identity>,
     savepoint: Option<Savepoint>,
     /// The entities that were created since a statement checked uniqueness. `None`: none has.
     unchecked: Option<BTreeSet<Identity>>,
@@ -108,6 +110,7 @@ impl WriteSet {
             memory: Share::new(pool, "a transaction", bytes_max),
             grown: 0,
             pending_deletes: BTreeSet::new(),
+            revived: BTreeSet::new(),
             savepoint: None,
             unchecked: None,
             checked_at: None,
@@ -296,12 +299,12 @@ impl WriteSet {
         self.edges.values().filter_map(|changed| changed.now.as_ref())
     }
 
-    /// Edges that the transaction has created.
+    /// Edges that the transaction has created or revived.
     pub(crate) fn new_edges(&self) -> impl Iterator<Item = &Arc<Relationship>> {
         self.edges
-            .values()
-            .filter(|changed| changed.first.is_some())
-            .filter_map(|changed| changed.now.as_ref())
+            .iter()
+            .filter(|(id, changed)| changed.first.is_some() || self.is_revived(id))
+            .filter_map(|(_, changed)| changed.now.as_ref())
     }
 
     /// New edges of a node.
@@ -329,6 +332,32 @@ impl WriteSet {
         self.note_creation(edge.id.0, &first);
         let changed = self.put_edge(edge.id, Some(Arc::clone(edge)));
         (changed.first, changed.is_first) = (Some(first), true);
+    }
+
+    /// Gives a deleted node its next generation. Its tombstone must be a base.
+    pub(crate) fn revive_node(&mut self, node: Node) {
+        self.revived.insert(node.id.0);
+        self.set_node(node);
+    }
+
+    /// The same for an edge whose endpoints still have its generations.
+    pub(crate) fn revive_edge(&mut self, edge: &Arc<Relationship>) {
+        self.revived.insert(edge.id.0);
+        for end in [edge.start, edge.end] {
+            self.touching.entry(end.0).or_default().insert(edge.id.0);
+        }
+        self.put_edge(edge.id, Some(Arc::clone(edge)));
+    }
+
+    pub(crate) fn is_revived(&self, identity: &Identity) -> bool {
+        self.revived.contains(identity) && self.base(identity).is_some_and(|base| base.deleted)
+    }
+
+    /// The generation that a stored node has after the commit. `None`: it is deleted then, or has no base.
+    pub(crate) fn live_generation(&self, node: &Identity) -> Option<u64> {
+        let (base, change) = (self.base(node)?, self.nodes.get(node));
+        let is_live = change.map_or(!base.deleted, |changed| changed.now.is_some());
+        is_live.then(|| base.generation + u64::from(self.is_revived(node)))
     }
 
     pub(crate) fn set_node(&mut self, node: Node) {

@@ -354,6 +354,7 @@ impl Transaction {
     /// Below feature level 9 there are no change rows.
     fn can_use_projection(&self) -> bool {
         self.reads.repeated.is_none()
+            && !self.reads_past()
             && self.shell.budget.projection_bytes > 0
             && (self.snapshot().is_some() || self.shell.projection.status.borrow().veto.is_none())
     }

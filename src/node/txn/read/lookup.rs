@@ -39,6 +39,24 @@ impl Transaction {
         ids: BTreeSet<Identity>,
         blocks: Blocks,
     ) -> Result<Vec<Found>, ClusterError> {
+        let mut found = self.read_stored_nodes(ids, blocks).await?;
+        found.retain(|found| !found.deleted);
+        Ok(found)
+    }
+
+    /// Like [`Self::living`], with the deleted nodes.
+    pub(crate) async fn read_with_tombstones(
+        &mut self,
+        ids: BTreeSet<Identity>,
+    ) -> Result<Vec<Found>, ClusterError> {
+        self.read_stored_nodes(ids, Blocks::Wanted).await
+    }
+
+    async fn read_stored_nodes(
+        &mut self,
+        ids: BTreeSet<Identity>,
+        blocks: Blocks,
+    ) -> Result<Vec<Found>, ClusterError> {
         let mut by_partition: BTreeMap<PartitionId, Vec<Identity>> = BTreeMap::new();
         for id in ids {
             by_partition.entry(self.shell.partition_of_node(&Cid::from_digest(id))).or_default().push(id);
@@ -50,8 +68,7 @@ impl Transaction {
                     .map(|named| PartitionRead::new(partition, ReadOp::Nodes(named.to_vec()))),
             );
         }
-        let found = self.ask_for(requests, blocks).await?.into_iter().flat_map(|answer| answer.found);
-        Ok(found.filter(|found| !found.deleted).collect())
+        Ok(self.ask_for(requests, blocks).await?.into_iter().flat_map(|answer| answer.found).collect())
     }
 
     /// Like [`Self::living`], decoded and in the order of `ids`. Without its block a node has only its identity.
@@ -105,7 +122,7 @@ impl Transaction {
         Ok(found)
     }
 
-    pub(super) fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
+    pub(crate) fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
         let question = Arc::new(question);
         let partitions = self.shell.partitions().filter(|partition| self.may_find(*partition, &question));
         partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()

@@ -87,6 +87,7 @@ impl Transaction {
 
     /// Whether a partition has to be read.
     pub(crate) fn may_find(&self, partition: PartitionId, question: &ReadOp) -> bool {
-        !self.is_shared_snapshot() || !self.shell.coordinator.reads.finds_nothing(partition, question)
+        !self.is_shared_snapshot()
+            || !self.shell.coordinator.reads.finds_nothing(partition, question, self.timestamp)
     }
 }

@@ -426,7 +426,7 @@ impl Transactions {
             .zip(self.admit(&partitions, reading.timestamp, reading.window, reading.replicas).await)
         {
             answers.push(admitted.and_then(|admitted| {
-                if reads.finds_nothing(visit.ask.partition, &visit.ask.question) {
+                if reads.finds_nothing(visit.ask.partition, &visit.ask.question, reading.timestamp) {
                     return Ok((admitted, ReadResponse::default()));
                 }
                 open.push((answers.len(), AdmittedRead { admitted, ..visit }));

@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{Contents, LocalIndex, Status};
 use crate::{
-    error::ClusterError,
+    error::{ClusterError, ErrorCode},
     graph::mvcc::{ChangeQuery, Entities, Filter, Found, ReadOp},
     node::txn::{
         Transactions,
@@ -230,7 +230,9 @@ impl Indexer {
         is_refresh: bool,
     ) -> Result<Option<Timestamp>, ClusterError> {
         let through = self.progress.through;
-        if wanted > through.unwrap_or_default() {
+        // A build must not begin at a snapshot that has expired, or that a lagging replica serves with erased data.
+        let retention = shell.retention()?;
+        if wanted > through.unwrap_or(retention.horizon().max(retention.erased)) {
             return Ok(Some(wanted));
         }
         let versions = shell.coordinator.reads.versions_written();
@@ -281,7 +283,10 @@ impl Indexer {
             self.progress.round.as_mut().expect("a round is under way");
         let (timestamp, batch) = (*timestamp, Vec::from_iter(requests.iter().take(PAGES_MAX).cloned()));
         let view = View { activity: &shell.internal_activity(), timestamp, committing: None, admitted };
-        let responses = shell.ask(&batch, view).await.map_err(Interruption::Unavailable)?;
+        let responses = shell.ask(&batch, view).await.map_err(|error| match error.code() {
+            ErrorCode::Expired => Interruption::Broken(error.what()),
+            _ => Interruption::Unavailable(error),
+        })?;
         let mut found = Vec::new();
         for response in responses {
             let request = requests.pop_front().expect("each response has its request");

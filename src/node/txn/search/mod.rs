@@ -12,7 +12,10 @@ mod supervisor;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -48,6 +51,8 @@ pub(super) struct SearchService {
     added: Arc<Notify>,
     /// The part of the statements' memory that the indexes hold.
     pool: Pool,
+    /// No index has files from before the erasure with this timestamp.
+    built_after: AtomicU64,
 }
 
 /// What an indexer shares with searches.
@@ -79,7 +84,12 @@ struct Contents {
 
 impl SearchService {
     pub(super) fn new(pool: &Pool) -> Self {
-        Self { indexes: Mutex::default(), added: Arc::default(), pool: pool.child() }
+        Self {
+            indexes: Mutex::default(),
+            added: Arc::default(),
+            pool: pool.child(),
+            built_after: AtomicU64::new(0),
+        }
     }
 
     /// Without a directory, indexes live in memory.
@@ -128,8 +138,15 @@ impl LocalIndex {
 impl Transactions {
     fn index_id(&self, SearchIndex { kind, entity, labels, properties, .. }: &SearchIndex) -> IndexId {
         let cluster = self.coordinator.handle.meta().cluster_id;
-        let bytes = postcard::to_allocvec(&(cluster, kind, entity, labels, properties));
+        // After an erasure every index is built again: its files keep deleted documents.
+        let erased = self.retention().unwrap_or_default().erased;
+        let bytes = postcard::to_allocvec(&(cluster, erased, kind, entity, labels, properties));
         xxhash_rust::xxh3::xxh3_128(&bytes.expect("plain data always encodes"))
+    }
+
+    /// Whether the files of all indexes were begun after an erasure.
+    pub(crate) fn has_search_indexes_from(&self, erased: Timestamp) -> bool {
+        self.search.built_after.load(Ordering::Acquire) >= erased.0
     }
 
     fn local_index(&self, index: &SearchIndex) -> Option<Arc<LocalIndex>> {
@@ -147,7 +164,8 @@ impl Transaction {
     pub(super) async fn view_of(&mut self, index: &SearchIndex) -> Option<SearchView> {
         let wait = if self.locality == Locality::Closed { CLOSED_WAIT } else { WAIT };
         // A transaction that began below feature level 9 validates results, not keys.
-        let view = match self.shell.local_index(index).filter(|_| self.reads.repeated.is_none()) {
+        let may_use_index = self.reads.repeated.is_none() && !self.reads_past();
+        let view = match self.shell.local_index(index).filter(|_| may_use_index) {
             Some(local) => local.view(self.lowest_equal_timestamp(), self.timestamp, wait).await,
             None => None,
         };

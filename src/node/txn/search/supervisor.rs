@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -61,6 +61,7 @@ pub(super) async fn run(shell: Weak<Transactions>, directory: Option<IndexDirect
 impl Supervisor {
     /// Returns whether nothing is left to do until the catalogue changes.
     async fn reconcile(&mut self, shell: &Arc<Transactions>) -> Result<bool, ClusterError> {
+        let erased = shell.retention()?.erased;
         let defined = definitions(shell)?;
         let dropped =
             Vec::from_iter(shell.search.indexes().extract_if(.., |id, _| !defined.contains_key(id)));
@@ -93,7 +94,11 @@ impl Supervisor {
         if let Some(directory) = self.directory.clone().filter(|_| self.has_orphans) {
             self.delete_orphans(shell, directory).await?;
         }
-        Ok(is_done && (self.directory.is_none() || !self.has_orphans))
+        let is_clean = self.directory.is_none() || !self.has_orphans;
+        if is_clean {
+            shell.search.built_after.store(erased.0, Ordering::Release);
+        }
+        Ok(is_done && is_clean)
     }
 
     async fn delete_orphans(

@@ -123,9 +123,10 @@ impl Transactions {
         age: Option<Timestamp>,
     ) -> Result<Transaction, Error> {
         let beginning = async {
-            match terms.only_reads && terms.level != ReadLevel::Strong {
-                true => self.begin_weak(activity, terms).await,
-                false => self.begin_strong(activity, terms, age).await,
+            match (terms.as_of, terms.only_reads && terms.level != ReadLevel::Strong) {
+                (Some(moment), _) => Box::pin(self.begin_past(activity, moment)).await.map_err(failure),
+                (None, true) => self.begin_weak(activity, terms).await,
+                (None, false) => self.begin_strong(activity, terms, age).await,
             }
         };
         Ok(activity.within(pin!(beginning)).await?)

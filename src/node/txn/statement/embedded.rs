@@ -138,6 +138,7 @@ impl Transaction {
         if !self.shell.long_statements.contains(text) {
             self.write_set.set_savepoint();
             let attempted = attempt(pin!(self.table(text, parameters.clone()))).await;
+            self.return_to_present();
             if let Some(result) = attempted {
                 self.write_set.release_savepoint();
                 return result.map_err(to_cluster_error);
@@ -165,16 +166,19 @@ impl Transaction {
 
     async fn table(&mut self, text: &str, parameters: Map) -> Result<Table, Error> {
         let activity = Arc::clone(&self.activity);
-        let running = pin!(async {
-            let (statement, _plan_memory) = self.shell.prepare(&activity, text)?;
-            self.attach_projection(&statement).await?;
-            if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
-                return Ok(buffer.into_table());
-            }
-            let cursor = statement.run(&mut *self, parameters, context(&activity)?).await?;
-            Ok(Buffer::fill(cursor, &activity).await?.0.into_table())
-        });
-        let result = activity.within(running).await;
+        let result = {
+            let running = pin!(async {
+                let (statement, _plan_memory) = self.shell.prepare(&activity, text)?;
+                self.attach_projection(&statement).await?;
+                if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
+                    return Ok(buffer.into_table());
+                }
+                let cursor = statement.run(&mut *self, parameters, context(&activity)?).await?;
+                Ok(Buffer::fill(cursor, &activity).await?.0.into_table())
+            });
+            activity.within(running).await
+        };
+        self.return_to_present();
         activity.end_statement();
         result
     }

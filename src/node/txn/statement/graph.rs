@@ -18,10 +18,11 @@ use crate::{
         },
     },
     query::{
-        Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, Hop, Index,
-        IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, Projection, Read,
-        Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles,
-        Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids, search::SearchView,
+        Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph,
+        HistoryProcedure, Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool,
+        Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
+        TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids,
+        search::SearchView,
     },
     runtime::{Step, sleep_until},
     types::{Role, resources::NoProjection},
@@ -412,6 +413,20 @@ impl Graph for Transaction {
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
         self.change_catalogue(Box::pin(self.shell.create_search_index(index, if_missing))).await
+    }
+
+    async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
+        let moment = self.shell.moment(moment).map_err(failure)?;
+        Box::pin(self.travel(moment)).await.map_err(failure)
+    }
+
+    async fn call_history(
+        &mut self,
+        procedure: HistoryProcedure,
+        arguments: &[Value],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, Failure> {
+        Box::pin(self.call_history_procedure(procedure, arguments, after)).await.map_err(read_failure)
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    node::txn::Transaction,
+    node::txn::{Transaction, history::moment::Moment},
     query::{Counters, Failure, Statement},
     txn::Timestamp,
     types::{Bookmark, Freshness, QueryOptions, ReadLevel},
@@ -26,6 +26,8 @@ pub(crate) struct BeginOptions {
     /// The snapshot of a read-only transaction.
     pub(crate) level: ReadLevel,
     pub(crate) max_staleness: Option<Duration>,
+    /// The transaction reads the past, and is read-only.
+    pub(crate) as_of: Option<Moment>,
     /// The counters that the client got from an earlier run of the only statement. A rerun may commit only with the same counters.
     pub(crate) told: Option<Counters>,
 }
@@ -56,6 +58,11 @@ impl BeginOptions {
             true => !self.is_administrative,
             false => !statement.is_read_only(),
         };
+        if self.as_of.is_some() && is_refused {
+            let message =
+                "The statement writes, and its transaction reads the past: leave out the metadata asOf.";
+            return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });
+        }
         if self.only_reads && is_refused {
             let message =
                 "The statement writes, and its transaction was begun for reading: begin one for writing.";

@@ -243,7 +243,8 @@ impl Session {
     }
 
     /// A statement of the explicit transaction has run to its end.
-    fn end_statement(&mut self, summary: &Summary, transaction: Transaction) {
+    fn end_statement(&mut self, summary: &Summary, mut transaction: Transaction) {
+        transaction.return_to_present();
         transaction.activity.end_statement();
         // A write-only statement returns no rows.
         self.open.terms.told =
@@ -264,7 +265,8 @@ impl Session {
         let Some((result, Rows::Streaming(stream))) = self.open.results.pop_last() else {
             return Err(not_open(self.failure.as_ref()));
         };
-        let (buffer, transaction) = Box::pin(Buffer::fill(stream.cursor, &stream.activity)).await?;
+        let (buffer, mut transaction) = Box::pin(Buffer::fill(stream.cursor, &stream.activity)).await?;
+        transaction.return_to_present();
         self.open.results.insert(result, Rows::Buffered(buffer));
         Ok(transaction)
     }

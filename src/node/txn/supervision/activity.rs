@@ -65,6 +65,7 @@ pub(crate) enum Abort {
     Unauthorized,
     Stopping,
     SnapshotTooOld,
+    Erased,
     Interrupt(Interrupt),
 }
 
@@ -93,6 +94,7 @@ impl Abort {
                 "kept an old snapshot while much of the graph changed",
                 "run it again and end it sooner, or raise --query-memory",
             ),
+            Self::Erased => (UNAVAILABLE, "kept a snapshot from before an erasure", "run it again"),
             Self::Interrupt(Interrupt::Cancelled) => {
                 (UNAVAILABLE, "was cancelled by its caller or a stop of the node", "run it again")
             }
@@ -131,6 +133,8 @@ pub(crate) struct Activity {
     pub(crate) contention: Contention,
     /// The version of the projection that it keeps alive. 0: none.
     pub(crate) projection_version: AtomicU64,
+    /// It waits for its own erasure, which must not abort it.
+    pub(crate) is_erasing: AtomicBool,
     /// The properties that its statements have read, in any of its attempts.
     properties: Mutex<PropertySet>,
     deadline: Option<Instant>,
@@ -200,6 +204,7 @@ impl Transactions {
             conflicts: AtomicU32::new(0),
             contention: Contention::default(),
             projection_version: AtomicU64::new(0),
+            is_erasing: AtomicBool::new(false),
             properties: Mutex::new(PropertySet::All),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),

@@ -35,6 +35,9 @@ use crate::{
 /// Timestamps that are reserved at a time: those of ten seconds.
 const SHARE: u64 = 10_000_000;
 
+/// How long a single write waits for a recent timestamp.
+const REFRESH_WAIT: Duration = Duration::from_millis(100);
+
 /// A pending request for a timestamp.
 #[derive(Debug)]
 pub(crate) struct Waiter {
@@ -162,6 +165,14 @@ impl Transactions {
         self.allocate_for(Requester::Reader, until).await
     }
 
+    /// Fetches a timestamp for single writes, which go on without one if that takes long.
+    pub(crate) async fn refresh_timestamp(&self) {
+        let allocated = timeout(REFRESH_WAIT, self.allocate_timestamp(Instant::now() + REFRESH_WAIT)).await;
+        if !matches!(allocated, Ok(Ok(_))) {
+            self.coordinator.handle.shared.timestamp_age.on_unanswered();
+        }
+    }
+
     async fn allocate_for(&self, requester: Requester, until: Instant) -> Result<Timestamp, ClusterError> {
         let began = Instant::now();
         for attempt in 0.. {
@@ -175,6 +186,7 @@ impl Transactions {
             };
             if let Some(timestamp) = timestamp {
                 self.coordinator.handle.shared.learn_timestamp(timestamp);
+                self.coordinator.handle.shared.timestamp_age.on_allocated();
                 return Ok(timestamp);
             }
             if Instant::now() >= until {

@@ -178,7 +178,7 @@ impl<D: Disk> WalWriter<D> {
         BATCH_HEADER_BYTES as u64 + checkpoints.sum::<u64>() + entries.sum::<u64>()
     }
 
-    fn oldest_needed(
+    pub(super) fn oldest_needed(
         &self,
         number: SegmentNumber,
         rewrites: &BTreeMap<GroupId, Vec<Entry>>,

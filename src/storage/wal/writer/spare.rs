@@ -72,11 +72,20 @@ impl<D: Disk> WalWriter<D> {
         let name = segment_name(segment);
         let order = self.new_order(self.options.segment_bytes);
         let fits = self.disk.length(&name).is_ok_and(|length| length == order.length);
-        if !fits || self.spares.len() >= bound!(SPARES_MAX) {
+        if !fits || segment < self.first_recyclable || self.spares.len() >= bound!(SPARES_MAX) {
             return self.disk.remove(&name);
         }
         self.disk.rename(&name, &order.name)?;
         self.spares.push(SpareReady(order));
+        Ok(())
+    }
+
+    #[cfg(feature = "node")]
+    pub(super) fn remove_spares(&mut self) -> Result<(), DiskError> {
+        while let Some(SpareReady(spare)) = self.spares.last() {
+            self.disk.remove(&spare.name)?;
+            self.spares.pop();
+        }
         Ok(())
     }
 

@@ -2,8 +2,9 @@
 //!
 //! [`worker`] runs them and writes the [`journal`], [`timestamps`] records what the database committed, and
 //! [`crate::serial`] replays the result. [`failpoints`] aims faults at the steps of the protocol, and [`drills`] scripts
-//! those that chance seldom lines up.
+//! those that chance seldom lines up. [`consumer`] follows the change feed and reads the past.
 
+mod consumer;
 mod convert;
 mod drills;
 mod failpoints;
@@ -115,6 +116,9 @@ impl Workload {
         }
         workload.enter(Phase::Faults, Injection::Faults);
         workload.spawn(WORKERS.len(), |worker| worker.work(u32::MAX));
+        if run.profile.begins_with_search() {
+            workload.spawn(1, consumer::run);
+        }
         Ok(workload)
     }
 

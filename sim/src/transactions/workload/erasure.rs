@@ -1,0 +1,104 @@
+//! Erasure beside transactions that update the same nodes. It changes past snapshots, so the checker runs before it.
+
+use std::collections::BTreeMap;
+
+use kotoba_db_cluster::{
+    graph::{
+        Block, Cid,
+        history::HistoryEntry,
+        mvcc::{HistoryQuery, ReadOp, VersionChange},
+        transaction::Place,
+    },
+    txn::{Outcome, Timestamp},
+};
+
+use super::{client::Client, retention, settle, transaction::Transaction};
+use crate::{
+    check::Verdict,
+    trace::Kind,
+    transactions::{
+        checker,
+        cluster::intact,
+        faults, history,
+        node::{propose, reader::Snapshot, timestamps},
+    },
+};
+
+/// Transactions of each writer.
+const OPERATIONS: u32 = 4;
+
+pub(super) async fn run(operator: &Client) {
+    let sim = &operator.sim;
+    sim.with(|world| {
+        world.require(checker::check(&world.history));
+        world.history.is_checked = true;
+        world.enable_faults();
+        world.log(Kind::Phase, None, |_| "erasure begins".to_owned());
+    });
+    sim.spawn(faults::run);
+    let writers = [6, 7].map(|number| sim.spawn(|sim| write(Client::new(&sim, operator.id + number))));
+    let mut erased = BTreeMap::new();
+    while writers.iter().any(|writer| writer.get().is_none()) {
+        operator.next_turn();
+        sim.sleep(operator.one_of(&[20, 100, 300])).await;
+        let (node, keeps_current) = (operator.node(), operator.chance(300));
+        if let Some(after) = erase(operator, node, keeps_current).await {
+            erased.insert(node, after);
+        }
+        if operator.chance(200) {
+            retention::collect(operator).await;
+        }
+    }
+    sim.with(|world| world.faults_until = world.faults_until.min(world.time));
+    settle(sim).await;
+    let mut snapshot = Snapshot::new(sim, &operator.session, timestamps::allocate(sim).await, None);
+    for (node, after) in erased {
+        let question = ReadOp::History(HistoryQuery::Versions(*node.digest()));
+        let mut read = snapshot.read_to_end(operator.partition_of(node), question).await;
+        let versions = Vec::from_iter(read.found.iter_mut().map(|found| intact(found.take_change())));
+        sim.with(|world| world.require(check_versions(node, after, &versions)));
+    }
+    retention::audit_replicas(operator).await;
+}
+
+/// Updates two nodes at a time, so that most commits take locks.
+async fn write(client: Client) {
+    for _ in 0..OPERATIONS {
+        client.next_turn();
+        let updating = async {
+            let mut transaction = Transaction::begin(&client, history::Kind::Transaction).await;
+            for node in [client.node(), client.node()] {
+                let origin = client.origin(node);
+                let content = transaction.get(node).await.unwrap_or_else(|| origin.content.clone());
+                transaction.writes.insert(node, Some(client.edit(&origin, content)));
+            }
+            transaction.commit().await
+        };
+        client.sim.timeout(client.unless_expired(updating)).await;
+    }
+}
+
+/// Returns the request's timestamp, unless a lock was in the way.
+async fn erase(client: &Client, node: Cid, keeps_current: bool) -> Option<Timestamp> {
+    let after = timestamps::allocate(&client.sim).await.through;
+    let entry = HistoryEntry::Erase { after, places: vec![Place::node(node)], keeps_current };
+    let outcome = propose::history(&client.sim, &client.session, client.partition_of(node), &entry).await;
+    (outcome == Outcome::Done).then_some(after)
+}
+
+/// No version is left that was superseded before the erasure, and none derives from an erased one.
+fn check_versions(node: Cid, after: Timestamp, versions: &[VersionChange]) -> Verdict {
+    for (earlier, later) in versions.iter().zip(versions.iter().skip(1)) {
+        let previous = match Block::decode(&later.after) {
+            Ok(Block::Version(version)) => Some(version.previous),
+            _ => None,
+        };
+        ensure!(
+            previous == Some(Cid::of(&earlier.after)) && later.timestamp >= Some(after),
+            Invariant,
+            "{node} was erased after {after}, and has a version at {:?} that follows {previous:?}",
+            later.timestamp
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,33 @@
+//! The history of a partition: following it, collecting it and erasing it. `docs/history.md` has the rules.
+//!
+//! | module | role |
+//! |---|---|
+//! | `horizon` | how far a partition's history reaches back |
+//! | `entry` | the log entries that collect and erase |
+//! | `collection` | garbage collection behind the horizon |
+//! | `erasure` | removes the contents of entities |
+//! | `truncation` | removes an entity's oldest versions, for both |
+//! | `shared_values` | stores a large value once for all versions of its entity |
+//! | `feed` | merges the partitions' changes in commit order |
+//! | `retention` | the cluster's policy, and its holds |
+//! | `usage` | measures what history occupies |
+
+mod collection;
+mod entry;
+mod erasure;
+mod feed;
+mod horizon;
+mod retention;
+pub(super) mod shared_values;
+mod truncation;
+mod usage;
+
+pub(super) use self::horizon::{Horizon, Sweep, check_snapshot};
+pub use self::{
+    collection::is_collectable,
+    entry::HistoryEntry,
+    feed::{ChangeEvent, ChangeFeed, FeedPosition, FeedRequest},
+    horizon::{has_horizon, oldest_snapshot},
+    retention::{Hold, Retention, Unreadable},
+    usage::{Usage, UsageScan},
+};
