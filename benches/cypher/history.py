@@ -94,8 +94,9 @@ def retained_tables(program: str, port: int, nodes: int, updates: int) -> None:
             ["restore", str(backup), "--node-id=r", "--address=127.0.0.1:1", f"--data-dir={restored}"],
         ):
             subprocess.run([os.path.abspath(program), *line], check=True, stdout=sys.stderr)
-        needed, last, peak = table_bytes(restored), sizes[-1], max(sizes)
-        print(f"tables: {last >> 20} MiB at the end, {peak >> 20} at most, {needed >> 20} restored: {last / needed:.2f}")
+        needed, late = table_bytes(restored), sizes[len(sizes) // 2 :]
+        last, median, peak = (size / needed for size in (late[-1], statistics.median(late), max(late)))
+        print(f"tables against {needed >> 20} MiB restored: {last:.2f} at the end, median {median:.2f}, peak {peak:.2f}")
 
 
 def write_amplification(program: str, port: int, nodes: int, updates: int) -> None:

@@ -30,7 +30,11 @@ pub(crate) fn stated_level<M>(request: &Request<M>) -> Result<Option<FeatureLeve
 
 /// Tells a client that the data needs a program which reads the level `needed`.
 pub(crate) fn refusal(reason: &str, needed: FeatureLevel) -> ClusterError {
-    let version = if needed <= FeatureLevel::RELEASE_0_2 { "0.2.0" } else { env!("CARGO_PKG_VERSION") };
+    let version = if needed <= FeatureLevel::RELEASE_0_2 {
+        "0.2.0".to_owned()
+    } else {
+        format!("with feature level {needed}")
+    };
     let what = format!(
         "this backup needs kotoba-cluster {version} or later: {reason}, which the client's backup format cannot hold"
     );

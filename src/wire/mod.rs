@@ -19,6 +19,7 @@ pub(crate) mod notifications;
 pub(crate) mod projection;
 #[cfg(feature = "node")]
 pub(crate) mod read_level;
+#[cfg(feature = "node")]
 pub(crate) mod statements;
 
 #[cfg(feature = "node")]

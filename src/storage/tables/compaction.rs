@@ -20,7 +20,7 @@ const LAST: u8 = 6;
 pub(super) const LEVEL_0_TABLES: usize = 32;
 const TIER_RUNS: usize = 4;
 /// A full compaction is due when one row in so many is a tombstone. Its cost is then in proportion to the deletions.
-const ROWS_PER_TOMBSTONE: u64 = 4;
+const ROWS_PER_TOMBSTONE: u64 = 6;
 /// An idle store is compacted fully if its last level is at most so many times the rest.
 const IDLE_RATIO: u64 = 4;
 
@@ -135,11 +135,11 @@ impl Scheduler {
         self.busy[step.levels()].fill(false);
         match step {
             Step::Merge { into: LAST, is_full: true, .. } if has_succeeded => {
-                (self.full, self.completed) = (None, self.begun)
+                (self.full, self.completed) = (None, self.begun);
             }
             Step::Merge { into, is_full: true, .. } if has_succeeded => self.full = Some(into),
             Step::Merge { is_full: true, .. } => {
-                (self.full, self.begun, self.has_failed) = (None, self.begun - 1, true)
+                (self.full, self.begun, self.has_failed) = (None, self.begun - 1, true);
             }
             Step::Merge { .. } | Step::Move(_) => {}
         }
@@ -217,10 +217,10 @@ mod tests {
         assert!(model.scheduler.completed() < awaited);
         model.settle();
         assert_eq!((model.scheduler.completed(), model.levels[6].bytes), (awaited, 200 * 100));
-        (0..199).for_each(|_| model.flush(50));
+        (0..99).for_each(|_| model.flush(50));
         assert_eq!(model.levels[6].bytes, 200 * 100, "a few tombstones are not worth it");
         model.flush(50);
-        assert_eq!(model.levels[6].bytes, 400 * 100);
+        assert_eq!(model.levels[6].bytes, 300 * 100);
     }
 
     #[test]

@@ -292,25 +292,24 @@ impl Stage<'_> {
             self.figure(&format!("Cypher, eventual in {from:?}"), local, 0..5)?;
             self.figure("  its age", oldest, way..8 * way + 300)?;
             self.figure("  strong, six hops, after a write", hops, way..3 * way + SLACK)?;
-            sleep(Duration::from_secs(2)).await;
-            let mut quiet = [Duration::ZERO; 21];
-            for took in &mut quiet {
-                sleep(Duration::from_millis(200)).await;
-                *took = self.cypher(from, HOPS, strong).await?.0;
+            let (mut quiet, mut first) = (Vec::new(), Vec::new());
+            for _ in 0..3 {
+                sleep(Duration::from_secs(2)).await;
+                for _ in 0..21 {
+                    sleep(Duration::from_millis(200)).await;
+                    quiet.push(self.cypher(from, HOPS, strong).await?.0);
+                }
+                self.write_cypher(TRANSFER).await?;
+                first.push(self.cypher(from, HOPS, strong).await?.0);
             }
+            // A single read may wait for another reader's round.
+            let [quiet, first] = [quiet, first].map(|mut took| {
+                took.sort_unstable();
+                took[took.len() / 2]
+            });
             // One round trip while a fence stands, and two without.
-            quiet.sort_unstable();
-            self.figure(
-                "  strong, six hops, quiet graph: median",
-                quiet[quiet.len() / 2],
-                way..2 * way + SLACK,
-            )?;
-            self.write_cypher(TRANSFER).await?;
-            self.figure(
-                "  strong, six hops, after its first write",
-                self.cypher(from, HOPS, strong).await?.0,
-                way..3 * way + SLACK,
-            )?;
+            self.figure("  strong, six hops, quiet graph: median", quiet, way..2 * way + SLACK)?;
+            self.figure("  strong, six hops, after its first write: median", first, way..3 * way + SLACK)?;
         }
         Ok(())
     }
