@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from neo4j import GraphDatabase, RoutingControl
+from neo4j.exceptions import IncompleteCommit
 from nodes import Nodes, arguments, until
 
 ACCOUNTS = 200
@@ -71,7 +72,7 @@ def upgrade(cluster, options):
     cluster.until_even()
 
 
-def work(driver, client, stop):
+def work(driver, client, stop, is_upgrade):
     """Client 0 audits, and the others transfer. Returns the calls made, and the time of each answer."""
     answers = [time.monotonic()]
     while not stop.wait(0.02):
@@ -79,7 +80,13 @@ def work(driver, client, stop):
             assert driver.execute_query(TOTAL, routing_=RoutingControl.READ).records[0].values() == [ACCOUNTS, 0]
         else:
             a, b = random.sample(range(client, ACCOUNTS, 4), 2)
-            driver.execute_query(TRANSFER, a=a, b=b, id=f"{client}-{len(answers)}")
+            try:
+                driver.execute_query(TRANSFER, a=a, b=b, id=f"{client}-{len(answers)}")
+            except IncompleteCommit:
+                # A released node stops without draining. The next transfer has the same id.
+                if is_upgrade:
+                    continue
+                raise
         answers.append(time.monotonic())
     return answers
 
@@ -96,7 +103,7 @@ def main():
         driver = cluster.enter_context(GraphDatabase.driver(f"neo4j://127.0.0.1:{cluster.port + 6}", telemetry_disabled=True))
         driver.execute_query("UNWIND range(0, $count - 1) AS i CREATE (:Account {i: i, balance: 0})", count=ACCOUNTS)
         stop = threading.Event()
-        clients = [pool.submit(work, driver, client, stop) for client in range(4)]
+        clients = [pool.submit(work, driver, client, stop, bool(options.released)) for client in range(4)]
         try:
             change(cluster, options)
         finally:
