@@ -53,6 +53,7 @@ async fn erased_data_leaves_all_files_and_a_node_that_was_away_follows() {
     // An index stores its terms in an automaton, where no text can be found.
     let indexes = directories.iter().flat_map(|directory| files_below(&directory.join("search")));
     let indexes = Vec::from_iter(indexes.filter(|file| file.is_file()));
+    assert!(!indexes.is_empty() || !cfg!(feature = "fulltext"), "there are index files to remove");
 
     let (mut reader, mails) = (client.statements().await.unwrap(), "MATCH (n:Person) RETURN n.mail");
     reader.begin().await.unwrap();

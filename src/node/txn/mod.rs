@@ -252,7 +252,7 @@ impl Transactions {
             scope: Scope::Explicit,
             projection: None,
             locality: Locality::Distributed,
-            tense: Tense::Present,
+            read_time: ReadTime::Current,
             feed: None,
         }
     }
@@ -330,17 +330,17 @@ pub(crate) struct Transaction {
     scope: Scope,
     projection: Option<Arc<Slot>>,
     locality: Locality,
-    tense: Tense,
+    read_time: ReadTime,
     /// The feed of a `db.changes` between two pages, and where it ends.
     feed: Option<Box<(history::feed::FeedReader, Timestamp)>>,
 }
 
-/// Whether a transaction reads the present.
+/// Whether a transaction reads the current snapshot or a historical one.
 #[derive(Debug)]
-enum Tense {
-    Present,
-    /// It reads the past. For a statement with `AS OF`, this has the transaction that goes on afterwards.
-    Past(Option<Box<Transaction>>),
+enum ReadTime {
+    Current,
+    /// For a statement with `AS OF`, this holds the enclosing transaction, which resumes afterwards.
+    Historical(Option<Box<Transaction>>),
 }
 
 /// Whether a transaction writes.

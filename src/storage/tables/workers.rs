@@ -9,7 +9,7 @@ use std::{
 use super::{Error, QUIET_INTERVAL, RETRY_INTERVAL, Store, lock};
 use crate::runtime::thread;
 
-/// More compactions never have different levels.
+/// Concurrent compactions need disjoint levels, and the seven levels allow three.
 const USEFUL_THREADS_MAX: usize = 3;
 
 /// What the threads are to do.

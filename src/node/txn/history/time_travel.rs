@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::moment::Moment;
 use crate::{
     error::ClusterError,
-    node::txn::{Access, Locality, Tense, Transaction, Transactions, supervision::activity::Activity},
+    node::txn::{Access, Locality, ReadTime, Transaction, Transactions, supervision::activity::Activity},
     txn::Timestamp,
 };
 
@@ -37,7 +37,7 @@ impl Transactions {
     pub(super) fn reader_at(self: &Arc<Self>, activity: &Arc<Activity>, timestamp: Timestamp) -> Transaction {
         Transaction {
             access: Access::ReadOnly,
-            tense: Tense::Past(None),
+            read_time: ReadTime::Historical(None),
             ..self.at(activity, timestamp, None)
         }
     }
@@ -45,16 +45,16 @@ impl Transactions {
 
 impl Transaction {
     /// Has one statement read the past. [`Self::return_to_present`] ends that.
-    pub(crate) async fn travel(&mut self, moment: Moment) -> Result<(), ClusterError> {
+    pub(crate) async fn begin_historical_read(&mut self, moment: Moment) -> Result<(), ClusterError> {
         let past = Transaction { scope: self.scope, ..self.shell.begin_past(&self.activity, moment).await? };
         let present = Box::new(std::mem::replace(self, past));
-        self.tense = Tense::Past(Some(present));
+        self.read_time = ReadTime::Historical(Some(present));
         Ok(())
     }
 
     /// Ends a statement: the transaction has its own snapshot and writes again.
     pub(crate) fn return_to_present(&mut self) {
-        if let Tense::Past(present) = &mut self.tense
+        if let ReadTime::Historical(present) = &mut self.read_time
             && let Some(present) = present.take()
         {
             *self = *present;
@@ -62,6 +62,6 @@ impl Transaction {
     }
 
     pub(crate) const fn reads_past(&self) -> bool {
-        matches!(self.tense, Tense::Past(_))
+        matches!(self.read_time, ReadTime::Historical(_))
     }
 }
