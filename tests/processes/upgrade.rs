@@ -168,3 +168,17 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
     assert_eq!(level.await, HIGHEST_LEVEL);
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_runs_statements_without_a_node_as_soon_as_it_serves() {
+    let mut cluster = Cluster::prepare(3, 1);
+    (0..3).for_each(|node| cluster.launch(node));
+    let first = eventually("serving cluster", PATIENCE, async || {
+        cluster.status_of(1).await.and_then(|status| status.serving.then_some(status).ok_or_else(String::new))
+    })
+    .await;
+    assert_eq!(first.feature_level, HIGHEST_LEVEL);
+    cluster.kill(0);
+    cluster.command(&["query", "CREATE ()"]).await.success();
+    cluster.finish();
+}

@@ -47,7 +47,7 @@ use kotoba_db_cluster_proto::{
         transaction_service_server::TransactionService, user_service_server::UserServiceServer,
     },
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -87,6 +87,7 @@ pub(crate) struct Serving {
     users: Arc<Users>,
     slow: Arc<SlowStatements>,
     usage: Arc<history::usage::UsageMeter>,
+    began: Instant,
 }
 
 impl Serving {
@@ -109,6 +110,7 @@ impl Serving {
             users,
             slow: Arc::default(),
             usage: Arc::default(),
+            began: Instant::now(),
         }
     }
 }
@@ -200,7 +202,7 @@ impl Services {
     }
 
     /// Where drivers reach this node now.
-    fn bolt_address(&self, serving: &Serving) -> Option<String> {
+    pub(crate) fn bolt_address(&self, serving: &Serving) -> Option<String> {
         if serving.users.exist() {
             return serving.coordinator.peers.bolt_address(serving.coordinator.handle.shared.peer);
         }

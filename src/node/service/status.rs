@@ -9,6 +9,7 @@ use tonic::Response;
 use super::{Services, Serving};
 use crate::{
     error::ClusterError,
+    level::FeatureLevel,
     net,
     node::handle::{Shared, status::GroupStatus},
     placement::{MetaState, PartitionId},
@@ -23,6 +24,8 @@ pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
 /// How often the start looks whether the cluster serves.
 const READY_INTERVAL: Duration = Duration::from_millis(50);
+/// How long after its start a node counts a raise of the first feature level as under way.
+const FIRST_RAISE_MAX: Duration = Duration::from_secs(10);
 
 impl Services {
     pub(super) async fn do_status(
@@ -39,7 +42,7 @@ impl Services {
         if request.local {
             return Ok(projection::attach(response, &vec![own]));
         }
-        let (mut nodes, waiting_for) = tokio::join!(other_nodes(serving), groups_without_leader(serving));
+        let (mut nodes, waiting_for) = tokio::join!(other_nodes(serving), awaited(serving));
         nodes.extend(response.nodes.drain(..).map(|node| (node, own)));
         nodes.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let reports;
@@ -50,6 +53,8 @@ impl Services {
                 node.warnings.push(problem.to_warning());
             }
         }
+        // It may have risen while the others answered.
+        response.feature_level = serving.coordinator.routing.level().number();
         response.serving = waiting_for.is_empty();
         response.waiting_for = waiting_for;
         Ok(projection::attach(response, &reports))
@@ -130,15 +135,15 @@ impl Services {
         })
     }
 
-    /// Whether every group has a leader that answers a read.
+    /// Whether every group has a leader that answers a read, and a new cluster has raised its feature level.
     pub(crate) async fn is_serving(&self) -> bool {
         match self.serving() {
-            Ok(serving) => groups_without_leader(serving).await.is_empty(),
+            Ok(serving) => awaited(serving).await.is_empty(),
             Err(_) => false,
         }
     }
 
-    /// Returns once every group has a leader that answers.
+    /// Returns once the cluster serves.
     pub(crate) async fn ready(&self) {
         while !self.is_serving().await {
             sleep(READY_INTERVAL).await;
@@ -223,6 +228,26 @@ async fn groups_without_leader(serving: &Serving) -> Vec<String> {
         waiting.push(format!("leaders of {} partitions, partition {} among them", silent.len(), first.0));
     }
     waiting
+}
+
+/// What the cluster needs before it serves.
+async fn awaited(serving: &Serving) -> Vec<String> {
+    let mut waiting = groups_without_leader(serving).await;
+    waiting.extend(is_raising_first_level(serving).then(|| "its feature level to be raised".to_owned()));
+    waiting
+}
+
+/// A new cluster begins at the first level, which has no Cypher, and leaving it takes all members. Until then the loss of one
+/// node would stop all statements.
+fn is_raising_first_level(serving: &Serving) -> bool {
+    let (coordinator, offered) = (&serving.coordinator, serving.coordinator.peers.offered_level());
+    let is_older = |peer| {
+        coordinator.peers.can_do(peer, FeatureLevel::FIRST) && !coordinator.peers.can_do(peer, offered)
+    };
+    coordinator.routing.level() == FeatureLevel::FIRST
+        && offered > FeatureLevel::FIRST
+        && serving.began.elapsed() < FIRST_RAISE_MAX
+        && !coordinator.routing.meta().followers().any(is_older)
 }
 
 /// How far each replica is behind its leader, where the leader's node told its commit index.
