@@ -116,7 +116,7 @@ fn versions(
     let (mut flow, mut failure) = (ControlFlow::Continue(()), None);
     let (mut version_key, mut value) = (Vec::new(), Vec::new());
     let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {
-        let (head, block) = Head::split(row)?;
+        let (head, block) = Head::split(key, row)?;
         let mut origin = Origin::of(&head);
         let mut show = |When { index, number }: When, block: &[u8]| {
             version_key.clear();
@@ -141,7 +141,7 @@ fn versions(
                 }
             }
         }
-        Ok(show(head.when(), block))
+        Ok(show(head.when(), &block))
     };
     view.scan(&range, Order::Ascending, &mut |key, row| {
         flow = entity(key, row).unwrap_or_else(|error| {

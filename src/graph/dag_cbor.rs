@@ -120,6 +120,11 @@ impl Writer {
         }
     }
 
+    /// Appends bytes that are encoded already.
+    pub(crate) fn encoded(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
     pub(crate) fn map(&mut self, entries: usize) {
         self.head(MAP, entries as u64);
     }

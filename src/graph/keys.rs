@@ -42,10 +42,10 @@ pub(super) fn fill<S: GraphStore>(store: &S, group: GroupId) -> Result<(), Store
                 batch.put(layout::key(group), layout);
                 return store.commit(batch);
             };
-            let (head, block) = Head::split(&row)?;
+            let (head, block) = Head::split(&place, &row)?;
             let key = match head.version {
                 Some(_) => head.key.as_deref(),
-                None => NodeBlock::key_of(block).map_err(|_| StoreError::Damaged("a node's first block"))?,
+                None => NodeBlock::key_of(&block).map_err(|_| StoreError::Damaged("a node's first block"))?,
             };
             if let Some(key) = key {
                 batch.write(&row_key(group, key, rows::parse_node_key(&place)?), &[], Known::Nothing);

@@ -43,6 +43,7 @@ mod operate;
 mod operation;
 mod outcome;
 mod overlay;
+mod packed_edge;
 pub mod read;
 #[doc(hidden)]
 pub mod read_set;

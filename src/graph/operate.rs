@@ -225,7 +225,15 @@ impl<S: ReadView> Applying<'_, S> {
             }
             None => {
                 let when = self.when(self.clock);
-                Stored::begin_edge(self.group, cid, &edge, block, when, &mut self.overlay, &mut self.sums);
+                Stored::begin_edge(
+                    self.group,
+                    (cid, block),
+                    &edge,
+                    when,
+                    self.activation,
+                    &mut self.overlay,
+                    &mut self.sums,
+                );
                 self.log_change(cid, Kind::Edge, when, None);
                 Ok(Ok(Done::new(cid, cid, Change::Created)))
             }

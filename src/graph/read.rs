@@ -211,7 +211,7 @@ pub fn living_generation(
     node: Cid,
 ) -> Result<Option<Generation>, StoreError> {
     let row = view.get(&rows::node_key(group, node))?;
-    row.map_or(Ok(None), |row| Head::split(&row).map(|(head, _)| head.living()))
+    row.map_or(Ok(None), |row| Head::parse(&row).map(|head| head.living()))
 }
 
 /// Whether a life goes on that a node of this group has begun. Costs less than [`living_generation`].
@@ -331,7 +331,7 @@ pub fn out_edges(
     };
     edges(view, group, OUT, Some((node, label)), page, |key, row| {
         let (source, label, edge) = rows::parse_edge_key(key)?;
-        let (head, _) = Head::split(row)?;
+        let head = Head::parse(row)?;
         let lives = head.target.filter(|target| !head.deleted && target.source_generation == generation);
         Ok(lives.map(|target| EdgeRef { edge, ends: ends(&target, label, source, target.node) }))
     })
@@ -372,7 +372,7 @@ pub fn edges_by_label(
         if found != label {
             return Ok(None);
         }
-        let (head, _) = Head::split(row)?;
+        let head = Head::parse(row)?;
         let Some(target) = head.target.filter(|_| !head.deleted) else { return Ok(None) };
         let lives = sources.lives(source, target.source_generation)?;
         Ok(lives.then(|| EdgeRef { edge, ends: ends(&target, label, source, target.node) }))
@@ -573,11 +573,11 @@ fn living_where(
         if trace.find(row).is_none() {
             return Ok(None);
         }
-        let (head, block) = Head::split(row)?;
+        let (head, block) = Head::split(key, row)?;
         if head.deleted {
             return Ok(None);
         }
-        let (entity, marks) = marked_entity_of(key, head, block)?;
+        let (entity, marks) = marked_entity_of(key, head, &block)?;
         let is_visible = wanted(&entity)
             && match &entity.detail {
                 Detail::Node { .. } => true,

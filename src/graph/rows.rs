@@ -4,10 +4,12 @@
 //! stand as their 32-byte digests. Numbers in values are little-endian; those in keys are big-endian, so
 //! that rows sort by them.
 
+use std::borrow::Cow;
+
 use bytes::{BufMut, Bytes};
 
 use crate::{
-    graph::{Cid, Generation, Kind},
+    graph::{Cid, Generation, Kind, packed_edge},
     raft::{GroupId, Index, Position, Term},
     storage::graph_store::{Batch, Known, ReadView, StoreError},
     txn::Timestamp,
@@ -324,8 +326,25 @@ impl Head {
         [&room[..bytes], self.key.as_deref().unwrap_or_default().as_bytes(), block]
     }
 
-    /// What a row says, and its block.
-    pub(crate) fn split(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
+    /// The head of an entity's row.
+    pub(crate) fn parse(row: &[u8]) -> Result<Self, StoreError> {
+        match row.first() {
+            Some(&packed_edge::FLAG) => packed_edge::head(row),
+            _ => Self::split_unpacked(row).map(|(head, _)| head),
+        }
+    }
+
+    /// The head and the block of an entity's row.
+    pub(crate) fn split<'r>(key: &[u8], row: &'r [u8]) -> Result<(Self, Cow<'r, [u8]>), StoreError> {
+        match row.first() {
+            Some(&packed_edge::FLAG) => {
+                packed_edge::unpack(key, row).map(|(head, block)| (head, block.into()))
+            }
+            _ => Self::split_unpacked(row).map(|(head, block)| (head, block.into())),
+        }
+    }
+
+    fn split_unpacked(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
         let parse = || {
             let (&flags, rest) = row.split_first()?;
             if flags & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED | IS_TRUNCATED) != 0 {

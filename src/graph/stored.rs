@@ -2,7 +2,7 @@
 //!
 //! The state machine and whoever brings a whole state write through here, so that equal contents give equal rows.
 
-use std::ops::ControlFlow;
+use std::{borrow::Cow, ops::ControlFlow};
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::{
         changes::{Activation, ChangeRow, Getter},
         digest::version_sum,
         history::{Horizon, shared_values},
-        index, keys, level, numeric_id, released,
+        index, keys, level, numeric_id, packed_edge, released,
         rows::{self, FarEnd, Head, Origin, VersionItem, When},
     },
     limits::LABEL_BYTES_MAX,
@@ -117,8 +117,11 @@ pub(crate) struct Next {
 
 impl Stored {
     pub(crate) fn of_row(identity: Cid, key: Vec<u8>, row: &Bytes) -> Result<Self, StoreError> {
-        let (head, block) = Head::split(row)?;
-        let block = row.slice_ref(block);
+        let (head, block) = Head::split(&key, row)?;
+        let block = match block {
+            Cow::Borrowed(block) => row.slice_ref(block),
+            Cow::Owned(block) => block.into(),
+        };
         Ok(Self { identity, key, head, block })
     }
 
@@ -266,7 +269,9 @@ impl Stored {
         sums: &mut Sums,
     ) {
         let key = rows::cid_key(group, rows::NODE, identity);
-        Self::begin(group, identity, &key, &Head::first(when, None), block, rows, sums);
+        let head = Head::first(when, None);
+        rows.set(&key, &head.row(block, &mut [0; _]), true);
+        Self::begin(group, identity, &key, &head, block, rows, sums);
         if let Ok(Some(key)) = NodeBlock::key_of(block) {
             rows.add(&keys::row_key(group, key, identity), &[]);
         }
@@ -278,10 +283,10 @@ impl Stored {
     /// Writes a new edge.
     pub(crate) fn begin_edge(
         group: GroupId,
-        identity: Cid,
+        (identity, block): (Cid, Bytes),
         edge: &EdgeBlock,
-        block: Bytes,
         when: When,
+        activation: Option<Activation>,
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) -> Self {
@@ -293,6 +298,11 @@ impl Stored {
         let head = Head::first(when, Some(target));
         let key = rows::out_key(group, edge.source, &edge.label, identity);
         Self::link(group, (edge.source, &edge.label, identity), target, false, rows);
+        let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
+        match timestamp.and_then(|_| packed_edge::pack(&key, &head, &block)) {
+            Some(packed) => rows.set(&key, &[&packed], true),
+            None => rows.set(&key, &head.row(&block, &mut [0; _]), true),
+        }
         Self::begin(group, identity, &key, &head, &block, rows, sums);
         Self { identity, key, head, block }
     }
@@ -333,6 +343,7 @@ impl Stored {
         Ok(())
     }
 
+    /// Indexes a first version by its numeric id, and adds it to the digests.
     fn begin(
         group: GroupId,
         identity: Cid,
@@ -342,7 +353,6 @@ impl Stored {
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) {
-        rows.set(key, &head.row(block, &mut [0; _]), true);
         if let Some(id) = numeric_id::in_block(block) {
             rows.add(&numeric_id::row_key(group, id, identity), &[]);
         }
@@ -574,7 +584,15 @@ impl Builder {
                 Ok(())
             }
             (Block::Edge(edge), None) if rows::out_key(group, edge.source, &edge.label, version) == key => {
-                self.last = Some(Stored::begin_edge(group, version, &edge, block, when, rows, sums));
+                self.last = Some(Stored::begin_edge(
+                    group,
+                    (version, block),
+                    &edge,
+                    when,
+                    self.activation,
+                    rows,
+                    sums,
+                ));
                 Ok(())
             }
             _ => Err(damaged),

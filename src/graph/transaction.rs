@@ -684,10 +684,10 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
                 self.log_change(version, Kind::Edge, first, None);
                 let edge = Stored::begin_edge(
                     group,
-                    version,
+                    (version, block),
                     &edge,
-                    block,
                     first,
+                    self.activation,
                     &mut self.overlay,
                     &mut self.sums,
                 );

@@ -140,7 +140,7 @@ fn ends(
     let today = if table == OUT { rows::OUT } else { rows::IN };
     let other = |row: &[u8]| {
         if table == OUT {
-            let (head, _) = rows::Head::split(row)?;
+            let head = rows::Head::parse(row)?;
             let target = head.target.ok_or(StoreError::Damaged("an edge"))?;
             return Ok((target, head.deleted));
         }

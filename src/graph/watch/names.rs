@@ -53,7 +53,7 @@ impl NameCatalogue {
     /// Notes a written row.
     pub(super) fn note(&mut self, key: &[u8], row: &[u8]) -> Result<(), StoreError> {
         match rows::table_of(key) {
-            Some(NODE | OUT) => self.add(key, Head::split(row)?.1),
+            Some(NODE | OUT) => self.add(key, &Head::split(key, row)?.1),
             // The version may have come and gone within one batch.
             Some(HISTORY) => {
                 let place = key.get(KEY_PREFIX..key.len().saturating_sub(8)).unwrap_or_default();
@@ -105,7 +105,7 @@ impl NameCatalogue {
         key: &[u8],
         row: &[u8],
     ) -> Result<(), StoreError> {
-        let (head, block) = Head::split(row)?;
+        let (head, block) = Head::split(key, row)?;
         if let Some(ends) = head.target {
             // The edges of a deleted generation stay in the store, and bear no names.
             let (source, ..) = rows::parse_edge_key(key)?;
@@ -113,7 +113,7 @@ impl NameCatalogue {
                 return Ok(());
             }
         }
-        self.add(key, block)
+        self.add(key, &block)
     }
 
     /// Merges what a reader has added to its copy.

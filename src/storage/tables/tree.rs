@@ -25,7 +25,8 @@ use lsm_tree::{
         filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict},
     },
     config::{
-        BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy,
+        BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
+        PartitioningPolicy,
     },
     table::filter::standard_bloom,
 };
@@ -48,6 +49,8 @@ pub(super) const LEVEL_0_RUNS_MAX: usize = 128;
 const SPACES_PER_ENDED: usize = 4;
 /// Keys up to this length are looked up without an allocation.
 const SHORT_KEY_BYTES: usize = 128;
+/// Twice the library's default: tables are a twentieth smaller. Larger blocks would save as much again, but slow each cache miss.
+const BLOCK_BYTES: u32 = 8 << 10;
 /// Table files that are kept open.
 const OPEN_FILES: usize = 128;
 
@@ -103,6 +106,7 @@ impl Tree {
             // all of it, and the cache, which has four shards for each core, keeps nothing that is larger than a shard.
             .filter_block_partitioning_policy(PartitioningPolicy::all(true))
             .index_block_partitioning_policy(PartitioningPolicy::all(true))
+            .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
             .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
             .with_compaction_filter_factory(Some(Arc::clone(&living) as Arc<dyn Factory>))
             .open()
