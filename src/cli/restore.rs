@@ -10,7 +10,7 @@ use crate::{
     graph::bulk::HistoryDigest,
     node::{
         backup::{Backup, FirstNode, Manifest, Repartitioning, read_anchors},
-        txn::history::moment::{Moment, snapshot_of},
+        txn::history::point_in_time::{PointInTime, snapshot_of},
     },
     query::Value,
 };
@@ -19,7 +19,7 @@ pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
     let mut manifest = Manifest::read(&args.backup)?;
     if let Some(when) = args.as_of {
-        let moment = Moment::parse(&Value::String(when.into()), &manifest.cluster_id)?;
+        let moment = PointInTime::parse(&Value::String(when.into()), &manifest.cluster_id)?;
         manifest = manifest.rewound(snapshot_of(moment.resolve(&read_anchors(&args.backup)?)?)?)?;
     }
     let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);

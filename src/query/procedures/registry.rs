@@ -252,7 +252,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.retention.hold(name :: STRING, duration :: DURATION, from = null :: ANY) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
-        "Keeps the history from a moment on, by default the present, for some time.",
+        "Keeps the history from a point in time on, by default the present, for some time.",
         History(HistoryProcedure::Hold),
     ),
     (
@@ -262,12 +262,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.retention.set(period :: DURATION) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
-        "Sets the retention. Null keeps history for ever.",
+        "Sets the retention. Null keeps history forever.",
         History(HistoryProcedure::SetRetention),
     ),
     (
         "db.revert(from :: ANY, to = null :: ANY, options = {} :: MAP) :: (operation :: STRING, kind :: STRING, elementId :: STRING, newElementId :: STRING)",
-        "[Undoes](history.md#undo) the changes between two moments. Takes `dryRun`.",
+        "[Undoes](history.md#undo) the changes between two points in time. Takes `dryRun`.",
         History(HistoryProcedure::Revert),
     ),
     (

@@ -238,8 +238,9 @@ impl Requests {
         }
         routes::admit(&self.guest.services, serving, routing, chosen.level).map_err(failure)?;
         let as_of = ["kotoba.as_of", "asOf"].iter().find_map(|key| options.metadata.get(*key));
-        let as_of =
-            as_of.filter(|moment| **moment != Value::Null).map(|moment| serving.transactions.moment(moment));
+        let as_of = as_of
+            .filter(|moment| **moment != Value::Null)
+            .map(|moment| serving.transactions.point_in_time(moment));
         Ok(BeginOptions {
             as_of: as_of.transpose().map_err(failure)?,
             timeout: options.timeout,

@@ -17,7 +17,7 @@ use crate::{
         Transactions,
         history::{
             feed::{CHANGE_COLUMNS, FeedReader, change_row},
-            moment,
+            point_in_time,
         },
     },
     query::Value,
@@ -71,7 +71,8 @@ impl Services {
         let (v1::ChangesRequest { from, follow }, shell) =
             (request.into_inner(), Arc::clone(&serving.transactions));
         shell.drain.admit()?;
-        let from = (!from.is_empty()).then(|| shell.moment(&Value::String(from.into()))).transpose()?;
+        let from =
+            (!from.is_empty()).then(|| shell.point_in_time(&Value::String(from.into()))).transpose()?;
         let position = shell.feed_start(from).await?;
         let follower =
             Follower { shell, position, feed: None, follows: follow, sent_at: None, is_over: false };
@@ -135,7 +136,7 @@ impl Follower {
                 }
             }
             self.sent_at = Some(Instant::now());
-            let cursor = moment::cursor(self.position, &cluster);
+            let cursor = point_in_time::cursor(self.position, &cluster);
             return Ok(Some(v1::ChangesResponse { changes, cursor, caught_up: events.is_empty() }));
         }
         Ok(None)

@@ -67,6 +67,9 @@ async fn scan(coordinator: &Coordinator) -> Option<Usage> {
             if began.elapsed() > WAIT {
                 sleep(4 * step.elapsed()).await;
             }
+            let usage = usage.inspect_err(|error| {
+                tracing::debug!("the history of partition {} was not measured: {error}", partition.0);
+            });
             if let Some(usage) = usage.ok().filter(|_| !coordinator.handle.commands.is_closed())? {
                 break usage;
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::moment::{self, Moment};
+use super::point_in_time::{self, PointInTime};
 use crate::{
     error::{ClusterError, ErrorCode},
     graph::{
@@ -36,7 +36,7 @@ impl Transactions {
     /// Where a consumer begins. Without a moment, that is the earliest change which all partitions have.
     pub(crate) async fn feed_start(
         self: &Arc<Self>,
-        from: Option<Moment>,
+        from: Option<PointInTime>,
     ) -> Result<FeedPosition, ClusterError> {
         if let Some(moment) = from {
             return Ok(self.locate(moment).await?.0);
@@ -171,9 +171,9 @@ pub(crate) fn change_row(
     };
     let edge = entity.edge.as_ref();
     Ok(vec![
-        text(&moment::cursor(*position, cluster)),
-        moment::integer(timestamp),
-        moment::time_of(timestamp, anchors),
+        text(&point_in_time::cursor(*position, cluster)),
+        point_in_time::integer(timestamp),
+        point_in_time::time_of(timestamp, anchors),
         text(operation(entity, change, change.before.is_some())),
         kind_of(entity),
         element_id(entity.identity),

@@ -2,7 +2,7 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `moment` | timestamps, times, bookmarks and cursors, as users name them |
+//! | `point_in_time` | timestamps, times, bookmarks and cursors, as users name them |
 //! | `time_travel` | transactions and statements that read the past |
 //! | `feed` | drives the change feed |
 //! | `procedures` | the rows of the procedures |
@@ -12,7 +12,7 @@
 
 mod erasure;
 pub(crate) mod feed;
-pub(crate) mod moment;
+pub(crate) mod point_in_time;
 mod procedures;
 pub(super) mod retention;
 mod revert;

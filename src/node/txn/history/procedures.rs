@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     feed::{change_row, contents, element_id, operation, text},
-    moment::{self, Moment, integer},
+    point_in_time::{self, PointInTime, integer},
     refusal,
 };
 use crate::{
@@ -58,11 +58,14 @@ impl Transaction {
             HistoryProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
             HistoryProcedure::Changes => return self.changes(arguments, after).await,
             HistoryProcedure::Timestamp => {
-                vec![vec![integer(self.timestamp), moment::time_of(self.timestamp, &*shell.anchors().await)]]
+                vec![vec![
+                    integer(self.timestamp),
+                    point_in_time::time_of(self.timestamp, &*shell.anchors().await),
+                ]]
             }
             HistoryProcedure::Revert => {
                 let [is_dry_run] = options(&arguments[2], ["dryRun"])?;
-                let from = shell.snapshot_at(shell.moment(&arguments[0])?).await?;
+                let from = shell.snapshot_at(shell.point_in_time(&arguments[0])?).await?;
                 let to = self.end_of_range(&arguments[1]).await?;
                 Box::pin(self.revert(from, to, flag("dryRun", is_dry_run)?)).await?
             }
@@ -85,7 +88,7 @@ impl Transaction {
         if *value == Value::Null {
             return Ok(self.timestamp);
         }
-        Ok(self.shell.snapshot_at(self.shell.moment(value)?).await?.min(self.timestamp))
+        Ok(self.shell.snapshot_at(self.shell.point_in_time(value)?).await?.min(self.timestamp))
     }
 
     async fn versions(
@@ -123,8 +126,9 @@ impl Transaction {
                     if change.is_truncated { "truncated" } else { operation(&version, &change, was_live) };
                 let [labels, properties] =
                     if version.deleted { [Value::Null, Value::Null] } else { contents(&change.after)? };
-                let time =
-                    change.timestamp.map_or(Value::Null, |timestamp| moment::time_of(timestamp, &anchors));
+                let time = change
+                    .timestamp
+                    .map_or(Value::Null, |timestamp| point_in_time::time_of(timestamp, &anchors));
                 let timestamp = change.timestamp.map_or(Value::Null, integer);
                 items.push(vec![
                     timestamp,
@@ -155,7 +159,8 @@ impl Transaction {
         let (from, end) = if let Some(resume) = resume {
             resume
         } else {
-            let from = (arguments[0] != Value::Null).then(|| shell.moment(&arguments[0])).transpose()?;
+            let from =
+                (arguments[0] != Value::Null).then(|| shell.point_in_time(&arguments[0])).transpose()?;
             (shell.feed_start(from).await?, self.end_of_range(&arguments[1]).await?)
         };
         // The feed of the previous page has read ahead. Another call of the statement may have replaced it.
@@ -230,9 +235,10 @@ impl Transaction {
                 .await;
         }
         let lasts = micros(duration(&arguments[1])?);
-        let moment = (arguments[2] != Value::Null).then(|| shell.moment(&arguments[2])).transpose()?;
-        let timestamp =
-            shell.snapshot_at(moment.unwrap_or(Moment::Position(FeedPosition::at(self.timestamp)))).await?;
+        let moment = (arguments[2] != Value::Null).then(|| shell.point_in_time(&arguments[2])).transpose()?;
+        let timestamp = shell
+            .snapshot_at(moment.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
+            .await?;
         shell
             .change_retention(|retention, now| {
                 let hold = Hold { timestamp, expires: Timestamp(now.0.saturating_add(lasts)) };
@@ -258,13 +264,13 @@ fn retention_rows(retention: &Retention, anchors: &TimeAnchors) -> Rows {
         let entries = [
             ("name", text(name)),
             ("timestamp", integer(hold.timestamp)),
-            ("expires", moment::time_of(hold.expires, anchors)),
+            ("expires", point_in_time::time_of(hold.expires, anchors)),
         ];
         Value::Map(Arc::new(Map::from_iter(entries.map(|(key, value)| (key.into(), value)))))
     };
     let (horizon, holds) =
         (retention.horizon(), Value::List(Arc::new(retention.holds().iter().map(hold).collect())));
-    vec![vec![period, integer(horizon), moment::time_of(horizon, anchors), holds]]
+    vec![vec![period, integer(horizon), point_in_time::time_of(horizon, anchors), holds]]
 }
 
 fn identity(value: &Value) -> Result<Identity, ClusterError> {

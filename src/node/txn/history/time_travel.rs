@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::moment::Moment;
+use super::point_in_time::PointInTime;
 use crate::{
     error::ClusterError,
     node::txn::{Access, Locality, ReadTime, Transaction, Transactions, supervision::activity::Activity},
@@ -14,10 +14,10 @@ impl Transactions {
     pub(crate) async fn begin_past(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        moment: Moment,
+        moment: PointInTime,
     ) -> Result<Transaction, ClusterError> {
         // Replicas serve a closed snapshot without a leader.
-        if let Moment::Position(position) = moment
+        if let PointInTime::Position(position) = moment
             && position.is_snapshot()
             && position.timestamp > Timestamp::ZERO
             && self.retention()?.check(position.timestamp, self.safe_timestamp()).is_ok()
@@ -45,7 +45,7 @@ impl Transactions {
 
 impl Transaction {
     /// Has one statement read the past. [`Self::return_to_present`] ends that.
-    pub(crate) async fn begin_historical_read(&mut self, moment: Moment) -> Result<(), ClusterError> {
+    pub(crate) async fn begin_historical_read(&mut self, moment: PointInTime) -> Result<(), ClusterError> {
         let past = Transaction { scope: self.scope, ..self.shell.begin_past(&self.activity, moment).await? };
         let present = Box::new(std::mem::replace(self, past));
         self.read_time = ReadTime::Historical(Some(present));

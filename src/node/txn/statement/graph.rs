@@ -416,7 +416,7 @@ impl Graph for Transaction {
     }
 
     async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
-        let moment = self.shell.moment(moment).map_err(failure)?;
+        let moment = self.shell.point_in_time(moment).map_err(failure)?;
         Box::pin(self.begin_historical_read(moment)).await.map_err(failure)
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    node::txn::{Transaction, history::moment::Moment},
+    node::txn::{Transaction, history::point_in_time::PointInTime},
     query::{Counters, Failure, Statement},
     txn::Timestamp,
     types::{Bookmark, Freshness, QueryOptions, ReadLevel},
@@ -27,7 +27,7 @@ pub(crate) struct BeginOptions {
     pub(crate) level: ReadLevel,
     pub(crate) max_staleness: Option<Duration>,
     /// The transaction reads the past, and is read-only.
-    pub(crate) as_of: Option<Moment>,
+    pub(crate) as_of: Option<PointInTime>,
     /// The counters that the client got from an earlier run of the only statement. A rerun may commit only with the same counters.
     pub(crate) told: Option<Counters>,
 }

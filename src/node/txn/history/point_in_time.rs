@@ -24,14 +24,14 @@ const CLUSTER_CHARACTERS: usize = 8;
 
 /// A point in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Moment {
+pub(crate) enum PointInTime {
     /// A cursor, or the snapshot at a timestamp.
     Position(FeedPosition),
     /// Microseconds since 1970.
     Time(u64),
 }
 
-impl Moment {
+impl PointInTime {
     /// Reads a timestamp, a datetime, a cursor, or one or several bookmarks of a cluster. Strings stand for all of them.
     pub(crate) fn parse(value: &Value, cluster: &str) -> Result<Self, ClusterError> {
         let time = |seconds: i64, nanoseconds: u32| {
@@ -157,8 +157,8 @@ impl Transactions {
         self.coordinator.handle.meta().cluster_id.to_string()
     }
 
-    pub(crate) fn moment(&self, value: &Value) -> Result<Moment, ClusterError> {
-        Moment::parse(value, &self.cluster_id())
+    pub(crate) fn point_in_time(&self, value: &Value) -> Result<PointInTime, ClusterError> {
+        PointInTime::parse(value, &self.cluster_id())
     }
 
     /// The anchors of all timestamps that were issued before the call, or without a meta leader those that are known.
@@ -176,10 +176,13 @@ impl Transactions {
     }
 
     /// The position of a moment that is not in the future, and a timestamp that was issued for the call.
-    pub(crate) async fn locate(&self, moment: Moment) -> Result<(FeedPosition, Timestamp), ClusterError> {
+    pub(crate) async fn locate(
+        &self,
+        moment: PointInTime,
+    ) -> Result<(FeedPosition, Timestamp), ClusterError> {
         self.await_history().await?;
         let now = self.allocate_timestamp(self.deadline()).await?;
-        let Moment::Time(micros) = moment else {
+        let PointInTime::Time(micros) = moment else {
             let position = moment.resolve(&TimeAnchors::default())?;
             return if position.timestamp <= now {
                 Ok((position, now))
@@ -196,7 +199,7 @@ impl Transactions {
     }
 
     /// The snapshot of a moment, if it is retained.
-    pub(crate) async fn snapshot_at(&self, moment: Moment) -> Result<Timestamp, ClusterError> {
+    pub(crate) async fn snapshot_at(&self, moment: PointInTime) -> Result<Timestamp, ClusterError> {
         let (position, now) = self.locate(moment).await?;
         let snapshot = snapshot_of(position)?;
         self.retention()?
@@ -225,17 +228,20 @@ mod tests {
     #[test]
     fn every_form_of_a_moment_is_read_and_nonsense_is_refused() {
         let cluster = "0123456789abcdef";
-        let parse = |text: &str| Moment::parse(&Value::String(text.into()), cluster);
+        let parse = |text: &str| PointInTime::parse(&Value::String(text.into()), cluster);
         let own = cursor(FeedPosition::at(Timestamp(7)), cluster);
         for text in ["7", " 7\n", "kdb:0123456789abcdef:c7", &own] {
-            assert_eq!(parse(text), Ok(Moment::at(7)), "{text}");
+            assert_eq!(parse(text), Ok(PointInTime::at(7)), "{text}");
         }
         for text in ["1970-01-01T00:00:02Z", "1970-01-01 01:00:02+01:00", "1970-01-01T00:00:02"] {
-            assert_eq!(parse(text), Ok(Moment::Time(2 * MICROS_PER_SECOND)), "{text}");
+            assert_eq!(parse(text), Ok(PointInTime::Time(2 * MICROS_PER_SECOND)), "{text}");
         }
         let bookmarks =
             ["kdb:0123456789abcdef:c9", "kdb:0123456789abcdef:c7"].map(|text| Value::String(text.into()));
-        assert_eq!(Moment::parse(&Value::List(Arc::new(bookmarks.into())), cluster), Ok(Moment::at(9)));
+        assert_eq!(
+            PointInTime::parse(&Value::List(Arc::new(bookmarks.into())), cluster),
+            Ok(PointInTime::at(9))
+        );
         let foreign = cursor(FeedPosition::at(Timestamp(7)), "another cluster");
         for text in
             ["", "yesterday", "kdb:other:c7", "kdb:0123456789abcdef:7", &foreign, &own[..own.len() - 2]]
