@@ -57,6 +57,10 @@ pub const SIFTED_VALUES_MAX: usize = 458_752;
 pub const NAMED_VALUES_MAX: usize = 14_336;
 /// Bytes of one line of an import: escapes make a text up to six times as long.
 pub const IMPORT_LINE_BYTES_MAX: u64 = 8 << 20;
+/// Bytes to which any compressed input may expand.
+pub const UNPACKED_BYTES_FREE: u64 = 256 << 20;
+/// Beyond that, how many times its own size.
+pub const UNPACKED_RATIO_MAX: u64 = 100;
 /// Cells of one row of a CSV file.
 pub const CSV_COLUMNS_MAX: usize = 65_536;
 /// Memory of one external sort. Beyond it, sorted runs are spilled to disk.
@@ -171,11 +175,11 @@ pub const BOLT_RESULTS_MAX: usize = 1000;
 /// Messages of one connection that wait; behind them nothing is read.
 pub const BOLT_WAITING_MAX: usize = 256;
 /// Rows of a result on the page, and relationships in its picture.
-pub const PAGE_ROWS_MAX: usize = 1000;
+pub const PAGE_ROWS_MAX: usize = 10_000;
 /// Nodes in that picture.
-pub const PAGE_NODES_MAX: usize = 300;
-/// Bytes of the text of those rows.
-pub const PAGE_RESULT_BYTES_MAX: usize = 1 << 20;
+pub const PAGE_NODES_MAX: usize = 3000;
+/// Bytes of the text of those rows, with an allowance for each entity.
+pub const PAGE_RESULT_BYTES_MAX: usize = 8 << 20;
 /// Time that a statement from the page may take until its commit.
 pub const PAGE_STATEMENT_MAX: Duration = Duration::from_secs(30);
 /// Slow statements that a node keeps; the oldest is dropped first.

@@ -38,7 +38,7 @@ fn nobody() -> String {
 
 #[test]
 fn wrong_command_lines_end_with_2() {
-    refused(&[], 2, "KDB-0001", "--node-id");
+    refused(&["--peers=127.0.0.1:1"], 2, "KDB-0001", "--node-id");
     refused(&["--bogus"], 2, "KDB-0001", "--bogus");
     refused(&["--node-id=a", "status"], 2, "KDB-0001", "cannot be used with");
     refused(&["--node-id=a", "--address=nowhere"], 2, "KDB-0001", "nowhere");

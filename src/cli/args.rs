@@ -12,7 +12,7 @@ use crate::{
 
 /// A replicated, content-addressed graph database.
 ///
-/// Without a command it runs a node of a cluster.
+/// Without a command it runs a node: with no arguments, a single local one.
 #[derive(Debug, Parser)]
 #[command(name = "kotoba-cluster", version, args_conflicts_with_subcommands = true, max_term_width = 100)]
 pub(super) struct Arguments {
@@ -26,7 +26,7 @@ pub(super) struct Arguments {
 /// overrides the environment, which overrides the file.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct NodeArgs {
-    /// The node's name, the same at every start.
+    /// The node's name, the same at every start [default: local, for a node without --peers].
     #[arg(long, value_name = "ID")]
     pub(super) node_id: Option<String>,
     /// The address the node listens at [default: 127.0.0.1:8080].
@@ -280,9 +280,9 @@ pub(super) enum Command {
         #[command(subcommand)]
         command: RefusedCommand,
     },
-    /// Loads CSV, JSON, GraphML or edge lists, and updates nodes by key. Repeating the command resumes an interrupted import.
-    Import(super::import::ImportArgs),
-    /// Writes the whole graph as JSON lines.
+    /// Loads CSV, Excel, Parquet, JSON, GraphML, edge lists or Cypher dumps, also gzipped, and updates nodes by key.
+    Import(Box<super::import::ImportArgs>),
+    /// Writes the whole graph as JSON lines, CSV, Cypher or Parquet.
     Export(ExportArgs),
     /// Prints the changes of the graph as JSON lines, in commit order.
     Changes(super::history::ChangesArgs),
@@ -324,10 +324,10 @@ pub(super) struct QueryArgs {
     /// The statement. Without one, and without --file, statements are read from standard input: each ends with a semicolon.
     #[arg(value_name = "STATEMENT", conflicts_with = "file")]
     pub(super) statement: Option<String>,
-    /// Reads statements from a file. All of them are one transaction.
+    /// Reads statements from a file. All of them are one transaction, unless it has :begin or :source.
     #[arg(long, value_name = "FILE")]
     pub(super) file: Option<PathBuf>,
-    /// What $NAME stands for: NAME=TEXT, NAME:=JSON, or NAME=@FILE.csv for the rows of a CSV file, as a list of maps.
+    /// What $NAME stands for: NAME=TEXT, NAME:=JSON, or NAME=@FILE for JSON, or for the rows of a CSV file as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(super) parameters: Vec<String>,
     /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: told by content].

@@ -16,7 +16,6 @@ use super::{
     args::{ConnectArgs, OutputArgs},
     connect::connect,
     output,
-    query::show::to_json,
     serve::stop_signal,
 };
 use crate::{
@@ -25,6 +24,7 @@ use crate::{
     graph::Cid,
     query::{self, Map, Value},
     wire::errors,
+    wire::json::to_json,
 };
 
 /// The exit status while a node's files still hold erased data.

@@ -138,7 +138,7 @@ fn dispatch(command: Command) -> Running {
         Command::Find(args) => Box::pin(find::run(args)),
         Command::Block { command } => Box::pin(block::run(command)),
         Command::Refused { command } => Box::pin(refused::run(command)),
-        Command::Import(args) => Box::pin(import::run(args)),
+        Command::Import(args) => Box::pin(import::run(*args)),
         Command::Export(args) => Box::pin(export::run(args)),
         Command::Changes(args) => Box::pin(history::changes(args)),
         Command::Retention(args) => Box::pin(history::retention(args)),

@@ -111,7 +111,7 @@ pub(super) fn default_tuning(limits: &ResourceLimits) -> Tuning {
 
 /// Bytes, as a number or with a binary unit.
 #[derive(Clone, Copy, Debug)]
-struct Size(u64);
+pub(super) struct Size(pub(super) u64);
 
 impl FromStr for Size {
     type Err = String;

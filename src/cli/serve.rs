@@ -1,6 +1,12 @@
 //! Without a command: runs a node until it is told to stop.
 
-use std::{pin::pin, process::ExitCode, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    pin::pin,
+    process::ExitCode,
+    time::Duration,
+};
 
 use futures_util::{FutureExt as _, future::FusedFuture as _};
 use tokio::{
@@ -9,6 +15,7 @@ use tokio::{
 };
 
 use super::{
+    connect::DEFAULT_ADDRESS,
     removed::{self, WhenRemoved},
     settings::Settings,
 };
@@ -59,6 +66,9 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
             settings.address
         );
     }
+    let welcome = settings
+        .is_unnamed
+        .then(|| Welcome { data_dir: settings.data_dir.clone(), is_encrypted: settings.tls.is_some() });
     let config = NodeConfig {
         node_id: settings.node_id,
         listen: settings.listen,
@@ -86,6 +96,10 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
     let ready = tokio::spawn(async move {
         services.ready().await;
         log.say(&format!("ready {address}"));
+        if let Some(welcome) = welcome {
+            let bolt = services.serving().ok().and_then(|serving| services.bolt_address(serving));
+            log.say(&welcome.text(address, bolt.as_deref()));
+        }
     });
     let outcome = tokio::select! {
         biased;
@@ -94,6 +108,35 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
     };
     ready.abort();
     outcome
+}
+
+/// What a node tells somebody who starts it for a first try.
+struct Welcome {
+    data_dir: PathBuf,
+    is_encrypted: bool,
+}
+
+impl Welcome {
+    fn text(&self, mut address: SocketAddr, bolt: Option<&str>) -> String {
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let (web, driver) = if self.is_encrypted { ("https", "neo4j+s") } else { ("http", "neo4j") };
+        let bolt = bolt.map_or_else(|| "off".to_owned(), |bolt| format!("{driver}://{bolt}"));
+        let endpoints = if address.to_string() == DEFAULT_ADDRESS {
+            String::new()
+        } else {
+            format!(" --endpoints {address}")
+        };
+        format!(
+            "\n  Web console  {web}://{address}/\n  Bolt         {bolt}\n  Data         {}\n\n\
+             Next: open the web console, or in another terminal run\n  \
+             kotoba-cluster import{endpoints} FILE.csv --label NAME\n  \
+             kotoba-cluster query{endpoints}\n\
+             Ctrl-c stops the node and keeps its data.",
+            self.data_dir.display()
+        )
+    }
 }
 
 async fn end_of(node: &RunningNode) {

@@ -32,10 +32,15 @@ use crate::{
     },
 };
 
+/// The id of a node that has neither an id nor peers.
+const LOCAL_NODE_ID: &str = "local";
+
 /// Everything a node needs to start, checked.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Settings {
     pub(super) node_id: NodeId,
+    /// It has the default id, as on a first try.
+    pub(super) is_unnamed: bool,
     /// As it was given: how others reach the node.
     pub(super) address: String,
     pub(super) listen: SocketAddr,
@@ -177,9 +182,15 @@ impl Settings {
             Some(path) => File::read(&path)?,
             None => File::default(),
         };
+        let from_environment =
+            || variable("KOTOBA_PEERS").map(|text| text.split(',').map(str::to_owned).collect());
+        let peers: Vec<String> = args.peers.or_else(from_environment).or(file.peers).unwrap_or_default();
         let node_id = args.node_id.or_else(|| variable("KOTOBA_NODE_ID")).or(file.node_id);
-        let node_id =
-            node_id.map(NodeId).ok_or_else(|| usage("--node-id is missing: a node needs a name"))?;
+        let is_unnamed = node_id.is_none();
+        let node_id = node_id.or_else(|| peers.is_empty().then(|| LOCAL_NODE_ID.to_owned()));
+        let node_id = node_id
+            .map(NodeId)
+            .ok_or_else(|| usage("--node-id is missing: a node with peers needs a name"))?;
         if !node_id.is_valid() {
             return Err(usage(format!(
                 "{:?} cannot be a node id: it has white space or a wrong length",
@@ -188,9 +199,6 @@ impl Settings {
         }
         let address = args.address.or_else(|| variable("KOTOBA_ADDRESS")).or(file.address);
         let address = address.unwrap_or_else(|| DEFAULT_ADDRESS.to_owned());
-        let from_environment =
-            || variable("KOTOBA_PEERS").map(|text| text.split(',').map(str::to_owned).collect());
-        let peers = args.peers.or_else(from_environment).or(file.peers).unwrap_or_default();
         let data_dir = args.data_dir.or_else(|| path("KOTOBA_DATA_DIR")).or(file.data_dir);
         let partitions = number(args.partitions, &variable, "KOTOBA_PARTITIONS", file.partitions)?;
         let replication_factor =
@@ -272,6 +280,7 @@ impl Settings {
             peers: peers_of(peers, &address)?,
             data_dir: data_dir.unwrap_or_else(|| default_data_dir(&node_id)),
             node_id,
+            is_unnamed,
             address,
             partitions,
             replication_factor,
@@ -576,7 +585,12 @@ mod tests {
 
     #[test]
     fn what_cannot_be_used_is_named() {
-        assert!(gather(NodeArgs::default(), &[]).unwrap_err().to_string().contains("--node-id"));
+        assert!(
+            gather(NodeArgs::default(), &[("KOTOBA_PEERS", "h:1")])
+                .unwrap_err()
+                .to_string()
+                .contains("--node-id")
+        );
         assert!(gather(named("a b"), &[]).unwrap_err().to_string().contains("a b"));
         let error = gather(named("n"), &[("KOTOBA_PARTITIONS", "many")]).unwrap_err();
         assert!(error.to_string().contains("KOTOBA_PARTITIONS"), "{error}");

@@ -1,6 +1,6 @@
 //! A long command that is stopped says how to go on.
 
-use std::{io, thread};
+use std::{io, sync::OnceLock, thread};
 
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -8,6 +8,14 @@ use super::{
     args::{Command, MemberCommand},
     import, output,
 };
+
+/// Replaces the advice that follows from the command line.
+static ADVICE: OnceLock<&str> = OnceLock::new();
+
+/// For a command that learns from its input that other advice holds.
+pub(super) fn advise(advice: &'static str) {
+    ADVICE.get_or_init(|| advice);
+}
 
 /// What to say of a command that ends half way. Nothing where it is short, or sees to that itself.
 pub(super) fn advice(command: &Command) -> Option<&'static str> {
@@ -39,7 +47,7 @@ pub(super) fn say_when(advice: &'static str) -> io::Result<()> {
             _ = interrupt.recv() => SignalKind::interrupt(),
             _ = terminate.recv() => SignalKind::terminate(),
         };
-        output::message(&format!("stopped: {advice}"));
+        output::message(&format!("stopped: {}", ADVICE.get().unwrap_or(&advice)));
         std::process::exit(128 + kind.as_raw_value())
     });
     thread::Builder::new().name("signals".to_owned()).spawn(move || runtime.block_on(stop)).map(drop)

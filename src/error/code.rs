@@ -135,7 +135,7 @@ codes! {
         "malformed CID", next "copy the whole CID as it was printed, beginning with b";
     /// JSON or another value cannot be read as what it should be.
     MalformedValue = 4, Usage, InvalidArgument, Nothing, AfterChange,
-        "malformed value", next "correct the value; docs/cli.md shows the forms";
+        "malformed value", next "correct the input; docs/cli.md and docs/import.md show the forms";
     /// Something is larger than its limit.
     TooLarge = 5, Error, InvalidArgument, Nothing, AfterChange,
         "a limit is exceeded", next "make it smaller; docs/limits.md lists all limits";

@@ -4,21 +4,20 @@ use std::io::{self, BufRead, Read};
 
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-use super::{unreadable, wrong};
+use super::{gzip, unreadable, wrong};
 use crate::error::ClusterError;
 
 /// Bytes by which a format is told.
 pub(crate) const HEAD_BYTES: u64 = 64 << 10;
-pub(crate) const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 /// How files begin that are no text, or not only the data.
 const OTHERS: [(&[u8], &str); 10] = [
-    (GZIP_MAGIC, "gzip: unpack it with gunzip"),
+    (gzip::MAGIC, "gzip within gzip: unpack it with gunzip"),
     (b"\xfd7zXZ", "xz: unpack it with unxz"),
     (b"\x28\xb5\x2f\xfd", "Zstandard: unpack it with unzstd"),
     (b"BZh91AY", "bzip2: unpack it with bunzip2"),
-    (b"PK\x03\x04", "a ZIP archive or a workbook: unpack it, or save each sheet as CSV"),
-    (b"\xd0\xcf\x11\xe0", "a workbook of Excel: save each sheet as CSV"),
-    (b"PAR1", "Parquet: convert it to CSV"),
+    (b"PK\x03\x04", "a ZIP archive or a workbook: unpack the first, and load the second with `import`"),
+    (b"\xd0\xcf\x11\xe0", "an old or encrypted Excel workbook: save it as plain xlsx or CSV"),
+    (b"PAR1", "Parquet: load it with `import`"),
     (b"SQLite format", "a database of SQLite: write its tables as CSV"),
     (b"KDBSNAP", "a part of a backup: `restore` reads its directory"),
     (b"```", "Markdown: remove the lines with the code fence (```)"),

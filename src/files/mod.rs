@@ -1,6 +1,8 @@
 //! Reads text files as people save them. `import`, `--param rows=@` and `LOAD CSV` share it.
 
 pub(crate) mod encoding;
+pub(crate) mod gzip;
+pub(crate) mod quoting;
 pub(crate) mod rows;
 
 use std::{fmt::Display, io};

@@ -1,10 +1,15 @@
 //! The rows of a CSV file, cell by cell: what stands in quotes is taken as it is, all else without blanks around it.
 
-use std::io::BufRead;
+use std::{io::BufRead, ops::Range};
 
 use csv_core::ReadFieldResult;
+use serde::{Deserialize, Serialize};
 
-use super::{at_line, read_error, too_long, unreadable, wrong};
+use super::{
+    at_line,
+    quoting::{QuoteCheck, QuoteError, Quoting},
+    read_error, too_long, unreadable, wrong,
+};
 use crate::{
     error::ClusterError,
     limits::{CSV_COLUMNS_MAX, IMPORT_LINE_BYTES_MAX},
@@ -13,36 +18,73 @@ use crate::{
 /// What may stand between cells. Of those that explain a header equally well the last one is taken.
 pub(crate) const SEPARATORS: [u8; 4] = *b"|\t;,";
 
-#[derive(Clone, Debug, Default)]
+/// The type that a workbook stores with a cell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum CellKind {
+    /// A CSV file stores none.
+    #[default]
+    Unknown,
+    Text,
+    Number,
+    Boolean,
+    Date,
+    DateTime,
+    Time,
+    Duration,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Cell {
     pub(crate) text: String,
     pub(crate) is_quoted: bool,
     /// The cell as it is written, if it has blanks around its text and no quotes.
     pub(crate) padded: Option<String>,
+    pub(crate) kind: CellKind,
 }
 
-/// One that is not blank.
+/// A row that is not blank.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     /// Where it begins.
     pub(crate) line: u64,
     pub(crate) cells: Vec<Cell>,
+    /// Its bytes in the text.
+    pub(crate) span: Range<u64>,
+    /// Only [`Rows::next_unchecked`] returns rows that have one.
+    pub(crate) quote_error: Option<QuoteError>,
+}
+
+impl Row {
+    /// A row that does not come from a text.
+    pub(crate) fn new(line: u64, cells: Vec<Cell>) -> Self {
+        Self { line, cells, span: 0..0, quote_error: None }
+    }
 }
 
 pub(crate) struct Rows<R> {
     from: R,
     separator: u8,
+    quoting: Quoting,
     parser: csv_core::Reader,
     room: Vec<u8>,
     line: u64,
+    offset: u64,
     /// Spaces that were skipped before the next cell.
     spaces: usize,
 }
 
 impl<R: BufRead> Rows<R> {
     pub(crate) fn new(from: R, separator: u8) -> Self {
-        let parser = csv_core::ReaderBuilder::new().delimiter(separator).build();
-        Self { from, separator, parser, room: vec![0; 4096], line: 1, spaces: 0 }
+        Self::with_quoting(from, separator, Quoting::Double)
+    }
+
+    pub(crate) fn with_quoting(from: R, separator: u8, quoting: Quoting) -> Self {
+        let parser = csv_core::ReaderBuilder::new()
+            .delimiter(separator)
+            .quoting(quoting != Quoting::None)
+            .escape((quoting == Quoting::Backslash).then_some(b'\\'))
+            .build();
+        Self { from, separator, quoting, parser, room: vec![0; 4096], line: 1, offset: 0, spaces: 0 }
     }
 
     /// Returns the first other byte, and counts the spaces before it.
@@ -56,53 +98,57 @@ impl<R: BufRead> Rows<R> {
                 other => return Ok(other.copied()),
             }
             self.from.consume(1);
+            self.offset += 1;
         }
     }
 
-    /// The next cell, and whether it is the last of its row.
-    fn cell(&mut self, row_bytes: &mut u64) -> Result<(Cell, bool), ClusterError> {
-        let is_quoted = self.skip(b" ")? == Some(b'"');
-        let (mut text, mut quotes, spaces) = (Vec::new(), 0, std::mem::take(&mut self.spaces));
-        *row_bytes += spaces as u64;
+    /// Adds the next cell to a row. Returns whether it is the last.
+    fn cell(&mut self, row: &mut Row) -> Result<bool, ClusterError> {
+        let is_quoted = self.skip(b" ")? == Some(b'"') && self.quoting != Quoting::None;
+        let mut check = is_quoted.then(|| QuoteCheck::new(self.separator, self.quoting));
+        let (mut text, spaces) = (Vec::new(), std::mem::take(&mut self.spaces));
         let is_last = loop {
             let bytes = self.from.fill_buf().map_err(read_error)?;
             let (result, read, written) = self.parser.read_field(bytes, &mut self.room);
-            let count = |wanted| memchr::memchr_iter(wanted, &bytes[..read]).count() as u64;
-            self.line += count(b'\n');
-            quotes += if is_quoted { count(b'"') } else { 0 };
+            self.line += memchr::memchr_iter(b'\n', &bytes[..read]).count() as u64;
+            if let Some(check) = &mut check {
+                check.feed(&bytes[..read]);
+            }
             self.from.consume(read);
+            self.offset += read as u64;
             text.extend_from_slice(&self.room[..written]);
-            *row_bytes += read as u64;
             match result {
-                _ if *row_bytes >= IMPORT_LINE_BYTES_MAX => return Err(too_long()),
+                _ if self.offset - row.span.start >= IMPORT_LINE_BYTES_MAX => return Err(too_long()),
                 ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => {}
                 ReadFieldResult::Field { record_end } => break record_end,
                 ReadFieldResult::End => break true,
             }
         };
-        if quotes % 2 == 1 {
-            return Err(wrong("a quotation mark is not closed: within a cell it is written twice"));
+        match check.map_or(Ok(0), QuoteCheck::finish) {
+            Ok(padding) => text.truncate(text.len().saturating_sub(padding)),
+            Err(error) => _ = row.quote_error.get_or_insert(error),
         }
         let mut text = String::from_utf8(text).map_err(unreadable)?;
         let length = if is_quoted { text.len() } else { text.trim_end().len() };
         let padded = (!is_quoted && (spaces > 0 || length < text.len())).then(|| " ".repeat(spaces) + &text);
         text.truncate(length);
-        Ok((Cell { text, is_quoted, padded }, is_last))
+        row.cells.push(Cell { text, is_quoted, padded, kind: CellKind::Unknown });
+        Ok(is_last)
     }
 
-    fn row(&mut self) -> Result<Option<Row>, ClusterError> {
+    /// The next row, even if its quotes are wrong. Reading can go on behind such a row.
+    pub(crate) fn next_unchecked(&mut self) -> Result<Option<Row>, ClusterError> {
         while self.skip(b" \r\n")?.is_some() {
-            let (line, mut cells, mut bytes, mut is_whole) = (self.line, Vec::new(), 0, false);
-            while !is_whole {
-                let (cell, is_last) = self.cell(&mut bytes).map_err(at_line(line))?;
-                if cells.len() == CSV_COLUMNS_MAX {
+            let line = self.line;
+            let mut row = Row { span: self.offset - self.spaces as u64..0, ..Row::new(line, Vec::new()) };
+            while !self.cell(&mut row).map_err(at_line(line))? {
+                if row.cells.len() == CSV_COLUMNS_MAX {
                     return Err(wrong(format!("line {line}: more than {CSV_COLUMNS_MAX} cells")));
                 }
-                cells.push(cell);
-                is_whole = is_last;
             }
-            if cells.iter().any(|cell| !cell.text.is_empty()) {
-                return Ok(Some(Row { line, cells }));
+            row.span.end = self.offset;
+            if row.quote_error.is_some() || row.cells.iter().any(|cell| !cell.text.is_empty()) {
+                return Ok(Some(row));
             }
         }
         Ok(None)
@@ -113,6 +159,10 @@ impl<R: BufRead> Iterator for Rows<R> {
     type Item = Result<Row, ClusterError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.row().transpose()
+        let checked = |row: Row| match row.quote_error {
+            Some(error) => Err(wrong(format!("line {}: {error}", row.line))),
+            None => Ok(row),
+        };
+        self.next_unchecked().transpose().map(|row| row.and_then(checked))
     }
 }

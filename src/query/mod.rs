@@ -26,6 +26,8 @@ mod excerpt;
 mod executor;
 mod fragment;
 mod graph;
+#[cfg(feature = "node")]
+mod literal;
 mod memory;
 mod meter;
 mod monitor;
@@ -59,6 +61,8 @@ pub(crate) use self::eval::functions::functions;
 pub(crate) use self::eval::{Key, show};
 #[cfg(feature = "node")]
 pub(crate) use self::excerpt::excerpt;
+#[cfg(all(feature = "node", not(madsim)))]
+pub(crate) use self::literal::{Identifier, MapLiteral};
 pub(crate) use self::numeric_id::NumericIds;
 #[cfg(feature = "node")]
 pub(crate) use self::numeric_id::{derived_id, scan_for_ids};
@@ -96,6 +100,7 @@ pub use self::{
 #[cfg(feature = "node")]
 pub(crate) use self::{
     eval::Same,
+    literal::Literal,
     meter::map_bytes,
     parser::{before_password, outline},
     plan::Benefit,

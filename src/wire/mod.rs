@@ -12,6 +12,8 @@ pub(crate) mod entities;
 #[cfg(feature = "node")]
 pub(crate) mod errors;
 #[cfg(feature = "node")]
+pub(crate) mod json;
+#[cfg(feature = "node")]
 pub(crate) mod marks;
 #[cfg(feature = "node")]
 pub(crate) mod notifications;

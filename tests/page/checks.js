@@ -1,14 +1,13 @@
-// The page as a person uses it. Each check goes on where the one before has ended.
+// The page on three nodes: the cluster view, failures, and who may see what.
 
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const fs = require("node:fs");
 const http = require("node:http");
-const { chromium } = require("playwright-core");
+const { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks } = require("./browser.js");
 const cluster = require("./cluster.js");
 
 const PASSWORD = "open: sésame";
-const PATIENCE_MS = 90_000;
 const PEOPLE = `
   CREATE (k:City {name: 'Kyoto'}), (o:City {name: 'Oslo'}), (l:City {name: 'Lima'}), (c:Company {name: 'Acme'})-[:IN]->(k)
   WITH c, [k, o, l] AS cities, ['Ann', 'Ben', 'Chie', 'Dag', 'Eva', 'Femi', 'Gus', 'Hana', 'Ines'] AS names
@@ -18,48 +17,8 @@ const PEOPLE = `
 const ALL = "MATCH (a)-[r]->(b) RETURN a, r, b";
 const ENDLESS = "UNWIND range(1, 99999) AS i UNWIND range(1, 99999) AS j RETURN sum(j), 'secret'";
 
-let browser, page;
-const complaints = [];
-
-const sees = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
-const count = (selector) => page.locator(selector).count();
-const shoot = (name) => page.screenshot({ path: `target/page/${name}.png`, fullPage: true });
-
-async function press(...keys) {
-  for (const key of keys) await page.keyboard.press(key);
-}
-
-async function eventually(attempt) {
-  for (const until = Date.now() + PATIENCE_MS; ; await page.waitForTimeout(200)) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (Date.now() > until) throw error;
-    }
-  }
-}
-
-async function open(origin, options = {}) {
-  await page?.close();
-  page = await browser.newPage({ viewport: { width: 1400, height: 800 }, ...options });
-  page.setDefaultTimeout(PATIENCE_MS);
-  page.on("pageerror", (error) => complaints.push(error.message));
-  page.on("console", (message) => message.type() === "error" && !/^Failed to load/.test(message.text()) && complaints.push(message.text()));
-  page.on("request", (request) => /^https?:\/\/(?!127\.0\.0\.1:)/.test(request.url()) && complaints.push(request.url()));
-  await eventually(() => page.request.get(`${origin}/livez`));
-  if (process.env.FROM_DISK) {
-    const file = (route) => route.request().url().split("/").pop() || "index.html";
-    await page.route(/(\/|\.js|\.css)$/, (route) => route.fulfill({ path: `src/node/service/http/page/${file(route)}` }));
-  }
-  await page.goto(origin);
-}
-
-async function run(statement) {
-  await page.getByLabel("Query", { exact: true }).fill(statement);
-  await press("Control+Enter");
-}
-
 async function logOn(password) {
+  const { page } = tab;
   await page.getByLabel("User").fill("ann");
   await press("Tab");
   await page.keyboard.insertText(password);
@@ -78,7 +37,7 @@ const checks = {
     await eventually(() => cluster.command("query", "RETURN 1"));
   },
 
-  async "by keyboard: a write must be allowed"() {
+  async "by keyboard: a write must be allowed"(page) {
     await press("/", "ControlOrMeta+a");
     await page.keyboard.insertText(PEOPLE);
     await press("Tab", "Enter");
@@ -88,34 +47,16 @@ const checks = {
     await press("Space");
   },
 
-  async "by keyboard: picture and table"() {
-    await run(ALL);
-    await sees("#summary", "14 rows");
-    assert.deepEqual([await count(".vertex"), await count(".edge")], [13, 14]);
-    await press("Tab", "Tab", "Tab", "Tab", "ArrowRight");
-    await sees("#graph pre", await page.locator(".vertex").nth(1).textContent());
-    await press("Shift+Tab", "ArrowRight");
-    await sees("#rows td", '(:Person {age: 30, name: "Ann"})');
-    await shoot("table");
-    await press("ArrowLeft");
-  },
-
-  async "a node can be dragged"() {
-    const circle = page.locator(".vertex circle").first();
-    await circle.dragTo(page.locator("#graph svg"), { targetPosition: { x: 15, y: 15 } });
-    assert((await circle.boundingBox()).x - (await page.locator("#graph svg").boundingBox()).x < 15);
-  },
-
   async "data is never markup, mistakes are explained, large results are cut"() {
     await run("RETURN '<img src=x>' AS `<b>`, 9007199254740993 AS n");
     await sees("#rows", "<b>n<img src=x>9007199254740993");
     await run("MATCH (a RETURN a");
     await sees("#failure", "SyntaxError");
-    await run("UNWIND range(1, 5000) AS i RETURN i");
-    await sees("#summary", "Cut off after 1,000 rows");
+    await run("UNWIND range(1, 50000) AS i RETURN i");
+    await sees("#summary", "Cut off after 10,000 rows");
   },
 
-  async "a cancelled statement ends, and is listed as slow without its values"() {
+  async "a cancelled statement ends, and is listed as slow without its values"(page) {
     await eventually(async () => {
       await run(ENDLESS);
       await page.waitForTimeout(1000);
@@ -127,9 +68,10 @@ const checks = {
     assert(Number(ms.replace(",", "")) < 30_000, "it was not its time-out that ended it");
   },
 
-  async "leaders move when a node dies, in light, in dark and on a phone"() {
+  async "leaders move when a node dies, in light, in dark and on a phone"(page) {
     await run(ALL);
     await sees("#summary", "14 rows");
+    await goTo("Cluster");
     await cluster.kill(2);
     await sees("#changes", "node3: up → unreachable");
     await sees("#state", "degraded");
@@ -141,7 +83,6 @@ const checks = {
     await page.emulateMedia({ colorScheme: "dark" });
     assert.notEqual(await ground(), light);
     await page.locator("summary").press("Enter");
-    await page.locator(".vertex").first().focus();
     await shoot("dark");
     await page.getByLabel("Colours").selectOption("light");
     assert.equal(await ground(), light);
@@ -163,7 +104,7 @@ const checks = {
   },
 
   async "another site cannot write"() {
-    const other = await browser.newPage();
+    const other = await tab.browser.newPage();
     const site = http.createServer((_, response) => response.end("another site")).listen(cluster.SPARE_PORT, "127.0.0.1").unref();
     await once(site, "listening");
     await other.goto(`http://127.0.0.1:${cluster.SPARE_PORT}`);
@@ -174,11 +115,13 @@ const checks = {
     await assert.rejects(send("cors"));
     assert.equal(await send("no-cors"), "opaque");
     await other.close();
+    await goTo("Console");
     await run("MATCH (n) RETURN count(n) AS nodes");
     await sees("#rows", /^nodes13$/);
   },
 
-  async "once there is a user, an open page asks for a password and stores none"() {
+  async "once there is a user, an open page asks for a password and stores none"(page) {
+    await page.getByRole("button", { name: "Clear" }).click();
     fs.writeFileSync(`${cluster.directory}/password`, PASSWORD);
     cluster.command("user", "add", "ann", "--new-password-file=password");
     await logOn("another one");
@@ -212,20 +155,4 @@ const checks = {
   },
 };
 
-async function main() {
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-gpu", "--disable-quic"] });
-  try {
-    for (const [name, check] of Object.entries(checks)) {
-      await check();
-      assert.deepEqual(complaints, []);
-      console.log(`ok: ${name}`);
-    }
-  } catch (error) {
-    await shoot("failed");
-    throw error;
-  } finally {
-    await browser.close();
-  }
-}
-
-main().finally(cluster.end);
+runChecks(checks);

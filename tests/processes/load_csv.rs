@@ -87,7 +87,7 @@ async fn load_csv_reads_a_file_however_it_was_saved_or_names_the_line() {
         (b"Wares\nid,name\n", "line 2 has 2 cells"),
         (b"id,id\n", "\"id\" twice"),
         (b"PK\x03\x04", "ZIP"),
-        (&packed[..packed.len() - 9], "cannot be read"),
+        (&packed[..packed.len() - 9], "gzip data is damaged or cut off"),
     ] {
         fs::write(files.join("bad.csv"), bytes).unwrap();
         assert_refused(load(&client, "file:///bad.csv").await, words);

@@ -110,19 +110,27 @@ async fn results_are_exact_and_bounded() {
     let path = page.run(create);
     assert_eq!(path["rows"], json!([[r#"(:A {name: "a"})<-[:R {n: 9007199254740993}]-()"#]]));
     assert_eq!(
-        (&path["graph"]["nodes"][0]["caption"], &path["graph"]["relationships"][0]["end"]),
-        (&json!("a"), &json!(0))
+        (&path["graph"]["nodes"][0]["labels"], &path["graph"]["relationships"][0]["end"]),
+        (&json!(["A"]), &json!(0))
     );
+    assert!(path["json"][0].as_str().unwrap().contains(r#""n":9007199254740993"#));
+    for parameters in [r#"{"n": 9007199254740993}"#, "{n: 9007199254740992 + 1} // Cypher"] {
+        let (_, result) =
+            page.ask("query", &[JSON, LOCAL], &json!({ "statement": "RETURN $n", "parameters": parameters }));
+        assert_eq!(result["rows"], json!([["9007199254740993"]]), "{result}");
+    }
+    let writing = json!({ "statement": "RETURN 1", "parameters": "{} AS parameters UNION CREATE () RETURN {}", "writes": true });
+    assert_eq!(page.ask("query", &[JSON, LOCAL], &writing).0, 422);
 
     let length = |list: &Json| list.as_array().unwrap().len();
-    assert_eq!(page.run("UNWIND range(1, 1000) AS i RETURN i")["is_cut"], false);
+    assert_eq!(page.run("UNWIND range(1, 10000) AS i RETURN i")["is_cut"], false);
     let endless = page.run("UNWIND range(1, 99999) AS i UNWIND range(1, 99999) AS j RETURN j");
     assert!(endless["is_cut"] == true && length(&endless["rows"]) == limits::PAGE_ROWS_MAX);
     let wide = page.run(&format!("WITH '{}' AS s RETURN [i IN range(1, 999) | s]", "é".repeat(9999)));
-    assert!(wide["is_cut"] == true && wide.to_string().len() < limits::PAGE_RESULT_BYTES_MAX + 1000);
+    assert!(wide["is_cut"] == true && wide.to_string().len() < limits::PAGE_RESULT_BYTES_MAX + 5000);
 
-    let many = page.run("UNWIND range(1, 1200) AS i CREATE (n:B) RETURN n");
+    let many = page.run("UNWIND range(1, 3200) AS i CREATE (n:B) RETURN n");
     assert!(many["graph"]["is_cut"] == true && length(&many["graph"]["nodes"]) == limits::PAGE_NODES_MAX);
-    assert_eq!(page.run("MATCH (n) RETURN count(n)")["rows"], json!([["1202"]]), "only what is shown is cut");
+    assert_eq!(page.run("MATCH (n) RETURN count(n)")["rows"], json!([["3202"]]), "only what is shown is cut");
     cluster.finish();
 }

@@ -144,7 +144,7 @@ impl Processes {
         let (endpoints, first) = (self.addresses.join(","), &self.addresses[0]);
         format!(
             "\nThe three nodes stay up until ctrl-c. See them and the graph in a browser:\n\n  \
-             http://{first}/\n\n\
+             http://{first}/#cluster\n\n\
              Or in another terminal:\n\n  \
              export KOTOBA_ENDPOINTS={endpoints}\n  \
              kotoba-cluster status\n  \

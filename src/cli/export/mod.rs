@@ -1,6 +1,7 @@
 //! `export`: the whole graph in a form that `import` reads, or as tables for analytics.
 #![expect(clippy::disallowed_types, reason = "names are only looked up")]
 
+mod cypher;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
 mod parquet;
@@ -14,6 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -21,7 +23,7 @@ use super::{args::ExportArgs, connect::connect, output, progress::Count};
 use crate::{
     client::{Client, ReadFrom, v1},
     error::{ClusterError, ErrorCode},
-    graph::{Kind, Marks, Properties, json::properties_to_text},
+    graph::{Block, Kind, Marks, Properties, json::properties_to_text},
     hashed,
     limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
     placement::PartitionId,
@@ -32,6 +34,7 @@ use crate::{
 const PAGE: u32 = ANSWER_ENTITIES_MAX as u32;
 /// Partitions that are read ahead of the one that is written down.
 const AHEAD: usize = 3;
+const BLOCKS_IN_FLIGHT: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {
@@ -42,6 +45,8 @@ pub(super) enum Format {
     Csv,
     /// JSON lines as APOC writes them.
     Apoc,
+    /// One snapshot as a Cypher script, with constraints and indexes.
+    Cypher,
     /// One snapshot as Parquet files in --directory, one for each label and type.
     Parquet,
 }
@@ -52,6 +57,10 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
     let client = connect(args.connect).await?;
+    if args.format == Format::Cypher {
+        return cypher::run(&client).await.map(|()| ExitCode::SUCCESS);
+    }
+    cypher::warn_of_schema(&client).await;
     if let Some(directory) = &args.directory {
         return parquet::run(&client, directory).await.map(|()| ExitCode::SUCCESS);
     }
@@ -99,14 +108,41 @@ struct Scan {
 }
 
 impl Scan {
+    async fn page(&self, at: Bytes) -> Result<v1::ScanResponse, ClusterError> {
+        let mut page = self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await?;
+        // Only an edge's first block has its key.
+        let changed = page
+            .entities
+            .iter()
+            .filter(|entity| entity.kind == Kind::Edge.name() && entity.version != entity.cid);
+        let key_of = |cid: String| async move {
+            let first = self
+                .client
+                .block(&cid, ReadFrom { partition: Some(self.partition), ..self.from.clone() })
+                .await?;
+            Ok::<_, ClusterError>((
+                cid,
+                first.and_then(|block| Block::decode_with_marks(&block).ok()?.1.edge_key),
+            ))
+        };
+        let mut keys = stream::iter(Vec::from_iter(changed.map(|edge| edge.cid.clone())))
+            .map(key_of)
+            .buffer_unordered(BLOCKS_IN_FLIGHT);
+        while let Some((cid, key)) = keys.try_next().await? {
+            if let Some(key) = key {
+                page.marks.entry(cid).or_default().edge_key = key;
+            }
+        }
+        Ok(page)
+    }
+
     /// Reads on while what was read is written down.
     fn begin(self) -> Pages {
         let (pages, read) = mpsc::channel(1);
         tokio::spawn(async move {
             let mut resume = Some(Bytes::new());
             while let Some(at) = resume.take() {
-                let page =
-                    self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await;
+                let page = self.page(at).await;
                 let page = page.and_then(|mut page| {
                     resume = (!page.done).then_some(page.resume);
                     page.entities

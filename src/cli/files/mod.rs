@@ -1,6 +1,8 @@
 //! Files as people save them, and temporary ones that keep the memory flat.
 
+pub(super) mod dialect;
 pub(super) mod formula;
+pub(super) mod input;
 pub(super) mod spool;
 pub(super) mod text;
 

@@ -3,17 +3,20 @@
 use std::{
     fs::File,
     io::{self, BufRead as _, BufReader, Read, Seek as _, Write},
+    ops::Range,
+    os::unix::fs::FileExt as _,
     path::Path,
 };
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
-use super::{at, no_room, unreadable};
+use super::{at, input, no_room, unreadable};
 use crate::{
     cli::output,
     error::{ClusterError, ErrorCode},
     files::{
         encoding::{Decoder, HEAD_BYTES, check_is_text, detect, has_only_returns, is_western},
+        gzip::ExpansionLimit,
         read_error, too_long,
     },
     limits::IMPORT_LINE_BYTES_MAX,
@@ -25,13 +28,16 @@ pub(in crate::cli) struct Text(File);
 impl Text {
     /// `-` is standard input.
     pub(in crate::cli) fn open(path: &Path, encoding: Option<&str>) -> Result<Self, ClusterError> {
-        let saved = if path == Path::new("-") {
-            Self::of(&mut io::stdin().lock())?
-        } else {
-            let mut file = File::open(path).map_err(unreadable)?;
-            // A pipe or a device is read once.
-            if file.metadata().map_err(unreadable)?.is_file() { Self(file) } else { Self::of(&mut file)? }
-        };
+        Self::decoded(input::open(path, ExpansionLimit::default())?, path, encoding)
+    }
+
+    /// The text of a file that [`input::open`] has opened.
+    pub(in crate::cli) fn decoded(
+        file: File,
+        path: &Path,
+        encoding: Option<&str>,
+    ) -> Result<Self, ClusterError> {
+        let saved = Self(file);
         let head = saved.first_bytes()?;
         check_is_text(&head)?;
         let unknown = |name| ClusterError::new(ErrorCode::Usage, format!("there is no encoding {name:?}"));
@@ -59,9 +65,14 @@ impl Text {
     }
 
     pub(in crate::cli) fn of(from: &mut dyn Read) -> Result<Self, ClusterError> {
-        let mut file = tempfile::tempfile().map_err(no_room)?;
-        io::copy(from, &mut file).map_err(unreadable)?;
-        Ok(Self(file))
+        input::copy(from).map(Self)
+    }
+
+    /// A part of the text, without its line end. It does not disturb a reader.
+    pub(in crate::cli) fn slice(&self, span: Range<u64>) -> Result<String, ClusterError> {
+        let mut bytes = vec![0; (span.end - span.start) as usize];
+        self.0.read_exact_at(&mut bytes, span.start).map_err(unreadable)?;
+        Ok(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())
     }
 
     /// Reads from the beginning. One reader at a time: they share the file's position.
@@ -83,16 +94,12 @@ impl Text {
         let (mut reader, mut text) = (self.reader()?, String::new());
         for number in 1.. {
             text.clear();
-            let read =
-                match (&mut reader).take(IMPORT_LINE_BYTES_MAX).read_line(&mut text).map_err(unreadable)?
-                    as u64
-                {
-                    0 => break,
-                    IMPORT_LINE_BYTES_MAX => Err(too_long()),
-                    _ if text.trim().is_empty() => continue,
-                    _ => line(number, text.trim_end()),
-                };
-            read.map_err(at(format_args!("line {number}")))?;
+            match (&mut reader).take(IMPORT_LINE_BYTES_MAX).read_line(&mut text).map_err(unreadable)? as u64 {
+                0 => break,
+                IMPORT_LINE_BYTES_MAX => return Err(at(format_args!("line {number}"))(too_long())),
+                _ if text.trim().is_empty() => {}
+                _ => line(number, text.trim_end())?,
+            }
         }
         Ok(())
     }

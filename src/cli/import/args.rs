@@ -1,11 +1,20 @@
 //! The command line of `import`.
 
-use std::{cell::Cell, path::PathBuf};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    path::PathBuf,
+};
 
 use clap::{Args, ValueEnum};
 
+use super::formats::Type;
 use crate::{
-    cli::args::{ConnectArgs, OutputArgs},
+    cli::{
+        args::{ConnectArgs, OutputArgs},
+        resources::Size,
+    },
+    files::quoting::Quoting,
     limits::PARTITIONS_MAX,
 };
 
@@ -67,18 +76,86 @@ pub(super) struct Options {
     /// The same for the nodes that edges enter, where that is another one.
     #[arg(long, value_name = "NAME")]
     pub(super) to_space: Option<String>,
+    /// Adds a file's labels to nodes of the same key even if they look like other things.
+    #[arg(long)]
+    pub(super) merge_labels: bool,
     /// What to do where an edge names a node that is nowhere [default: create for edge lists, else refuse].
     #[arg(long, value_enum, value_name = "WHAT")]
     pub(super) missing_nodes: Option<Missing>,
     /// What stands before the fraction of a number in CSV and edge lists [default: told by the numbers].
     #[arg(long, value_enum, value_name = "SIGN")]
     pub(super) decimal: Option<Decimal>,
+    /// The names of the columns of files without a header.
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub(super) columns: Vec<String>,
+    /// The type of a column or property, like zip:string or born:date [default: told by its cells].
+    #[arg(long = "column-type", value_name = "NAME:TYPE", value_parser = column_type)]
+    pub(super) column_types: Vec<(String, Type)>,
+    /// A text that marks a missing value, like NA or '\N' [default: the usual ones, among numbers only].
+    #[arg(long = "null", value_name = "MARK", allow_hyphen_values = true)]
+    pub(super) null_marks: Vec<String>,
+    /// Whether 01/02/2024 begins with the day or the month.
+    #[arg(long, value_enum, value_name = "ORDER")]
+    pub(super) date_order: Option<DateOrder>,
+    /// What separates the cells of CSV: one character, or `tab` [default: told by the header].
+    #[arg(long, value_name = "SIGN", value_parser = separator)]
+    pub(super) separator: Option<u8>,
+    /// How CSV quotes its cells [default: told by the rows].
+    #[arg(long, value_enum, value_name = "STYLE")]
+    pub(super) quoting: Option<Quoting>,
+    /// The sheet of a workbook to read [default: all that have a header].
+    #[arg(long, value_name = "NAME")]
+    pub(super) sheet: Option<String>,
+    /// Writes bad rows into this file and imports the others, instead of refusing all.
+    #[arg(long, value_name = "FILE")]
+    pub(super) rejects: Option<PathBuf>,
+    /// How far a compressed file may expand, like 20GiB [default: 100 times its size, or 256MiB if that is more].
+    #[arg(long, value_name = "SIZE")]
+    pub(super) max_unpacked: Option<Size>,
     /// The files' encoding, like windows-1251 or shift_jis [default: told by content].
     #[arg(long, value_name = "NAME")]
     pub(super) encoding: Option<String>,
     /// Which of the columns that flags name a file has had, once any was looked at for them.
     #[arg(skip)]
     pub(super) met: Cell<Option<[bool; 4]>>,
+    /// The names of `--column-type` that a file has had.
+    #[arg(skip)]
+    pub(super) met_types: RefCell<BTreeSet<String>>,
+    /// Notices are kept but not printed.
+    #[arg(skip)]
+    pub(super) is_quiet: bool,
+}
+
+impl Options {
+    /// A flag that was given and would change what a data file is read as.
+    pub(super) fn flag_for_data(&self) -> Option<&'static str> {
+        let flags = [
+            ("--label", !self.label.is_empty()),
+            ("--type", self.kind.is_some()),
+            ("--space", self.space.is_some()),
+            ("--null", !self.null_marks.is_empty()),
+            ("--column-type", !self.column_types.is_empty()),
+            ("--rejects", self.rejects.is_some()),
+        ];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
+}
+
+fn column_type(text: &str) -> Result<(String, Type), String> {
+    let typed = text
+        .rsplit_once(':')
+        .and_then(|(name, kind)| Some((name.to_owned(), Type::named(&kind.to_lowercase())?)));
+    typed.ok_or_else(|| {
+        "expected NAME:TYPE with a type like string, int, float, boolean, date, datetime or int[]".to_owned()
+    })
+}
+
+fn separator(text: &str) -> Result<u8, String> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("expected one ASCII character, or tab".to_owned()),
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -90,6 +167,10 @@ pub(super) enum Format {
     Csv,
     /// Two keys a line, and perhaps a weight or a type.
     EdgeList,
+    /// A key a line, and then the keys of its neighbours.
+    AdjacencyList,
+    /// A Cypher script or dump.
+    Cypher,
     /// GraphML.
     Graphml,
     /// The output of `cargo metadata --format-version 1`.
@@ -103,8 +184,15 @@ pub(super) enum Missing {
     Skip,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Decimal {
+    #[default]
     Point,
     Comma,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum DateOrder {
+    Dmy,
+    Mdy,
 }

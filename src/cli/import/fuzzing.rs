@@ -24,6 +24,7 @@ pub fn import(paths: &[PathBuf], flags: &[&str]) -> Result<Vec<FileEntity>, Clus
             Options::augment_args(Command::new("import").no_binary_name(true)).try_get_matches_from(flags);
         matches.and_then(|matches| Options::from_arg_matches(&matches)).expect("the flags are valid")
     };
+    let options = Options { is_quiet: true, ..options };
     let (mut load, mut entities) = (formats::read_all(paths, &options, Spools::new()?)?, Vec::new());
     for node in load.sink.nodes.read()?.chain(load.sink.implied.read()?) {
         let node = node.expect(READABLE);

@@ -1,13 +1,18 @@
 //! What files say: each node and edge is checked, and handed to a sink.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::rejects::Rejects;
 use crate::{
     cli::{
-        files::{no_room, wrong},
+        files::{at, no_room, text::Text, wrong},
+        output,
         progress::Count,
     },
     error::{ClusterError, ErrorCode},
@@ -23,6 +28,12 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place(usize, u64);
 
+impl Place {
+    pub(super) fn file(self) -> usize {
+        self.0
+    }
+}
+
 /// The names of the files, each with what is counted in it.
 #[derive(Debug, Default)]
 pub(super) struct Files(Vec<(String, &'static str)>);
@@ -30,6 +41,10 @@ pub(super) struct Files(Vec<(String, &'static str)>);
 impl Files {
     pub(super) fn name(&self, Place(file, number): Place) -> impl fmt::Display {
         fmt::from_fn(move |f| write!(f, "{}: {} {number}", self.0[file].0, self.0[file].1))
+    }
+
+    pub(super) fn position(&self, Place(file, number): Place) -> (&str, u64) {
+        (&self.0[file].0, number)
     }
 }
 
@@ -69,6 +84,8 @@ pub(super) type Skipped = BTreeMap<&'static str, (u64, String)>;
 /// Why `--missing-nodes skip` leaves an edge out.
 pub(super) const END_MISSING: &str = "an end of the edge is missing";
 
+const REJECTED: &str = "a bad row, which is in the file of --rejects";
+
 /// A node as it would be created.
 pub(super) struct NewNode {
     pub(super) identity: Cid,
@@ -96,14 +113,34 @@ pub(super) struct Load<S: ?Sized = dyn Sink> {
     pub(super) has_marks: bool,
     pub(super) is_empty: bool,
     pub(super) skipped: Skipped,
+    pub(super) rejects: Option<Rejects>,
+    /// What was inferred, and what may be wrong with it.
+    pub(super) notices: Vec<String>,
+    told: BTreeSet<(usize, &'static str)>,
+    pub(super) is_quiet: bool,
+    /// Files of Cypher, which are run instead of read.
+    pub(super) scripts: Vec<(String, Text)>,
+    pub(super) surveyed: Count,
     read: Count,
     pub(super) sink: S,
 }
 
 impl<S: Sink> Load<S> {
     pub(super) fn new(sink: S) -> Self {
-        let (files, read) = (Files::default(), Count::new("nodes and edges checked"));
-        Self { files, has_marks: false, is_empty: true, skipped: Skipped::new(), read, sink }
+        Self {
+            files: Files::default(),
+            has_marks: false,
+            is_empty: true,
+            skipped: Skipped::new(),
+            rejects: None,
+            notices: Vec::new(),
+            told: BTreeSet::new(),
+            is_quiet: false,
+            scripts: Vec::new(),
+            surveyed: Count::new("rows surveyed"),
+            read: Count::new("nodes and edges checked"),
+            sink,
+        }
     }
 }
 
@@ -127,6 +164,53 @@ impl<S: Sink + ?Sized> Load<S> {
     pub(super) fn skip(&mut self, number: u64, why: &'static str) {
         let place = self.files.name(self.place(number));
         self.skipped.entry(why).or_insert_with(|| (0, place.to_string())).0 += 1;
+    }
+
+    /// Tells the user something about the current file, or about one of its lines.
+    pub(super) fn notice(&mut self, number: Option<u64>, notice: impl fmt::Display) {
+        let place = self.place(number.unwrap_or(0));
+        let place = if number.is_some() {
+            self.files.name(place).to_string()
+        } else {
+            self.files.position(place).0.to_owned()
+        };
+        self.tell(format!("{place}: {notice}"));
+    }
+
+    /// For what holds for many rows.
+    pub(super) fn notice_once(&mut self, notice: &'static str) {
+        if self.told.insert((self.files.0.len(), notice)) {
+            self.notice(None, notice);
+        }
+    }
+
+    pub(super) fn tell(&mut self, notice: String) {
+        if !self.is_quiet {
+            output::message(&output::visible(&notice));
+        }
+        self.notices.push(notice);
+    }
+
+    pub(super) fn has_rejects(&self) -> bool {
+        self.rejects.is_some()
+    }
+
+    /// Sets a bad row aside. Without `--rejects` it returns the error, with the row's place.
+    pub(super) fn reject(
+        &mut self,
+        number: u64,
+        error: ClusterError,
+        row: impl FnOnce() -> Result<String, ClusterError>,
+    ) -> Result<(), ClusterError> {
+        let place = self.place(number);
+        match &mut self.rejects {
+            Some(rejects) if error.code() != ErrorCode::File => {
+                rejects.add(&self.files, place, &error.what(), &row()?)?;
+            }
+            _ => return Err(at(format_args!("{} {number}", self.files.0[place.0].1))(error)),
+        }
+        self.skip(number, REJECTED);
+        Ok(())
     }
 
     pub(super) fn node(&mut self, number: u64, key: String, content: Content) -> Result<(), ClusterError> {
@@ -198,7 +282,9 @@ pub(super) fn check_key(key: &str) -> Result<(), ClusterError> {
 
 /// Two nodes of the files have this key and differ.
 pub(super) fn duplicate_key(key: &str) -> ClusterError {
-    wrong(format!("the node {key:?} was given other properties before: a key names one node"))
+    wrong(format!(
+        "the node {key:?} was given other properties before: a key names one node, so import tables that share keys one by one, each with its own --space"
+    ))
 }
 
 /// An edge names a node that is not `within` the places that were searched.

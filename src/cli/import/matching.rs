@@ -27,13 +27,13 @@ const AT_ONCE: usize = 1024;
 /// Partitions that are asked at a time.
 const PARTITIONS: usize = 8;
 
-/// Notes for each name what the cluster has.
+/// Notes for each name what the cluster has. Returns whether it has any.
 pub(super) async fn find(
     client: &Client,
     load: &mut Load<Spools>,
     partitions: u32,
-) -> Result<(), ClusterError> {
-    let mut progress = Count::new("keys compared with the cluster's");
+) -> Result<bool, ClusterError> {
+    let (mut progress, mut has_any) = (Count::new("keys compared with the cluster's"), false);
     let mut unread: BTreeMap<_, _> =
         (0..partitions).map(|partition| (PartitionId(partition), Bytes::new())).collect();
     for _ in 0..load.sink.names.count() / AT_ONCE as u64 {
@@ -46,7 +46,7 @@ pub(super) async fn find(
             unread.extend((!page.done).then_some((partition, page.resume)));
             for node in &page.entities {
                 progress.one_more();
-                note(&mut load.sink.named, node)?;
+                has_any |= note(&mut load.sink.named, node)?;
             }
         }
     }
@@ -69,18 +69,23 @@ pub(super) async fn find(
         });
         let mut found = by_keys.buffer_unordered(PARTITIONS).chain(by_cids.buffer_unordered(IN_FLIGHT));
         while let Some(nodes) = found.try_next().await? {
-            nodes.iter().try_for_each(|node| note(&mut load.sink.named, node))?;
+            for node in &nodes {
+                has_any |= note(&mut load.sink.named, node)?;
+            }
         }
     }
-    Ok(())
+    Ok(has_any)
 }
 
-fn note(named: &mut Notes<Named>, node: &v1::Entity) -> Result<(), ClusterError> {
+/// Returns whether the files name the node.
+fn note(named: &mut Notes<Named>, node: &v1::Entity) -> Result<bool, ClusterError> {
     if node.deleted || node.kind != Kind::Node.name() {
-        return Ok(());
+        return Ok(false);
     }
+    let mut is_named = false;
     for name in [&node.key, &node.cid].map(|name| subject(name.as_bytes())) {
         let Some(mut known) = named.get(name)? else { continue };
+        is_named = true;
         let identity = *cid(&node.cid)?.digest();
         match known.there {
             // Of several, the one that was created from the same content is meant.
@@ -90,7 +95,7 @@ fn note(named: &mut Notes<Named>, node: &v1::Entity) -> Result<(), ClusterError>
         }
         named.set(name, known)?;
     }
-    Ok(())
+    Ok(is_named)
 }
 
 /// Every name must mean one node, but for those of edges that may be left out.
@@ -112,7 +117,9 @@ pub(super) fn check(load: &mut Load<Spools>, may_lack: bool) -> Result<(), Clust
 }
 
 fn each_is_known(load: &mut Load<Spools>, may_lack: bool) -> Result<(), ClusterError> {
+    let mut progress = Count::new("keys checked");
     for name in load.sink.names.read()? {
+        progress.one_more();
         let (place, name) = name?;
         let known = load.sink.named.get(subject(name.as_bytes()))?.unwrap_or_default();
         let error = match known.cid() {

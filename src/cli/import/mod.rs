@@ -4,18 +4,22 @@
 //! nothing is sent of files that are wrong somewhere. Then nodes are written, then edges (`steps`). Each write changes nothing
 //! where the cluster has what it says: so the same command goes on where one was stopped, and no file says how far it got.
 //!
-//! With `--to-backup` the same readers feed `offline`, which needs no cluster.
+//! With `--to-backup` the same readers feed `offline`, which needs no cluster. Cypher is run by `script`.
 
 mod args;
+mod collisions;
 mod formats;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
+mod keyed_edges;
 mod load;
 mod matching;
 mod notes;
 mod offline;
 mod pages;
 mod parallel;
+mod rejects;
+mod script;
 mod spools;
 mod steps;
 #[cfg(test)]
@@ -32,6 +36,7 @@ pub(super) use self::{
 };
 use self::{
     args::{Missing, Options},
+    keyed_edges::KeyedEdges,
     load::{END_MISSING, Load, Skipped},
     notes::subject,
     spools::Spools,
@@ -58,6 +63,9 @@ pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
         return offline::run(&args, directory);
     }
     let mut load = formats::read_all(&args.files, &args.options, Spools::new()?)?;
+    if !load.scripts.is_empty() {
+        return script::run(args.connect, &load.scripts, &args.options, args.output.output).await;
+    }
     let client = connect(args.connect).await?;
     let report = import(&client, &mut load, &args.options).await?;
     let Report { nodes, edges, acknowledged, seconds, fsyncs } = report;
@@ -65,11 +73,12 @@ pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
     let (operations, skipped) =
         (nodes.all() + edges.all(), load.skipped.values().map(|(count, _)| count).sum::<u64>());
     let (created, updated, unchanged) =
-        (nodes.created + edges.created, nodes.updated, nodes.unchanged + edges.unchanged);
+        (nodes.created + edges.created, nodes.updated + edges.updated, nodes.unchanged + edges.unchanged);
     let json = json!({
         "operations": operations, "acknowledged": acknowledged, "seconds": seconds, "per_second": per_second, "fsyncs": fsyncs,
         "created": created, "updated": updated, "unchanged": unchanged, "skipped": skipped,
         "nodes": nodes, "edges": edges, "reasons": reasons(&load.skipped), "dry_run": args.options.dry_run,
+        "notices": load.notices,
     });
     output::print(args.output.output, &json, || {
         let (seconds, per_second) = (format!("{seconds:.2}"), format!("{per_second:.0}"));
@@ -89,6 +98,11 @@ pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
         ])
     })?;
     print_notices(&load.skipped, &args.options);
+    if edges.diverged > 0 {
+        let why =
+            "were changed after their import and keep those changes: only an edge with a key is updated";
+        output::message(&format!("{} edges {why}", edges.diverged));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -124,10 +138,14 @@ struct Tally {
     created: u64,
     updated: u64,
     unchanged: u64,
+    /// Of the unchanged, those that were created like this and have other properties now.
+    #[serde(skip)]
+    diverged: u64,
 }
 
 impl Tally {
     fn count(&mut self, change: Change) {
+        self.diverged += u64::from(change == Change::ChangedSince);
         match change {
             Change::Created => self.created += 1,
             Change::Changed | Change::Deleted => self.updated += 1,
@@ -166,10 +184,20 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         return Err(no_marks());
     }
     let began = Instant::now();
-    matching::find(client, load, cluster.partitions).await?;
-    matching::check(load, options.missing_nodes == Some(Missing::Skip))?;
+    let has_matches = matching::find(client, load, cluster.partitions).await?;
+    // Otherwise every name is that of a new node.
+    if has_matches || load.sink.edges.count() > 0 {
+        matching::check(load, options.missing_nodes == Some(Missing::Skip))?;
+    }
+    if has_matches && !options.merge_labels {
+        collisions::check(client, load, cluster.partitions).await?;
+    }
+    let keyed = match has_matches && load.sink.has_edge_keys && cluster.takes_marks {
+        true => Some(KeyedEdges::find(client, &mut load.sink, cluster.partitions).await?),
+        false => None,
+    };
 
-    let Load { files, skipped, sink: Spools { nodes, implied, edges, named, .. }, .. } = load;
+    let Load { files, skipped, rejects, sink: Spools { nodes, implied, edges, named, .. }, .. } = load;
     let (files, named, counts) = (&*files, &*named, [nodes.count() + implied.count(), edges.count()]);
     let nodes = nodes.read()?.map(|node| Step::of_node(node?, false, named));
     let mut nodes = nodes
@@ -178,14 +206,20 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     let edges = edges.read()?.map(|edge| {
         let edge = edge?;
         let place = edge.place;
+        let existing = keyed.as_ref().map_or(Ok(None), |keyed| keyed.get(&edge, named))?;
         let why = if edge.marks.edge_key.is_some() && !cluster.takes_marks {
             "edges with a key, or equal to others, need feature level 4"
-        } else if let Some(step) = Step::of_edge(edge, named)? {
+        } else if let Some(step) = Step::of_edge(&edge, existing, named)? {
             return Ok(Some(step));
         } else {
             END_MISSING
         };
         skipped.entry(why).or_insert_with(|| (0, files.name(place).to_string())).0 += 1;
+        if let Some(rejects) = rejects {
+            let row = json!({ "edge": edge.name.label, "from": edge.name.from, "to": edge.name.to });
+            rejects.add(files, place, why, &row.to_string())?;
+            rejects.flush()?;
+        }
         Ok(None)
     });
     let mut edges = edges.filter_map(Result::transpose);

@@ -30,20 +30,22 @@ impl Pages {
     }
 
     pub(super) fn get<T>(&self, subject: Subject, read: impl FnOnce(&[u8]) -> T) -> io::Result<Option<T>> {
-        let page = self.read(number_of(subject, self.bits))?;
+        let mut page = [0; PAGE_BYTES];
+        self.read(number_of(subject, self.bits), &mut page)?;
         Ok(records(&page).find(|(its, _)| *its == subject).map(|(_, value)| read(value)))
     }
 
     /// Sets values of different subjects, which come in ascending order: each page is written once.
     pub(super) fn set(&mut self, mut values: impl Iterator<Item = (Subject, Vec<u8>)>) -> io::Result<()> {
-        let mut waiting = Vec::new();
+        let (mut waiting, mut old) = (Vec::new(), [0; PAGE_BYTES]);
         loop {
             // More than a page can hold.
             waiting.extend(values.by_ref().take(PAGE_BYTES / HEAD_BYTES + 1 - waiting.len()));
             let Some((first, _)) = waiting.first() else { return Ok(()) };
             let number = number_of(*first, self.bits);
             let count = waiting.partition_point(|(subject, _)| number_of(*subject, self.bits) == number);
-            let (old, new) = (self.read(number)?, &waiting[..count]);
+            let new = &waiting[..count];
+            self.read(number, &mut old)?;
             let kept = records(&old).filter(|(its, _)| new.iter().all(|(subject, _)| subject != its));
             match page_of(kept.chain(new.iter().map(|(subject, value)| (*subject, &value[..])))) {
                 Some(page) => {
@@ -57,8 +59,9 @@ impl Pages {
 
     fn split(&mut self) -> io::Result<()> {
         let (mut file, bits) = (tempfile::tempfile()?, self.bits + 1);
+        let mut whole = [0; PAGE_BYTES];
         for number in 0..1 << bits {
-            let whole = self.read(number / 2)?;
+            self.read(number / 2, &mut whole)?;
             let half = records(&whole).filter(|(subject, _)| number_of(*subject, bits) == number);
             file.write_all(&page_of(half).expect("a part of a page fits into one"))?;
         }
@@ -66,10 +69,9 @@ impl Pages {
         Ok(())
     }
 
-    fn read(&self, number: u64) -> io::Result<Page> {
-        let mut page = [0; PAGE_BYTES];
-        self.file.read_exact_at(&mut page, number * PAGE_BYTES as u64)?;
-        Ok(page)
+    /// Returning the page would copy it several times.
+    fn read(&self, number: u64, page: &mut Page) -> io::Result<()> {
+        self.file.read_exact_at(page, number * PAGE_BYTES as u64)
     }
 }
 

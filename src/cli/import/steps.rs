@@ -14,13 +14,13 @@ use super::{
     spools::Named,
 };
 use crate::{
-    cli::{entity::marks_of, files::at, progress::Progress, properties::to_wire},
+    cli::{files::at, progress::Progress, properties::to_wire},
     client::{
         Client, Job, Pipeline, PipelineOptions, ReadFrom, Refusals,
         v1::{self, operation::Kind},
     },
     error::ClusterError,
-    graph::{Change, Cid, EdgeBlock, Generation},
+    graph::{Block, Change, Cid, EdgeBlock, Generation},
     placement::partition_of,
     wire::convert::properties_from_wire,
 };
@@ -38,6 +38,7 @@ enum Action {
     Create { key: String },
     Update { is_first: bool },
     Connect { label: String, target: Cid, lives: Option<(u64, u64)> },
+    UpdateEdge { edge: Cid },
 }
 
 pub(super) type Steps<'s> = &'s mut (dyn Iterator<Item = Result<Step, ClusterError>> + Send);
@@ -62,27 +63,36 @@ impl Step {
         Ok(Some(Self { place: record.place, node, content, action }))
     }
 
-    /// Nothing where an end is missing.
-    pub(super) fn of_edge(record: Record<Ends>, named: &Notes<Named>) -> Result<Option<Self>, ClusterError> {
+    /// Nothing where an end is missing. `existing` is the edge that has its key.
+    pub(super) fn of_edge(
+        record: &Record<Ends>,
+        existing: Option<Cid>,
+        named: &Notes<Named>,
+    ) -> Result<Option<Self>, ClusterError> {
         let known = |name: &str| named.get(subject(name.as_bytes())).map(Option::unwrap_or_default);
         let (from, to) = (known(&record.name.from)?, known(&record.name.to)?);
         let Some((node, target)) = from.cid().zip(to.cid()) else { return Ok(None) };
         let lives = from.there.zip(to.there).map(|((_, from), (_, to))| (from, to));
-        let content = Content { properties: record.properties()?, marks: record.marks };
-        Ok(Some(Self {
-            place: record.place,
-            node,
-            content,
-            action: Action::Connect { label: record.name.label, target, lives },
-        }))
+        let mut content = Content { properties: record.properties()?, marks: record.marks.clone() };
+        let action = match existing {
+            Some(edge) => {
+                content.marks.edge_key = None;
+                Action::UpdateEdge { edge }
+            }
+            None => Action::Connect { label: record.name.label.clone(), target, lives },
+        };
+        Ok(Some(Self { place: record.place, node, content, action }))
     }
 
     fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster<'_>) -> Job {
         let (cid, properties) = (self.node.to_string(), to_wire(self.content.properties));
-        let is_update = matches!(self.action, Action::Update { .. });
+        let is_update = matches!(self.action, Action::Update { .. } | Action::UpdateEdge { .. });
         let kind = match self.action {
             Action::Create { key } => Kind::CreateNode(v1::CreateNode { properties, key }),
             Action::Update { .. } => Kind::UpdateNode(v1::UpdateNode { cid, properties, unset: Vec::new() }),
+            Action::UpdateEdge { edge } => {
+                Kind::UpdateEdge(v1::UpdateEdge { cid: edge.to_string(), properties, unset: Vec::new() })
+            }
             Action::Connect { label, target, .. } => Kind::CreateEdge(v1::CreateEdge {
                 source_cid: cid,
                 target_cid: target.to_string(),
@@ -105,11 +115,16 @@ impl Step {
         let Content { properties, marks } = self.content;
         match self.action {
             Action::Create { .. } | Action::Connect { lives: None, .. } => Ok(Change::Created),
-            Action::Update { .. } => {
-                let Some(node) = client.entity(&self.node.to_string(), from.clone()).await? else {
+            Action::Update { .. } | Action::UpdateEdge { .. } => {
+                let entity = if let Action::UpdateEdge { edge } = self.action { edge } else { self.node };
+                let Some(node) = client.entity(&entity.to_string(), from.clone()).await? else {
                     return Ok(Change::Created);
                 };
-                let marked = marks_of(client, &node, from).await?;
+                let block = client.block(&node.version, from).await?;
+                let marked = block
+                    .and_then(|block| Block::decode_with_marks(&block).ok())
+                    .map(|(_, marks)| marks)
+                    .unwrap_or_default();
                 let has = properties_from_wire(node.properties)?;
                 let is_same = |(name, value)| {
                     has.get(name) == Some(value) && marked.types.get(name) == marks.types.get(name)
@@ -203,7 +218,7 @@ impl Cluster<'_> {
                     locked(&answers).tally.count(Change::Unchanged);
                     continue;
                 }
-                Action::Update { .. } => (step.place, Change::Changed),
+                Action::Update { .. } | Action::UpdateEdge { .. } => (step.place, Change::Changed),
                 Action::Create { .. } | Action::Connect { .. } => (step.place, Change::Created),
             };
             locked(&answers).under_way.insert(id, (place, expected));

@@ -1,5 +1,7 @@
 //! Files of every format, and what they are read as.
 
+mod inference;
+
 use super::*;
 use crate::graph::{Marks, NodeBlock, Properties, Value, json::properties_to_text};
 
@@ -242,7 +244,7 @@ fn what_is_wrong_is_named_with_its_place() {
         (b":ID,n:itn\n1,x", "\"n:itn\" is unknown"),
         (b":ID,n:int{unit:m}\n1,2", "the option unit"),
         (b"name,age\nAnn,3", "--key"),
-        (b"\x1f\x8b\x08", "gzip"),
+        (b"\x1f\x8b\x08", "gzip data is damaged"),
         (b"digraph g { a -> b }", "Graphviz"),
         (b"<gexf/>", "<gexf>"),
         (b"<graphml>\n<graph>", "line 2: not XML"),

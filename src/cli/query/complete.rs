@@ -21,6 +21,8 @@ const WORDS: &str = "AND AS ASC BY CALL CASE CONSTRAINT CONSTRAINTS CONTAINS CRE
     REMOVE REQUIRE RETURN SET SHOW SKIP STARTS THEN TRUE UNION UNIQUE UNWIND WHEN WHERE WITH XOR YIELD all( any( avg( collect( \
     count( date( datetime( duration( max( min( none( reduce( shortestPath( sum(";
 
+const COMMANDS: [&str; 7] = ["begin", "commit", "exit", "help", "param", "rollback", "source"];
+
 /// Statements that tell names, each with what stands before those.
 const NAMES: [(char, &str); 3] =
     [(':', "CALL db.labels()"), (':', "CALL db.relationshipTypes()"), ('.', "CALL db.propertyKeys()")];
@@ -35,9 +37,13 @@ impl Words {
             .split(' ')
             .map(str::to_owned)
             .chain(functions().map(|function| format!("{}(", function.name)));
-        let words =
-            language.map(|word| (' ', word)).chain(parameters.keys().map(|name| ('$', name.to_string())));
-        Self(Arc::new(Mutex::new(words.collect())))
+        let words = Self(Arc::new(Mutex::new(language.map(|word| (' ', word)).collect())));
+        words.learn_parameters(parameters);
+        words
+    }
+
+    pub(super) fn learn_parameters(&self, parameters: &Map) {
+        parameters.keys().for_each(|name| self.add('$', name));
     }
 
     /// Learns the graph's names.
@@ -86,6 +92,10 @@ impl Words {
     fn offer(&self, typed: &str) -> (usize, Vec<String>) {
         let before = typed.trim_end_matches(|character| !ends_word(character));
         let begun = typed[before.len()..].to_lowercase();
+        if before.trim_start() == ":" {
+            let commands = COMMANDS.into_iter().filter(|command| command.starts_with(&begun));
+            return (before.len(), commands.map(str::to_owned).collect());
+        }
         let mark = match before.chars().next_back() {
             Some(':' | '|') => ':',
             Some('.' | '{') => '.',
@@ -130,6 +140,7 @@ mod tests {
         words.add('.', "été prochain");
         for (typed, at, offered) in [
             ("mat", 0, "MATCH"),
+            (":ro", 1, "rollback"),
             ("(n:mat", 3, "Material"),
             ("n.mat", 2, "matter"),
             ("é.É", 3, "`été prochain`"),

@@ -1,22 +1,32 @@
 //! `query`: statements of Cypher, from an argument, a file, standard input or a prompt.
 
 mod complete;
-mod parameters;
+pub(super) mod dialects;
+pub(super) mod parameters;
 mod prompt;
+pub(super) mod script;
 mod sheet;
-pub(super) mod show;
+pub(super) mod shell;
+mod show;
 mod snapshot;
-mod split;
 
 use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
 
 use tokio::time::{Instant, timeout_at};
 
-use self::show::Printer;
 pub(super) use self::snapshot::SnapshotArgs;
+use self::{
+    script::{Command, Item, Located, Script},
+    shell::Shell,
+    show::Printer,
+};
 use super::{
     args::{QueryArgs, QueryOutput},
     connect::connect,
+    files::{
+        at,
+        text::{Text, name_of},
+    },
     output,
 };
 use crate::{
@@ -40,59 +50,86 @@ struct Settings {
 pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
     let encoding = args.encoding.as_deref();
     let parameters = parameters::read(&args.parameters, encoding)?;
-    let text = match (args.statement, args.file) {
-        (Some(statement), _) => Some(statement),
+    let file = match (&args.statement, &args.file) {
+        (Some(_), _) => None,
         (None, None) if std::io::stdin().is_terminal() => None,
-        (None, file) => Some(super::files::text::read(file.as_deref().unwrap_or("-".as_ref()), encoding)?),
+        (None, file) => {
+            let path = file.as_deref().unwrap_or("-".as_ref());
+            Some(Text::open(path, encoding).map_err(at(name_of(path)))?)
+        }
     };
+    let items = || -> Result<Box<dyn Iterator<Item = Result<Located, ClusterError>>>, ClusterError> {
+        Ok(match &file {
+            Some(text) => Box::new(Script::new(text)?),
+            None => {
+                Box::new(script::items(args.statement.as_deref().unwrap_or_default()).into_iter().map(Ok))
+            }
+        })
+    };
+    let scope = (args.statement.is_some() || file.is_some()).then(|| Scope::of(items()?)).transpose()?;
     let settings = Settings { snapshot: args.snapshot.options(), form: args.output };
     let client = connect(args.connect).await?;
-    match text {
-        Some(text) => all(&client, &text, &parameters, settings).await?,
-        None => prompt::run(&client, &parameters, settings).await?,
+    let mut shell = Shell::new(&client, parameters, settings, encoding);
+    let failed = |state: &'static str| {
+        move |error: ClusterError| ClusterError::new(error.code(), format!("{}; {state}", error.what()))
+    };
+    match scope {
+        None => prompt::run(&client, shell).await?,
+        Some(Scope::Single(item)) => _ = shell.run(item).await?,
+        Some(Scope::Whole) => {
+            shell.begin().await?;
+            _ = shell
+                .run_all(items()?)
+                .await
+                .map_err(failed("the text has changed no node and no relationship"))?;
+            shell.commit().await?;
+        }
+        Some(Scope::Each) => {
+            _ = shell.run_all(items()?).await.map_err(failed("earlier transactions are committed"))?;
+            if shell.is_in_transaction() {
+                return Err(ClusterError::new(
+                    ErrorCode::Usage,
+                    "the last transaction has no :commit, and is rolled back",
+                ));
+            }
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs the statements of a text as one transaction.
-async fn all(client: &Client, text: &str, parameters: &Map, settings: Settings) -> Result<(), ClusterError> {
-    let (mut statements, rest) = split::statements(text);
-    statements.extend((!split::is_blank(rest)).then_some(rest));
-    match statements[..] {
-        [] => Err(ClusterError::new(ErrorCode::Usage, "there is no statement")),
-        [statement] => one(client, statement, parameters, settings).await,
-        _ => {
-            let mut node = client.statements_with(settings.snapshot).await?;
-            node.begin().await?;
-            for (number, statement) in (1..).zip(&statements) {
-                let running = async {
-                    let mut progress = Progress::new();
-                    let first = progress.during(node.start(statement, parameters)).await?;
-                    print(&mut node, first, progress, settings).await
-                };
-                running.await.map_err(|error| {
-                    let what = format!(
-                        "{}, in statement {number}; the text has changed no node and no relationship",
-                        error.what()
-                    );
-                    ClusterError::new(error.code(), what)
-                })?;
-            }
-            Progress::new().during(node.commit()).await
-        }
-    }
+/// What is a transaction in a script.
+enum Scope {
+    /// It has only this.
+    Single(Item),
+    Whole,
+    /// Each statement, or what `:begin` opens.
+    Each,
 }
 
-/// Runs a statement as a transaction of its own.
-async fn one(
-    client: &Client,
-    statement: &str,
-    parameters: &Map,
-    settings: Settings,
-) -> Result<(), ClusterError> {
-    let mut progress = Progress::new();
-    let (mut node, first) = progress.during(client.start(statement, parameters, settings.snapshot)).await?;
-    print(&mut node, first, progress, settings).await
+impl Scope {
+    fn of(items: impl Iterator<Item = Result<Located, ClusterError>>) -> Result<Self, ClusterError> {
+        let (mut first, mut count, mut statements, mut has_own) = (None, 0, 0, false);
+        for item in items {
+            let (line, item) = item?;
+            let place = at(format!("line {line}"));
+            match &item {
+                Item::Statement(_) => statements += 1,
+                Item::Command(Command::Begin | Command::Source(_)) => has_own = true,
+                Item::Command(Command::Commit | Command::Rollback) if !has_own => {
+                    return Err(place(shell::no_transaction()));
+                }
+                Item::Command(Command::Unknown(command)) => return Err(place(shell::unknown(command))),
+                Item::Command(_) => {}
+            }
+            count += 1;
+            first.get_or_insert(item);
+        }
+        match first {
+            None => Err(ClusterError::new(ErrorCode::Usage, "there is no statement")),
+            Some(item) if count == 1 && !has_own => Ok(Self::Single(item)),
+            Some(_) => Ok(if statements > 1 && !has_own { Self::Whole } else { Self::Each }),
+        }
+    }
 }
 
 /// Prints a result as it comes.

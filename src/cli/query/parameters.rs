@@ -2,15 +2,18 @@
 
 use std::{path::Path, sync::Arc};
 
-use serde_json::Value as Json;
-
 use super::{
-    super::{files::text, output},
+    super::{
+        files::{input, text},
+        output,
+    },
     sheet,
 };
 use crate::{
+    client::Client,
     error::{ClusterError, ErrorCode},
     query::{Map, Value},
+    wire::json::from_json,
 };
 
 /// Reads `NAME=TEXT`, `NAME:=JSON` and `NAME=@FILE.csv`.
@@ -43,37 +46,64 @@ fn usage(what: String) -> ClusterError {
 }
 
 fn json(text: &str) -> Result<Value, serde_json::Error> {
-    serde_json::from_str(text).map(of_json)
+    serde_json::from_str(text).map(from_json)
 }
 
-fn of_json(json: Json) -> Value {
-    match json {
-        Json::Null => Value::Null,
-        Json::Bool(truth) => Value::Boolean(truth),
-        Json::Number(number) => match number.as_i64() {
-            Some(number) => Value::Integer(number),
-            None => Value::Float(number.as_f64().unwrap_or(f64::NAN)),
-        },
-        Json::String(text) => Value::String(text.into()),
-        Json::Array(items) => Value::List(Arc::new(items.into_iter().map(of_json).collect())),
-        Json::Object(entries) => {
-            let entry = |(name, value): (String, Json)| (name.into(), of_json(value));
-            Value::Map(Arc::new(entries.into_iter().map(entry).collect()))
-        }
-    }
-}
-
-/// The rows of a CSV file with a header, each a map of texts. What is blank is not there.
+/// A JSON file's value or lines, or the rows of a CSV file with a header.
 fn rows(path: &Path, encoding: Option<&str>) -> Result<Value, ClusterError> {
-    let sheet = sheet::read(&text::read(path, encoding)?);
-    let sheet = sheet.map_err(|why| usage(format!("cannot read {} as CSV: {why}", path.display())))?;
-    if let Some(line) = sheet.below_titles {
-        output::message(&format!(
-            "{}: line {line} is the header, and what is above it is left out",
-            path.display()
-        ));
+    let text = text::read(path, encoding)?;
+    let (name, is_bracketed) = (text::name_of(path), text.trim_start().starts_with(['[', '{']));
+    let has_lines = ["jsonl", "ndjson"].contains(&input::extension(path).as_str());
+    let values = serde_json::Deserializer::from_str(&text).into_iter().map(|json| json.map(from_json));
+    match (is_bracketed || has_lines).then(|| values.collect::<Result<Vec<_>, _>>()) {
+        Some(Ok(mut values)) if values.len() == 1 && !has_lines => return Ok(values.remove(0)),
+        Some(Ok(values)) => return Ok(Value::List(Arc::new(values))),
+        // The header of a CSV file may begin with a bracket.
+        Some(Err(why)) if !["csv", "tsv"].contains(&input::extension(path).as_str()) => {
+            return Err(usage(format!("{name} looks like JSON, and cannot be read: {why}")));
+        }
+        Some(Err(_)) | None => {}
     }
+    let sheet = sheet::read(&text).map_err(|why| usage(format!("cannot read {name} as CSV: {why}")))?;
+    sheet.notices.iter().for_each(|notice| output::message(&output::visible(&format!("{name}: {notice}"))));
     Ok(Value::List(Arc::new(sheet.rows)))
+}
+
+/// Carries out `:param NAME => EXPRESSION`, `:param {NAME: EXPRESSION}` or `:param clear`. A node evaluates the expression.
+pub(in crate::cli) async fn assign(
+    client: &Client,
+    text: &str,
+    parameters: &mut Map,
+) -> Result<(), ClusterError> {
+    let name_end = match text.strip_prefix('`') {
+        Some(quoted) => quoted.find('`').map_or(0, |end| end + 2),
+        None => text.find(|it: char| !it.is_alphanumeric() && it != '_').unwrap_or(text.len()),
+    };
+    let (name, rest) = (&text[..name_end], text[name_end..].trim_start());
+    let map = match rest.strip_prefix("=>").or_else(|| rest.strip_prefix(':')) {
+        Some(expression) if !name.is_empty() => format!("{{{name}: {expression}\n}}"),
+        None if text == "clear" => {
+            parameters.clear();
+            return Ok(());
+        }
+        None if text.is_empty() || text == "list" => return Ok(()),
+        None if text.starts_with('{') => text.to_owned(),
+        _ => return Err(usage("write :param NAME => EXPRESSION, or :param {NAME: EXPRESSION}".to_owned())),
+    };
+    // Large parameters that the expression cannot use are not sent.
+    let known = if map.contains('$') { &*parameters } else { &Map::new() };
+    let value = match json(&map) {
+        Ok(value) => Some(value),
+        Err(_) => client
+            .cypher(&format!("RETURN {map}\nAS value"), known)
+            .await?
+            .rows
+            .pop()
+            .and_then(|mut row| row.pop()),
+    };
+    let Some(Value::Map(values)) = value else { return Err(usage(":param needs a map".to_owned())) };
+    parameters.extend(Arc::unwrap_or_clone(values));
+    Ok(())
 }
 
 #[cfg(test)]
@@ -97,6 +127,12 @@ mod tests {
         };
         let rows = vec![row(&[("id", "1"), ("name", "a;b")]), row(&[("id", "2")])];
         assert_eq!(parameters["rows"], Value::List(Arc::new(rows)));
+        for (name, text) in [("rows.json", r#"[{"id": "2"}]"#), ("rows.jsonl", r#"{"id": "2"}"#)] {
+            let file = directory.path().join(name);
+            std::fs::write(&file, text).expect("it can be written");
+            let parameters = read(&[format!("rows=@{}", file.display())], None).expect("it can be read");
+            assert_eq!(parameters["rows"], Value::List(Arc::new(vec![row(&[("id", "2")])])));
+        }
         for wrong in ["a", "=1", "a:=x", "a=@/nowhere.csv"] {
             assert!(read(&[wrong.to_owned()], None).is_err(), "{wrong}");
         }

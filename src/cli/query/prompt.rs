@@ -5,26 +5,31 @@ use std::{env, path::PathBuf, time::Duration};
 use rustyline::{CompletionType, Config, error::ReadlineError, history::FileHistory};
 use tokio::{signal::ctrl_c, time::timeout};
 
-use super::{super::output, Settings, complete::Words, one, split};
+use super::{
+    super::output,
+    complete::Words,
+    script::{Command, Item, Splitter},
+    shell::Shell,
+};
 use crate::{
     client::Client,
     error::{ClusterError, ErrorCode},
-    query::{Map, before_password},
+    query::before_password,
     runtime::tasks,
 };
 
-const HELP: &str = "Statements end with a semicolon. Tab completes, the arrow keys bring back earlier ones, ctrl-c stops one, ctrl-d ends.";
+const GREETING: &str = "Statements end with a semicolon. :help lists the commands, and :exit ends.";
 /// How long a large graph is searched for names to complete.
 const SEARCH: Duration = Duration::from_secs(5);
 
 type Editor = rustyline::Editor<Words, FileHistory>;
 
 /// Reads statements and runs them until the input ends.
-pub(super) async fn run(client: &Client, parameters: &Map, settings: Settings) -> Result<(), ClusterError> {
+pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), ClusterError> {
     let broken =
         |error: ReadlineError| ClusterError::new(ErrorCode::File, format!("the prompt failed: {error}"));
     let config = Config::builder().completion_type(CompletionType::List).build();
-    let (mut editor, words) = (Editor::with_config(config).map_err(broken)?, Words::new(parameters));
+    let (mut editor, words) = (Editor::with_config(config).map_err(broken)?, Words::new(&shell.parameters));
     editor.set_helper(Some(words.clone()));
     tokio::spawn(timeout(SEARCH, words.clone().ask(client.clone())));
     let history = history();
@@ -32,44 +37,70 @@ pub(super) async fn run(client: &Client, parameters: &Map, settings: Settings) -
         // There is none at the first time.
         let _ = editor.load_history(history);
     }
-    output::message(HELP);
-    let mut text = String::new();
-    loop {
-        let prompt = if text.is_empty() { "kotoba> " } else { "      > " };
-        let (back, line) = read(editor, prompt).await?;
+    output::message(GREETING);
+    let mut splitter = Splitter::default();
+    'input: loop {
+        let prompt = match (splitter.is_between_items(), shell.is_in_transaction()) {
+            (true, false) => "kotoba> ",
+            (true, true) => "kotoba# ",
+            (false, _) => "      > ",
+        };
+        let (back, typed) = read(editor, prompt).await?;
         editor = back;
-        match line {
-            Ok(line) => {
-                text.push_str(&line);
-                text.push('\n');
+        let typed = match typed {
+            Ok(typed) => typed + "\n",
+            Err(ReadlineError::Interrupted) => {
+                splitter = Splitter::default();
+                continue;
             }
-            Err(ReadlineError::Interrupted) => text.clear(),
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(broken(error)),
-        }
-        let (statements, rest) = split::statements(&text);
-        for statement in statements {
-            if before_password(statement).is_none() {
-                // Without a history it runs all the same.
-                let _ = editor.add_history_entry(format!("{statement};"));
-            }
-            let done = one(client, statement, parameters, settings);
-            tokio::select! {
-                biased;
-                Ok(()) = ctrl_c() => {
-                    output::message("Stopped. It has changed nothing, unless its commit had begun.");
-                    break;
+        };
+        // A paste may bring several lines.
+        let items = Vec::from_iter(typed.split_inclusive('\n').flat_map(|line| splitter.push(line)));
+        for (_, item) in items {
+            let entry = match &item {
+                Item::Statement(statement) => {
+                    before_password(statement).is_none().then(|| format!("{statement};"))
                 }
-                done = done => match done {
-                    Ok(()) => words.learn(statement),
-                    Err(error) => output::message(&output::visible(&error.report())),
-                },
+                Item::Command(Command::Source(path)) => Some(format!(":source {path}")),
+                // A parameter may be a password.
+                Item::Command(_) => None,
+            };
+            if let Some(entry) = &entry {
+                // Without a history it runs all the same.
+                let _ = editor.add_history_entry(entry);
+                let _ = history.as_ref().map(|history| editor.save_history(history));
             }
+            let stopped = match item {
+                Item::Command(Command::Source(_)) => "Stopped. What the file has committed stays.",
+                _ => "Stopped. It has changed nothing, unless its commit had begun.",
+            };
+            let failure = tokio::select! {
+                biased;
+                Ok(()) = ctrl_c() => stopped.to_owned(),
+                done = shell.run(item) => match done {
+                    Ok(flow) if flow.is_break() => break 'input,
+                    Ok(_) => {
+                        words.learn(entry.as_deref().filter(|entry| !entry.starts_with(':')).unwrap_or_default());
+                        continue;
+                    }
+                    Err(error) => output::visible(&error.report()),
+                },
+            };
+            output::message(&failure);
+            shell.abort();
+            if shell.is_in_transaction() {
+                output::message("The transaction is aborted: end it with :rollback.");
+            }
+            // The rest of a paste may depend on what has failed.
+            splitter = Splitter::default();
+            break;
         }
-        text = if split::is_blank(rest) { String::new() } else { rest.trim_start().to_owned() };
-        if let Some(history) = &history {
-            let _ = editor.save_history(history);
-        }
+        words.learn_parameters(&shell.parameters);
+    }
+    if shell.is_in_transaction() {
+        output::message("The open transaction is rolled back.");
     }
     Ok(())
 }

@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    cli::files::rows::{Row, Rows, SEPARATORS},
+    cli::files::{
+        dialect,
+        rows::{Row, Rows, SEPARATORS},
+    },
+    files::quoting::Quoting,
     query::{Map, Value},
 };
 
@@ -15,8 +19,8 @@ const SAMPLE: usize = 50;
 pub(super) struct Sheet {
     /// Maps of texts by the names in the header. What is blank is not there.
     pub(super) rows: Vec<Value>,
-    /// The header's line, where titles above it were left out.
-    pub(super) below_titles: Option<u64>,
+    /// What was inferred, and what may be wrong with it.
+    pub(super) notices: Vec<String>,
 }
 
 /// Reads a text, or says what is wrong in which line.
@@ -27,8 +31,15 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         [b's', b'e', b'p', b'=', separator, b'\n', ..] => (*separator, &text[5..]),
         _ => (separator(&text), &text[..]),
     };
-    let records: Vec<_> =
-        Rows::new(text.as_bytes(), separator).collect::<Result<_, _>>().map_err(|error| error.what())?;
+    let parse =
+        |quoting| Rows::with_quoting(text.as_bytes(), separator, quoting).collect::<Result<Vec<_>, _>>();
+    let mut notices = Vec::new();
+    let records = parse(Quoting::Double).or_else(|error| {
+        let (quoting, notice) = dialect::fallback(|| Ok(text.as_bytes()), separator, 0)?.ok_or(error)?;
+        notices.push(notice.to_owned());
+        parse(quoting)
+    });
+    let records = records.map_err(|error| error.what())?;
     let titles = records.iter().take(SAMPLE).position(|record| width(record) > 1);
     let titles = titles.filter(|titles| *titles == 0 || is_table(&records)).unwrap_or(0);
     let (header, records) =
@@ -50,15 +61,19 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         }
         let cells = names
             .iter()
-            .zip(record.cells.iter().map(|cell| cell.text.trim()))
-            .filter(|(name, cell)| !name.is_empty() && !cell.is_empty());
+            .zip(record.cells.iter().map(|cell| if cell.is_quoted { &cell.text } else { cell.text.trim() }))
+            .filter(|(name, cell)| !name.is_empty() && !cell.trim().is_empty());
         let row: Map = cells.map(|(name, cell)| (Arc::clone(name), Value::String(cell.into()))).collect();
         Ok(Value::Map(Arc::new(row)))
     };
-    Ok(Sheet {
-        rows: records.iter().map(row).collect::<Result<_, _>>()?,
-        below_titles: (titles > 0).then_some(header.line),
-    })
+    if titles > 0 {
+        notices.push(format!("line {} is the header, and what is above it is left out", header.line));
+    }
+    if let Some(short) = records.iter().find(|record| record.cells.len() < width(header)) {
+        let (line, cells, separator) = (short.line, short.cells.len(), char::from(separator));
+        notices.push(format!("line {line} is the first that is too short: {cells} cells separated by {separator:?}, and the header has {}", width(header)));
+    }
+    Ok(Sheet { rows: records.iter().map(row).collect::<Result<_, _>>()?, notices })
 }
 
 /// Cells up to the last one that is not blank.
@@ -74,8 +89,8 @@ fn is_table(records: &[Row]) -> bool {
 /// The one that divides most lines like the first that it divides: where the comma is in numbers, it is not in the header.
 fn separator(text: &str) -> u8 {
     let fit = |separator: &u8| {
-        let sample: Vec<_> =
-            Rows::new(text.as_bytes(), *separator).map_while(Result::ok).take(SAMPLE).collect();
+        let mut rows = Rows::new(text.as_bytes(), *separator);
+        let sample: Vec<_> = std::iter::from_fn(|| rows.next_unchecked().ok()?).take(SAMPLE).collect();
         let first = sample
             .iter()
             .position(|record| record.cells.len() > 1)

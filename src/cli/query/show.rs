@@ -1,6 +1,6 @@
 //! Results as tables, JSON and CSV.
 
-use std::{mem::take, sync::Arc, time::Duration};
+use std::{mem::take, time::Duration};
 
 use serde_json::{Value as Json, json};
 
@@ -8,9 +8,9 @@ use super::{super::output::columns, QueryOutput};
 use crate::{
     cli::files::formula,
     client::{Part, v1},
-    graph::Cid,
-    query::{Map, Value, temporal},
+    query::{Literal, Value, temporal},
     types::Freshness,
+    wire::json::to_json,
 };
 
 /// Rows of a table that are lined up with each other. No more than these are held.
@@ -61,7 +61,7 @@ impl Printer {
         self.rows += rows.len();
         match self.form {
             QueryOutput::Table => {
-                self.table.extend(rows.iter().map(|row| row.iter().map(text).collect()));
+                self.table.extend(rows.iter().map(|row| row.iter().map(table_cell).collect()));
                 if self.table.len() > TABLE_ROWS { columns(&take(&mut self.table)) } else { String::new() }
             }
             QueryOutput::Json => {
@@ -140,55 +140,24 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// A cell of a table.
+/// Entities are shown as patterns.
+fn table_cell(value: &Value) -> String {
+    if has_entity(value) { Literal(value).to_string() } else { text(value) }
+}
+
+fn has_entity(value: &Value) -> bool {
+    match value {
+        Value::List(items) => items.iter().any(has_entity),
+        Value::Map(entries) => entries.values().any(has_entity),
+        other => matches!(other, Value::Node(_) | Value::Relationship(_) | Value::Path(_)),
+    }
+}
+
 fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.to_string(),
         value => temporal::to_text(value).unwrap_or_else(|| to_json(value).to_string()),
     }
-}
-
-pub(in crate::cli) fn to_json(value: &Value) -> Json {
-    let cid = |digest| Json::from(Cid::from_digest(digest).to_string());
-    match value {
-        Value::Null => Json::Null,
-        Value::Boolean(truth) => (*truth).into(),
-        Value::Integer(number) => (*number).into(),
-        // JSON has no others.
-        Value::Float(number) if number.is_finite() => (*number).into(),
-        Value::Float(number) => number.to_string().into(),
-        Value::String(text) => text.as_ref().into(),
-        Value::Bytes(bytes) => data_encoding::BASE64.encode(bytes).into(),
-        Value::List(items) => items.iter().map(to_json).collect(),
-        Value::Map(entries) => map(entries),
-        Value::Point(point) => json!({ "srid": point.srid, "x": point.x, "y": point.y, "z": point.z }),
-        Value::Node(node) => json!({
-            "cid": cid(node.id.0),
-            "labels": node.labels.iter().map(Arc::as_ref).collect::<Vec<&str>>(),
-            "properties": map(&node.properties),
-        }),
-        Value::Relationship(relationship) => json!({
-            "cid": cid(relationship.id.0),
-            "type": relationship.kind.as_ref(),
-            "start": cid(relationship.start.0),
-            "end": cid(relationship.end.0),
-            "properties": map(&relationship.properties),
-        }),
-        Value::Path(path) => {
-            let nodes = path.nodes.iter().map(|node| to_json(&Value::Node(Arc::clone(node))));
-            let steps = path.relationships.iter().map(|step| to_json(&Value::Relationship(Arc::clone(step))));
-            json!({ "nodes": nodes.collect::<Vec<_>>(), "relationships": steps.collect::<Vec<_>>() })
-        }
-        value => temporal::to_text(value).into(),
-    }
-}
-
-fn map(entries: &Map) -> Json {
-    entries
-        .iter()
-        .map(|(name, value)| (name.to_string(), to_json(value)))
-        .collect::<serde_json::Map<_, _>>()
-        .into()
 }
 
 #[cfg(test)]

@@ -7,13 +7,13 @@ use std::{
 };
 
 use encoding_rs::{UTF_8, WINDOWS_1252};
-use flate2::read::MultiGzDecoder;
 
 use super::Source;
 use crate::{
     error::ClusterError,
     files::{
-        encoding::{self, Decoder, GZIP_MAGIC, HEAD_BYTES},
+        encoding::{self, Decoder, HEAD_BYTES},
+        gzip::{self, ExpansionLimit, Unpacker},
         read_error,
         rows::{Cell, Row, Rows, SEPARATORS},
         wrong,
@@ -88,7 +88,7 @@ impl Records {
         self.error.take_if(|_| page.rows.is_empty()).map_or(Ok(page), Err)
     }
 
-    fn value(&mut self, Row { line, cells }: Row) -> Result<Value, ClusterError> {
+    fn value(&mut self, Row { line, cells, .. }: Row) -> Result<Value, ClusterError> {
         let Some(header) = &self.header else {
             return Ok(Value::List(Arc::new(cells.into_iter().map(cell_value).collect())));
         };
@@ -112,7 +112,7 @@ impl Records {
 
 impl Header {
     /// `separator` is the one that was named, if any.
-    fn new(Row { line, cells }: &Row, separator: Option<u8>) -> Result<Self, ClusterError> {
+    fn new(Row { line, cells, .. }: &Row, separator: Option<u8>) -> Result<Self, ClusterError> {
         let width = cells.iter().rposition(|cell| !cell.text.is_empty()).map_or(0, |last| last + 1);
         let names = Vec::from_iter(cells[..width].iter().map(|cell| Arc::<str>::from(cell.text.trim())));
         if let ([name], None) = (&names[..], separator)
@@ -147,8 +147,8 @@ fn cell_value(cell: Cell) -> Value {
 /// Unpacks gzip, and tells the encoding by the first bytes.
 fn decode(source: Source) -> Result<Decoder<BufReader<Source>>, ClusterError> {
     let (mut head, mut source) = peek(source)?;
-    if head.starts_with(GZIP_MAGIC) {
-        (head, source) = peek(Box::new(MultiGzDecoder::new(source)))?;
+    if head.starts_with(gzip::MAGIC) {
+        (head, source) = peek(Box::new(Unpacker::new(source, ExpansionLimit::default())))?;
     }
     encoding::check_is_text(&head)?;
     // The head may end within a character.

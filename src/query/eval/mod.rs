@@ -21,6 +21,8 @@ mod value_type;
 use std::sync::Arc;
 
 pub use self::compare::equal;
+#[cfg(feature = "node")]
+pub(super) use self::text::to_text;
 pub(crate) use self::{
     aggregate::{Accumulator, Aggregate, AggregateKind},
     arithmetic::apply as apply_arithmetic,

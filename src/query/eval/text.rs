@@ -54,7 +54,7 @@ pub(crate) fn test(
 }
 
 /// What `toString()` gives. `None`: it takes no such value.
-pub(super) fn to_text(value: &Value) -> Option<String> {
+pub(crate) fn to_text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.to_string()),
         Value::Boolean(truth) => Some(truth.to_string()),

@@ -46,6 +46,13 @@ impl Cursor<'_> {
             }
             () if self.eat_words(&["CREATE", "INDEX"]) => Some(self.create_index(None)?),
             () if self.eat_words(&["CREATE", "CONSTRAINT"]) => Some(self.create_constraint()?),
+            () if self.eat_words(&["CREATE", "EDGE", "INDEX"]) => {
+                Some(self.legacy_index(EntityKind::Relationship)?)
+            }
+            () if self.eat_words(&["DROP", "EDGE", "INDEX"]) => {
+                let created = self.legacy_index(EntityKind::Relationship)?;
+                Some(self.drop_of(&created)?)
+            }
             () if self.eat_words(&["DROP", "INDEX"]) => Some(self.drop(false)?),
             () if self.eat_words(&["DROP", "CONSTRAINT"]) => Some(self.drop(true)?),
             () => None,
@@ -62,16 +69,30 @@ impl Cursor<'_> {
     }
 
     fn drop(&mut self, is_constraint: bool) -> Result<Command, Error> {
+        if self.is_word("ON") && matches!(self.peek_at(1), Token::Symbol(":" | "(")) {
+            let created =
+                if is_constraint { self.create_constraint()? } else { self.legacy_index(EntityKind::Node)? };
+            return self.drop_of(&created);
+        }
         let name = Some(self.rule_name(&[])?.ok_or_else(|| self.unexpected("its name"))?);
         let is_conditional = self.eat_words(&["IF", "EXISTS"]);
         Ok(Command { name, is_conditional, options: None, action: SchemaAction::Drop { is_constraint } })
     }
 
+    /// Neo4j 3 and Memgraph drop a rule by its definition. There it has no name, so here it has the default one.
+    fn drop_of(&mut self, created: &Command) -> Result<Command, Error> {
+        let name = self.node(
+            self.offset(),
+            ExpressionKind::Literal(Value::String(created.action.default_name().into())),
+        )?;
+        let action = SchemaAction::Drop { is_constraint: created.action.is_of_constraint() };
+        Ok(Command { name: Some(name), is_conditional: false, options: None, action })
+    }
+
     /// `name IF NOT EXISTS FOR (n:Label) ON (n.a, n.b)`
     fn create_index(&mut self, search: Option<SearchKind>) -> Result<Command, Error> {
         if search.is_none() && self.is_word("ON") && *self.peek_at(1) == Token::Symbol(":") {
-            self.at += 2;
-            return self.create_index_as_before();
+            return self.legacy_index(EntityKind::Node);
         }
         let name = self.rule_name(&["IF", "FOR"])?;
         let is_conditional = self.eat_words(&["IF", "NOT", "EXISTS"]);
@@ -100,13 +121,15 @@ impl Cursor<'_> {
         Ok(Command { name, is_conditional, options: self.options_map()?, action })
     }
 
-    /// `CREATE INDEX ON :Label(a, b)`, as Neo4j 3 had it and tutorials still do.
-    fn create_index_as_before(&mut self) -> Result<Command, Error> {
+    /// `ON :Label(a, b)`, as Neo4j 3 and Memgraph have it.
+    fn legacy_index(&mut self, kind: EntityKind) -> Result<Command, Error> {
+        self.expect_word("ON")?;
+        self.expect(":")?;
         let label = self.name("a label")?.text;
         self.expect("(")?;
         let properties = self.list(|cursor| Ok(cursor.name("a property")?.text))?;
         self.expect(")")?;
-        let action = SchemaAction::Create(EntityKind::Node, rule(label, properties, false, false));
+        let action = SchemaAction::Create(kind, rule(label, properties, false, false));
         Ok(Command { name: None, is_conditional: false, options: None, action })
     }
 
@@ -121,7 +144,17 @@ impl Cursor<'_> {
         if !self.eat_word("REQUIRE") {
             self.expect_word("ASSERT")?;
         }
-        let properties = self.properties_of(&variable, ["(", ")"])?;
+        // Neo4j 3 and Memgraph: `ASSERT EXISTS (n.a)`.
+        if *self.peek_at(1) == Token::Symbol("(") && self.eat_word("EXISTS") {
+            let properties = self.properties_of(&variable, ["(", ")"])?;
+            let action = SchemaAction::Create(kind, rule(labels.remove(0), properties, false, true));
+            return Ok(Command { name, is_conditional, options: None, action });
+        }
+        let mut properties = self.properties_of(&variable, ["(", ")"])?;
+        // Memgraph: `ASSERT n.a, n.b IS UNIQUE`.
+        while self.eat(",") {
+            properties.extend(self.properties_of(&variable, ["(", ")"])?);
+        }
         self.expect_word("IS")?;
         let _ = match kind {
             EntityKind::Node => self.eat_word("NODE"),

@@ -11,8 +11,8 @@ use parquet::{
 };
 
 use crate::{
-    cli::query::show::to_json,
     query::{DateTime, LocalDateTime, Value, temporal},
+    wire::json::to_json,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

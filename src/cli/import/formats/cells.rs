@@ -1,16 +1,32 @@
 //! What the text of a cell stands for.
 
-use super::Content;
+use std::fmt;
+
+use super::{Content, dates, survey::shell_word};
 use crate::{
-    cli::{files::wrong, import::args::Decimal},
+    cli::{
+        files::{at, wrong},
+        import::args::{DateOrder, Decimal},
+    },
     error::ClusterError,
     graph::{Value, json},
     wire::marks::{TEMPORAL, stored_time},
 };
 
+/// What databases, R, pandas and spreadsheets write for a missing value.
+pub(super) const MISSING_MARKS: [&str; 11] =
+    ["\\N", "NA", "N/A", "n/a", "#N/A", "<NA>", "NULL", "null", "NaN", "nan", "None"];
+
+/// How a file writes numbers and dates.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Notation {
+    pub(super) decimal: Decimal,
+    pub(super) date_order: Option<DateOrder>,
+}
+
 /// What a column holds.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Type {
+pub(in crate::cli::import) enum Type {
     Text,
     Int,
     Float,
@@ -23,9 +39,24 @@ pub(super) enum Type {
     List(Box<Type>),
 }
 
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Text => "string",
+            Self::Int => "int",
+            Self::Float => "float",
+            Self::Bool => "boolean",
+            Self::Temporal(kind) => kind,
+            Self::Point => "point",
+            Self::Json(_) => "json",
+            Self::List(item) => return write!(f, "{item}[]"),
+        })
+    }
+}
+
 impl Type {
     /// By the names of Neo4j's import and GraphML, in small letters.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(in crate::cli::import) fn named(name: &str) -> Option<Self> {
         Some(match name {
             "string" | "char" => Self::Text,
             "int" | "long" | "short" | "byte" | "integer" => Self::Int,
@@ -45,14 +76,13 @@ impl Type {
         &self,
         name: &str,
         text: &str,
-        decimal: Decimal,
+        notation: Notation,
         content: &mut Content,
     ) -> Result<(), ClusterError> {
         if name == "/" {
             return Err(wrong("no property can be named /"));
         }
-        let (value, kind) =
-            self.read(text, decimal).map_err(crate::cli::files::at(format_args!("{name:?}")))?;
+        let (value, kind) = self.read(text, notation).map_err(at(format_args!("{name:?}")))?;
         content.marks.types.extend(kind.map(|kind| (name.to_owned(), kind.to_owned())));
         match content.properties.insert(name.to_owned(), value) {
             Some(_) => Err(wrong(format!("{name:?} has two values: give its columns different names"))),
@@ -60,9 +90,15 @@ impl Type {
         }
     }
 
-    fn read(&self, text: &str, decimal: Decimal) -> Result<(Value, Option<&str>), ClusterError> {
-        let no = |what: &str| wrong(format!("{text:?} is no {what}"));
-        let digits = || digits(text.trim(), decimal).unwrap_or_else(|| text.trim().to_owned());
+    fn read(&self, text: &str, notation: Notation) -> Result<(Value, Option<&str>), ClusterError> {
+        let no = |what: &str| match MISSING_MARKS.contains(&text) {
+            true => wrong(format!(
+                "{text:?} is no {what}: if it marks a missing value, say --null {}",
+                shell_word(text)
+            )),
+            false => wrong(format!("{text:?} is no {what}")),
+        };
+        let digits = || digits(text.trim(), notation.decimal).unwrap_or_else(|| text.trim().to_owned());
         Ok(match self {
             Self::Text => (text.into(), None),
             Self::Int => {
@@ -94,7 +130,11 @@ impl Type {
                 )
             }
             Self::Temporal(kind) => {
-                let text = stored_time(kind, &text.trim().replacen(' ', "T", 1));
+                let text = match stored_time(kind, &text.trim().replacen(' ', "T", 1)) {
+                    None => dates::to_iso(text.trim(), notation.date_order)?
+                        .and_then(|iso| stored_time(kind, &iso)),
+                    stored => stored,
+                };
                 (Value::String(text.ok_or_else(|| no(&format!("{kind} of ISO 8601")))?), Some(*kind))
             }
             Self::Point => (
@@ -104,12 +144,17 @@ impl Type {
             Self::Json(kind) => (json::parse(text)?, kind.as_deref()),
             Self::List(item) => {
                 let items =
-                    text.split(';').map(|text| item.read(text, decimal)).collect::<Result<Vec<_>, _>>()?;
+                    text.split(';').map(|text| item.read(text, notation)).collect::<Result<Vec<_>, _>>()?;
                 let kind = items.iter().find_map(|(_, kind)| *kind);
                 (Value::Array(items.into_iter().map(|(item, _)| item).collect()), kind)
             }
         })
     }
+}
+
+/// Whether a `Type` is Gephi's, which says that an edge has a direction and not what it means.
+pub(super) fn is_direction(text: &str) -> bool {
+    text == "Mutual" || ["directed", "undirected"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 pub(super) fn truth(text: &str) -> Option<bool> {
@@ -126,6 +171,8 @@ pub(super) fn digits(text: &str, decimal: Decimal) -> Option<String> {
     let size = text.strip_prefix('-').unwrap_or(text);
     let end = size.find([sign, 'e', 'E']).unwrap_or(size.len());
     let (whole, rest) = size.split_at(end);
+    // `.5` has lost its zero.
+    let whole = if whole.is_empty() && rest.strip_prefix('.').is_some_and(are_digits) { "0" } else { whole };
     let mut groups = whole.split([between, '\u{a0}', '\u{202f}', '\'']);
     let first =
         groups.next().filter(|first| are_digits(first) && (whole == "0" || !first.starts_with('0')))?;
@@ -154,7 +201,7 @@ pub(super) fn digits(text: &str, decimal: Decimal) -> Option<String> {
 }
 
 /// Its system's number and its coordinates.
-fn point(text: &str) -> Option<Value> {
+pub(super) fn point(text: &str) -> Option<Value> {
     let members =
         text.trim().strip_prefix('{')?.strip_suffix('}')?.to_lowercase().replace(['"', '\'', ' '], "");
     let member = |names: [&str; 2]| {

@@ -1,11 +1,18 @@
-//! Edge lists: two keys a line, then perhaps a weight or a type, and a time. Their nodes are made as needed.
+//! Edge lists: two keys a line, then perhaps a weight or a type, and a time. Adjacency lists: a key, then its neighbours.
+//! The nodes of both are made as needed.
 
-use super::{Content, Load, Options, cells::digits};
+use super::{
+    Content, Load, Options,
+    edge_columns::{Columns, Edge, check_is_no_adjacency, number, read_usual},
+    spaced,
+};
 use crate::{
     cli::files::{text::Text, wrong},
     error::ClusterError,
-    graph::{Value, canonical_properties, json},
+    graph::{canonical_properties, json},
 };
+
+const EXTENSIONS: [&str; 4] = ["edges", "edgelist", "el", "ncol"];
 
 /// The words of a line, and the properties that NetworkX writes behind them. Nothing of a comment.
 fn split(line: &str, separator: char) -> (Vec<&str>, Option<&str>) {
@@ -48,7 +55,7 @@ fn first_lines(head: &str) -> impl Iterator<Item = Vec<&str>> {
 pub(super) fn is_one(head: &str, ending: &str) -> bool {
     let fits = |words: Vec<&str>| (2..=4).contains(&words.len());
     match ending {
-        "edges" | "edgelist" | "el" | "ncol" => true,
+        _ if EXTENSIONS.contains(&ending) => true,
         "txt" => {
             first_lines(head).all(fits) || first_lines(head).last().is_some_and(|words| is_numbered(&words))
         }
@@ -57,52 +64,119 @@ pub(super) fn is_one(head: &str, ending: &str) -> bool {
     }
 }
 
-pub(super) fn read(text: &Text, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
-    // Words above a list of numbers are its title.
+/// Whether `--columns` describes an edge list.
+pub(super) fn has_named_columns(head: &str, ending: &str, options: &Options) -> bool {
+    Columns::named(&Vec::from_iter(options.columns.iter().map(String::as_str)), options).is_some()
+        && is_one(head, ending)
+}
+
+pub(super) fn read(
+    text: &Text,
+    ending: &str,
+    options: &Options,
+    load: &mut Load,
+) -> Result<(), ClusterError> {
     let head = text.head()?;
-    let mut numbered = first_lines(&head).skip_while(|words| !is_numbered(words)).peekable();
-    let mut is_title = numbered.peek().is_some()
-        && numbered.all(|words| is_numbered(&words))
-        && first_lines(&head).take(6).any(|words| is_numbered(&words));
-    let separator = separator(&head);
+    let (separator, mut lines) = (separator(&head), Vec::from_iter(first_lines(&head)));
+    let flagged = Columns::named(&Vec::from_iter(options.columns.iter().map(String::as_str)), options);
+    let header = lines.first().and_then(|first| Columns::of_header(first, options));
+    // Words above a list of numbers are its title, unless they name all its columns.
+    let titles = lines.iter().take(6).position(|words| is_numbered(words));
+    let titles = titles.filter(|titles| lines[*titles..].iter().all(|words| is_numbered(words)));
+    let names_all =
+        |header: &Columns| titles == Some(1) && lines.iter().all(|words| words.len() <= header.names.len());
+    let (header, mut skipped, why) = match (header, titles) {
+        (Some(header), _) if titles.is_none() || names_all(&header) => (Some(header), 1, None),
+        (_, Some(titles)) => (None, titles, Some("words above a list of numbers")),
+        _ => match Columns::of_other_header(&lines, options).filter(|_| flagged.is_none()) {
+            Some(header) => (Some(header), 1, Some("a line that is taken for a header")),
+            None => (None, 0, None),
+        },
+    };
+    lines.drain(..skipped);
+    let columns = match flagged.or(header) {
+        None if options.format.is_none() => {
+            if !EXTENSIONS.contains(&ending) {
+                check_is_no_adjacency(&lines)?;
+            }
+            Columns::of_triples(&lines, options)?
+        }
+        columns => columns,
+    };
+    if let Some(first) = lines.first() {
+        let usual = || {
+            let mut names = ["weight", "time"].into_iter();
+            let rest = first
+                .iter()
+                .skip(2)
+                .filter_map(|word| number(word, options).map_or(Some("type"), |_| names.next()));
+            Vec::from_iter(["from", "to"].into_iter().chain(rest)).join(", ")
+        };
+        let columns = columns.as_ref().map_or_else(usual, Columns::describe);
+        load.notice(
+            None,
+            format_args!("an edge list, separated by {separator:?}: {columns}; --columns names others"),
+        );
+    }
     text.lines(&mut |number, line| {
         let (words, properties) = split(line, separator);
-        is_title &= !is_numbered(&words);
-        let (ends, rest) = match words[..] {
-            [] => return Ok(()),
-            _ if is_title => {
-                load.skip(number, "words above a list of numbers");
-                return Ok(());
+        if words.is_empty() {
+            return Ok(());
+        }
+        if skipped > 0 {
+            skipped -= 1;
+            why.into_iter().for_each(|why| load.skip(number, why));
+            return Ok(());
+        }
+        let mut take = || {
+            let mut content = Content::default();
+            if let Some(properties) = properties {
+                let properties = json::parse_document(properties)
+                    .or_else(|_| json::parse_document(&properties.replace('\'', "\"")))?;
+                content.properties = canonical_properties(json::properties_from_json(properties)?)?;
             }
-            ["", ..] | [_, "", ..] => return Err(wrong("an end of the edge is blank")),
-            [from, to, ref rest @ ..] if rest.len() <= 2 => ([from, to], rest),
-            _ => {
-                return Err(wrong(format!(
-                    "an edge list has 2 to 4 columns, this line {}: for other tables write a header",
-                    words.len()
-                )));
-            }
+            let edge = match &columns {
+                Some(columns) => columns.read(&words, options, &mut content)?,
+                None => read_usual(&words, options, &mut content)?,
+            };
+            add(edge, content, number, options, load)
         };
-        let (mut content, mut kind, mut names) = (Content::default(), None, ["weight", "time"].into_iter());
-        if let Some(properties) = properties {
-            let properties = json::parse_document(properties)
-                .or_else(|_| json::parse_document(&properties.replace('\'', "\"")))?;
-            content.properties = canonical_properties(json::properties_from_json(properties)?)?;
-        }
-        for word in rest {
-            let number =
-                options.decimal.and_then(|sign| digits(word, sign)).unwrap_or_else(|| word.replace(',', "."));
-            let value = number.parse().map(Value::Int).or_else(|_| number.parse().map(Value::Float));
-            match value {
-                Err(_) if word.is_empty() => _ = names.next(),
-                Err(_) if kind.is_none() => kind = Some((*word).to_owned()),
-                Err(_) => return Err(wrong(format!("{word:?} is neither a weight nor a time"))),
-                Ok(value) => content.properties.extend(names.next().map(|name| (name.to_owned(), value))),
-            }
-        }
-        if options.missing_nodes.is_none() {
-            options.imply(load, number, ends)?;
-        }
-        options.edge(load, number, ends, kind, content)
+        take().or_else(|error| load.reject(number, error, || Ok(line.to_owned())))
     })
+}
+
+pub(super) fn read_adjacency(text: &Text, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
+    let separator = separator(&text.head()?);
+    load.notice(None, format_args!("an adjacency list, separated by {separator:?}"));
+    text.lines(&mut |number, line| {
+        let taken = match split(line, separator) {
+            (_, Some(_)) => {
+                Err(wrong("an adjacency list has no properties: write an edge list or node-link JSON"))
+            }
+            (words, None) => match words[..] {
+                [] => Ok(()),
+                [alone] => options.imply_node(load, number, &spaced(options.space.as_deref(), alone), alone),
+                [from, ref neighbours @ ..] => neighbours
+                    .iter()
+                    .try_for_each(|to| add(([from, to], None), Content::default(), number, options, load)),
+            },
+        };
+        taken.or_else(|error| load.reject(number, error, || Ok(line.to_owned())))
+    })
+}
+
+fn add(
+    (ends, kind): Edge<'_>,
+    content: Content,
+    number: u64,
+    options: &Options,
+    load: &mut Load,
+) -> Result<(), ClusterError> {
+    if ends.iter().any(|end| end.is_empty() || options.is_null(end)) {
+        return Err(wrong("an end of the edge is blank"));
+    }
+    if options.missing_nodes.is_none() {
+        options.imply(load, number, ends)?;
+    }
+    options.edge(load, number, ends, kind.map(str::to_owned), content)
 }

@@ -11,12 +11,13 @@ use quick_xml::{
     events::{BytesStart, Event},
 };
 
-use super::{CONVERT, Content, Load, Options, cells::Type, table::labels};
+use super::{
+    CONVERT, Content, Load, Options,
+    cells::{Notation, Type},
+    record::labels,
+};
 use crate::{
-    cli::{
-        files::{at, text::Text, wrong},
-        import::args::Decimal,
-    },
+    cli::files::{at, text::Text, wrong},
     error::ClusterError,
 };
 
@@ -152,7 +153,8 @@ impl Graph<'_> {
         self.number += 1;
         let (mut content, mut kind, is_node) =
             (Content::default(), element.attribute("label"), element.name == "node");
-        content.marks.labels.extend(element.attribute("labels").map(labels).unwrap_or_default());
+        // APOC writes an edge's type like a node's labels.
+        let mut listed = element.attribute("labels").map(labels).unwrap_or_default();
         let is_default = |(id, key): &(&String, &Element)| {
             !element.data.contains_key(*id)
                 && key.attribute("for").is_none_or(|it| it == "all" || it == element.name)
@@ -166,7 +168,8 @@ impl Graph<'_> {
             let holds =
                 told("attr.list").map(|_| Type::Json(None)).or_else(|| Type::named(told("attr.type")?));
             match (told("attr.name").unwrap_or(id), is_node) {
-                ("labels" | "labelV", true) => content.marks.labels.extend(labels(text)),
+                ("labels" | "labelV", true) => listed.extend(labels(text)),
+                ("labels", false) if text.starts_with(':') => listed.extend(labels(text)),
                 (name, false)
                     if self
                         .options
@@ -181,22 +184,31 @@ impl Graph<'_> {
                     let is_string = holds.map_or(told("attr.name").is_some(), |holds| holds == Type::Text);
                     blanks.extend(is_string.then_some((name, text)));
                 }
-                (name, _) => holds.unwrap_or(Type::Text).put(name, text, Decimal::Point, &mut content)?,
+                (name, _) => {
+                    holds.unwrap_or(Type::Text).put(name, text, Notation::default(), &mut content)?;
+                }
             }
         }
         // Several keys may have one name, and then a value wins over a blank.
         for (name, text) in blanks {
             if !content.properties.contains_key(name) {
-                Type::Text.put(name, text, Decimal::Point, &mut content)?;
+                Type::Text.put(name, text, Notation::default(), &mut content)?;
             }
         }
         if is_node {
+            content.marks.labels.extend(listed);
             let key = element.required("id")?;
             content.properties.entry("id".to_owned()).or_insert_with(|| key.into());
             return self.options.node(self.load, self.number, key, content);
         }
         let ends = [element.required("source")?, element.required("target")?];
-        self.options.edge(self.load, self.number, ends, kind.map(str::to_owned), content)
+        self.options.edge(
+            self.load,
+            self.number,
+            ends,
+            kind.map(str::to_owned).or_else(|| listed.into_iter().next()),
+            content,
+        )
     }
 }
 

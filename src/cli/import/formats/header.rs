@@ -2,26 +2,40 @@
 
 use std::borrow::Cow;
 
-use super::{Options, Shape, cells::Type};
+use super::{
+    Options, Shape,
+    cells::{Type, digits},
+};
 use crate::{
-    cli::files::{
-        formula,
-        rows::{Row, Rows, SEPARATORS},
-        wrong,
+    cli::{
+        files::{
+            formula,
+            rows::{Cell, Row, Rows, SEPARATORS},
+            wrong,
+        },
+        import::args::Decimal,
     },
     error::ClusterError,
 };
 
 /// A header is among so many rows: titles and notes may stand above it.
 const ROWS: usize = 20;
+/// Rows against which a header is checked.
+pub(super) const SAMPLE_ROWS: usize = 2 * ROWS;
+/// Columns that a description lists.
+const DESCRIBED_MAX: usize = 50;
 
 #[derive(Clone, Debug)]
 pub(super) struct Header {
+    /// 0: it is not in the file.
     pub(super) line: u64,
-    pub(super) separator: u8,
+    /// `None`: the file is not CSV.
+    pub(super) separator: Option<u8>,
     pub(super) columns: Vec<Column>,
     /// It is one of Neo4j's import: a column without a type holds texts, and `""` is one.
     pub(super) is_typed: bool,
+    /// APOC wrote it: a typed header, but an empty cell is no property.
+    pub(super) is_apoc: bool,
     /// `export` wrote it: a `'` stands before texts that a spreadsheet would run.
     pub(super) is_guarded: bool,
     /// Blanks stand around its names, so those around cells are layout too.
@@ -55,16 +69,82 @@ pub(super) enum Role {
 impl Header {
     /// The first row that names a key or two ends, by the separator that gives it most columns.
     pub(super) fn find(head: &str, options: &Options) -> Option<Result<Self, ClusterError>> {
-        let by = |separator| {
-            Rows::new(head.as_bytes(), separator)
-                .map_while(Result::ok)
-                .take(ROWS)
-                .find_map(|row| Self::of(&row, separator, options))
-        };
-        let header = SEPARATORS
-            .into_iter()
-            .filter_map(by)
-            .max_by_key(|header| (u64::MAX - header.line, header.columns.len()))?;
+        let separators = options.separator.as_ref().map_or(&SEPARATORS[..], std::slice::from_ref);
+        let samples = separators.iter().map(|separator| {
+            let mut rows =
+                Rows::with_quoting(head.as_bytes(), *separator, options.quoting.unwrap_or_default());
+            (
+                Some(*separator),
+                Vec::from_iter(std::iter::from_fn(|| rows.next_unchecked().ok()?).take(SAMPLE_ROWS)),
+            )
+        });
+        if !options.columns.is_empty() {
+            let fitting =
+                |rows: &[Row]| rows.iter().filter(|row| row.cells.len() == options.columns.len()).count();
+            let (separator, rows) =
+                samples.max_by_key(|(_, rows)| (fitting(rows), rows.first().map(|row| row.cells.len())))?;
+            return Some(Self::of_flag(&rows, separator, options));
+        }
+        let headers = samples.filter_map(|(separator, rows)| Self::among(&rows, separator, options));
+        headers
+            .max_by_key(|header| (u64::MAX - header.line, header.columns.len()))
+            .map(|header| header.checked(options))
+    }
+
+    pub(super) fn find_in_sheet(rows: &[Row], options: &Options) -> Option<Result<Self, ClusterError>> {
+        if !options.columns.is_empty() {
+            return Some(Self::of_flag(rows, None, options));
+        }
+        Self::among(rows, None, options).map(|header| header.checked(options))
+    }
+
+    /// The header of a file whose columns have names of their own.
+    pub(super) fn of_names(names: &[&str], options: &Options) -> Option<Result<Self, ClusterError>> {
+        let cells = names.iter().map(|name| Cell { text: (*name).to_owned(), ..Cell::default() });
+        Self::of(&Row::new(0, cells.collect()), None, options).map(|header| header.checked(options))
+    }
+
+    /// The header that `--columns` gives.
+    fn of_flag(rows: &[Row], separator: Option<u8>, options: &Options) -> Result<Self, ClusterError> {
+        let names = Vec::from_iter(options.columns.iter().map(String::as_str));
+        let unusable = || wrong("--columns names no key and no ends of edges: add --key, or --from and --to");
+        let header = Self::of_names(&names, options).ok_or_else(unusable)??;
+        let Some(first) = rows.first() else { return Ok(Self { separator, ..header }) };
+        if separator.is_some() && rows.iter().all(|row| row.cells.len() < names.len()) {
+            let (line, cells, columns) = (first.line, first.cells.len(), names.len());
+            return Err(wrong(format!(
+                "line {line}: {cells} cells, and --columns names {columns}: correct it, or name the --separator"
+            )));
+        }
+        let is_repeated = first
+            .cells
+            .iter()
+            .zip(&header.columns)
+            .all(|(cell, column)| cell.text.eq_ignore_ascii_case(&column.name));
+        Ok(Self { line: if is_repeated { first.line } else { 0 }, separator, ..header })
+    }
+
+    fn among(rows: &[Row], separator: Option<u8>, options: &Options) -> Option<Self> {
+        (0..rows.len().min(ROWS)).find_map(|nth| {
+            let header = Self::of(&rows[nth], separator, options)?;
+            let is_certain = header.is_typed || options.key.is_some() || header.has(Role::From);
+            (is_certain || stands_out(rows, nth)).then_some(header)
+        })
+    }
+
+    fn has(&self, role: Role) -> bool {
+        self.columns.iter().any(|column| column.role == role)
+    }
+
+    /// Applies `--column-type`, and refuses what would be ignored.
+    fn checked(mut self, options: &Options) -> Result<Self, ClusterError> {
+        for (name, holds) in &options.column_types {
+            for column in self.columns.iter_mut().filter(|column| column.name == *name) {
+                column.holds = Some(holds.clone());
+                options.met_types.borrow_mut().insert(name.clone());
+            }
+        }
+        let header = self;
         let is_unknown = |column: &&Column| {
             header.is_typed
                 && column.role == Role::Property
@@ -74,18 +154,51 @@ impl Header {
         if let Some((column, option)) =
             header.columns.iter().find_map(|column| Some((column, column.unknown_option()?)))
         {
-            return Some(Err(wrong(format!(
+            return Err(wrong(format!(
                 "line {}: column {:?} cannot have the option {option}: remove it, or write what it says into the cells",
                 header.line, column.name
-            ))));
+            )));
         }
-        Some(match header.columns.iter().find(is_unknown) {
+        match header.columns.iter().find(is_unknown) {
             Some(column) => Err(wrong(format!(
                 "line {}: the type of column {:?} is unknown: write :string behind it for a text",
                 header.line, column.name
             ))),
             None => Ok(header),
-        })
+        }
+    }
+
+    /// How the table is read, for the user. `types` has those of the columns, if they were inferred.
+    pub(super) fn describe(&self, types: &[String], options: &Options) -> String {
+        let what = match (self.has(Role::Key), self.has(Role::From)) {
+            (true, true) => "nodes and edges",
+            (true, false) => "nodes",
+            (false, _) => "edges",
+        };
+        let separator =
+            self.separator.map(|it| format!(", separated by {:?}", char::from(it))).unwrap_or_default();
+        let line = if self.line > 1 { format!(", header in line {}", self.line) } else { String::new() };
+        let column = |(nth, column): (usize, &Column)| {
+            let holds = types.get(nth).map(|holds| format!(":{holds}")).unwrap_or_default();
+            let role = match column.role {
+                Role::Property => {
+                    return (!column.name.is_empty()).then(|| format!("{}{holds}", column.name));
+                }
+                Role::Key if !column.name.is_empty() => return Some(format!("{}{holds} (key)", column.name)),
+                Role::Key | Role::EdgeKey => "key",
+                Role::Labels => "labels",
+                Role::From => "from",
+                Role::To => "to",
+                Role::Type if options.kind.is_some() => "type, before --type",
+                Role::Type => "type",
+                Role::Ignored => "left out",
+            };
+            Some(format!("{} ({role})", column.name).trim_start().to_owned())
+        };
+        let columns =
+            Vec::from_iter(self.columns.iter().enumerate().filter_map(column).take(DESCRIBED_MAX)).join(", ");
+        let more = if self.columns.len() > DESCRIBED_MAX { ", …" } else { "" };
+        format!("{what}{separator}{line}: {columns}{more}")
     }
 
     /// Whether what was found in the file behind this header, which has no rows, is a header too and no row with a cell like `ID`.
@@ -98,17 +211,26 @@ impl Header {
             || found.columns.len() != self.columns.len()
     }
 
-    fn of(row: &Row, separator: u8, options: &Options) -> Option<Self> {
+    fn of(row: &Row, separator: Option<u8>, options: &Options) -> Option<Self> {
         let is_guarded = row.cells.iter().any(|cell| cell.text == ":KEY");
+        let names = |name: &str| row.cells.iter().any(|cell| apoc_name(cell.text.trim()) == name);
+        let is_apoc = (names("_id") && names("_labels")) || (names("_start") && names("_end"));
         let column = |text: &str| {
-            Column::of(&if is_guarded { formula::unguard(text) } else { text.trim().to_owned() })
+            Column::of(&if is_guarded { formula::unguard(text) } else { text.trim().to_owned() }, is_apoc)
         };
         let mut columns: Vec<Column> = row.cells.iter().map(|cell| column(&cell.text)).collect();
         let has = |role| columns.iter().any(|column| column.role == role);
         let is_typed = has(Role::Key) || (has(Role::From) && has(Role::To));
         if !is_typed {
             match options.shape(&columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>())? {
-                Shape::Node { key } => columns[key].role = Role::Key,
+                Shape::Node { key } => {
+                    // Exports of document stores have it beside the users' own `id`.
+                    let stored = columns
+                        .iter()
+                        .position(|column| column.name == "_id")
+                        .filter(|_| options.key.is_none());
+                    columns[stored.unwrap_or(key)].role = Role::Key;
+                }
                 Shape::Edge { from, to, kind } => {
                     (columns[from].role, columns[to].role) = (Role::From, Role::To);
                     if let Some(kind) = kind {
@@ -118,13 +240,44 @@ impl Header {
             }
         }
         let is_padded = row.cells.iter().any(|cell| cell.padded.is_some());
-        Some(Self { line: row.line, separator, columns, is_typed, is_guarded, is_padded })
+        let is_apoc = is_apoc && !is_guarded;
+        Some(Self { line: row.line, separator, columns, is_typed, is_apoc, is_guarded, is_padded })
     }
+}
+
+/// The error for a table without a usable header.
+pub(super) fn missing(first_row: &str) -> ClusterError {
+    let first: String = first_row.chars().take(200).collect();
+    wrong(format!(
+        "this looks like a table that begins with {first:?}, and no header names a key or the ends of edges: name their columns with --key, or --from and --to (without a header: --columns, or --format edge-list)"
+    ))
+}
+
+/// Whether a row that has a cell like `ID` differs from those around it as a header does. Else that cell is Idaho.
+fn stands_out(rows: &[Row], nth: usize) -> bool {
+    let (above, row, below) = (&rows[..nth], &rows[nth], &rows[nth + 1..]);
+    let filled = |row: &Row| row.cells.iter().filter(|cell| !cell.text.is_empty()).count();
+    let is_number = |cell: &Cell| {
+        [Decimal::Point, Decimal::Comma].into_iter().any(|sign| digits(&cell.text, sign).is_some())
+    };
+    let heads_numbers = |(column, name): (usize, &Cell)| {
+        let numbers = below.iter().filter(|row| row.cells.get(column).is_some_and(is_number)).count();
+        !name.text.is_empty() && 2 * numbers > below.len()
+    };
+    (["id", "key"].contains(&row.cells[0].text.as_str()) && filled(row) > 1)
+        || above.iter().all(|title| filled(title) < filled(row))
+        || above.last().is_some_and(|last| last.line + 1 < row.line)
+        || (!row.cells.iter().any(is_number) && row.cells.iter().enumerate().any(heads_numbers))
+}
+
+/// APOC's `useTypes` writes `_start:id` and `_type:label`.
+fn apoc_name(text: &str) -> &str {
+    text.strip_suffix(":id").or_else(|| text.strip_suffix(":label")).unwrap_or(text)
 }
 
 impl Column {
     /// `name`, `name:type`, `name:ID(space)`, with options in braces.
-    fn of(text: &str) -> Self {
+    fn of(text: &str, is_apoc: bool) -> Self {
         let plain = Self {
             name: text.to_owned(),
             role: Role::Property,
@@ -139,9 +292,9 @@ impl Column {
             (name.trim().to_lowercase(), value.trim().trim_matches(['\'', '"']).to_owned())
         };
         let options: Vec<_> = options.split_terminator(',').map(option).collect();
-        let text = match text {
+        let text = match if is_apoc { apoc_name(text) } else { text } {
             // APOC and Gremlin.
-            "_id" => ":ID",
+            "_id" if is_apoc => ":ID",
             "_labels" | "~label" => ":LABEL",
             "_start" => ":START_ID",
             "_end" => ":END_ID",

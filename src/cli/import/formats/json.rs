@@ -5,17 +5,43 @@ use std::fmt;
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value as Json, value::RawValue};
 
-use super::{Content, Load, Options, Shape};
+use super::{
+    Content, Load, Options, Shape,
+    cells::{self, is_direction},
+};
 use crate::{
-    cli::files::{at, text::Text, wrong},
+    cli::files::{text::Text, wrong},
     error::ClusterError,
-    graph::{canonical_properties, json},
+    graph::{Value, canonical_properties, json},
 };
 
 /// Members of a document that hold its graph.
 const LISTS: [&str; 7] = ["nodes", "vertices", "links", "edges", "relationships", "rels", "elements"];
 
+/// What tools other than NetworkX and D3 call the ends of an edge.
+const ENDS: [[&str; 2]; 7] = [
+    ["fromId", "toId"],
+    ["startNode", "endNode"],
+    ["start", "end"],
+    ["startNodeElementId", "endNodeElementId"],
+    ["sourceId", "targetId"],
+    ["outV", "inV"],
+    ["_outV", "_inV"],
+];
+/// What may stand beside `properties` in an object that wraps them.
+const ENVELOPE: [&str; 9] =
+    ["id", "_id", "key", "elementId", "identity", "labels", "label", "type", "caption"];
+
 type Fields = Map<String, Json>;
+
+/// The list in which an object stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listing {
+    Any,
+    /// With the position by which links name a node that has no key.
+    Nodes(u64),
+    Edges,
+}
 
 pub(in crate::cli::import) fn read(
     text: &Text,
@@ -36,11 +62,14 @@ pub(in crate::cli::import) fn read(
         Err(error) => first.is_empty() || (!first.starts_with('[') && !error.is_eof()),
     };
     if has_lines {
-        return text.lines(&mut |number, line| object(line, None, number, options, load));
+        return text.lines(&mut |number, line| {
+            object(line, Listing::Any, number, options, load)
+                .or_else(|error| load.reject(number, error, || Ok(line.to_owned())))
+        });
     }
     load.counts("object");
     let mut reader = serde_json::Deserializer::from_reader(text.reader()?);
-    let mut documents = Documents { options, load, number: 0, are_nodes: false, failure: None };
+    let mut documents = Documents { options, load, number: 0, listing: Listing::Any, failure: None };
     while reader.end().is_err() {
         if let Err(error) = documents.deserialize(&mut reader) {
             let what = format!("line {}: not JSON of a graph: {error}", error.line());
@@ -54,16 +83,17 @@ struct Documents<'d> {
     options: &'d Options,
     load: &'d mut Load,
     number: u64,
-    /// The list that is read now holds nodes.
-    are_nodes: bool,
+    /// The list that is read now.
+    listing: Listing,
     failure: Option<ClusterError>,
 }
 
 impl Documents<'_> {
-    fn take<E: de::Error>(&mut self, text: &str, position: Option<u64>) -> Result<(), E> {
+    fn take<E: de::Error>(&mut self, text: &str, listing: Listing) -> Result<(), E> {
         self.number += 1;
-        object(text, position, self.number, self.options, self.load).map_err(|error| {
-            self.failure = Some(at(format_args!("object {}", self.number))(error));
+        let taken = object(text, listing, self.number, self.options, self.load);
+        taken.or_else(|error| self.load.reject(self.number, error, || Ok(text.to_owned()))).map_err(|error| {
+            self.failure = Some(error);
             E::custom("refused")
         })
     }
@@ -87,37 +117,58 @@ impl<'de> Visitor<'de> for &mut Documents<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         for position in 0.. {
             let Some(item) = items.next_element::<Box<RawValue>>()? else { break };
-            self.take(item.get(), self.are_nodes.then_some(position))?;
+            self.take(
+                item.get(),
+                if let Listing::Nodes(_) = self.listing { Listing::Nodes(position) } else { self.listing },
+            )?;
         }
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let (mut others, mut has_lists, before) = (Vec::new(), false, self.number);
+        let mut other_lists = Vec::new();
         while let Some(name) = members.next_key::<String>()? {
             if LISTS.contains(&name.as_str()) {
-                (has_lists, self.are_nodes) = (true, LISTS[..2].contains(&name.as_str()));
+                has_lists = true;
+                self.listing = match name.as_str() {
+                    "nodes" | "vertices" => Listing::Nodes(0),
+                    "elements" => Listing::Any,
+                    _ => Listing::Edges,
+                };
                 members.next_value_seed(&mut *self)?;
-                self.are_nodes = false;
+                self.listing = Listing::Any;
             } else if name == "adjacency" {
                 return Err(de::Error::custom(
                     "this looks like adjacency lists of NetworkX: write node_link_data instead",
                 ));
             } else {
-                others.push(format!("{}:{}", Json::from(name), members.next_value::<Box<RawValue>>()?));
+                let value = members.next_value::<Box<RawValue>>()?;
+                if value.get().strip_prefix('[').is_some_and(|items| items.trim_start().starts_with('{')) {
+                    other_lists.push(name.clone());
+                }
+                others.push(format!("{}:{value}", Json::from(name)));
             }
+        }
+        if has_lists && !other_lists.is_empty() {
+            self.load.notice(
+                None,
+                format_args!(
+                    "the lists {other_lists:?} are left out: call them \"nodes\" or \"edges\" to import them"
+                ),
+            );
         }
         if has_lists && self.number == before && !others.is_empty() {
             self.load.skip(before + 1, "a document whose lists of nodes and links are empty");
         }
-        if has_lists { Ok(()) } else { self.take(&format!("{{{}}}", others.join(",")), None) }
+        if has_lists { Ok(()) } else { self.take(&format!("{{{}}}", others.join(",")), Listing::Any) }
     }
 }
 
-/// One node or edge. In a list of nodes it has a position, by which links name it where it has no key.
+/// One node or edge.
 fn object(
     text: &str,
-    position: Option<u64>,
+    listing: Listing,
     number: u64,
     options: &Options,
     load: &mut Load,
@@ -127,6 +178,15 @@ fn object(
     };
     if fields.contains_key("node") || fields.contains_key("edge") {
         return own(fields, number, options, load);
+    }
+    let is_graphson = fields
+        .get("@type")
+        .and_then(Json::as_str)
+        .is_some_and(|kind| kind.starts_with("g:") || kind == "tinker:graph");
+    if is_graphson || ["outE", "inE"].iter().any(|name| fields.get(*name).is_some_and(Json::is_object)) {
+        return Err(wrong(
+            "this looks like GraphSON, which is not read: write GraphML with g.io('graph.xml').write()",
+        ));
     }
     // Cytoscape has everything one level down.
     if !fields.contains_key("id")
@@ -138,37 +198,124 @@ fn object(
     let only = |names: &[&str]| fields.keys().all(|name| names.contains(&name.as_str()));
     match fields.get("type").and_then(Json::as_str) {
         Some("node") if only(&["type", "id", "labels", "properties", "types"]) => {
-            return options.node(load, number, &key(fields.get("id"), "id")?, content(&mut fields)?);
+            return options.node(
+                load,
+                number,
+                &key(fields.get("id"), "id")?,
+                with_points(content(&mut fields)?),
+            );
         }
         Some("relationship") if fields.contains_key("start") => {
             let end = |name| key(fields.get(name).map(|end: &Json| end.get("id").unwrap_or(end)), name);
             let (from, to, kind) = (end("start")?, end("end")?, required(&mut fields, "label")?);
-            return options.edge(load, number, [&from, &to], Some(kind), content(&mut fields)?);
+            return options.edge(load, number, [&from, &to], Some(kind), with_points(content(&mut fields)?));
         }
         _ => {}
     }
+    let position = if let Listing::Nodes(position) = listing { Some(position) } else { None };
     let may_count = |name: &&str| {
         position.is_none() || ["id", "key"].contains(name) || options.key.as_deref() == Some(name)
     };
     let names: Vec<String> = fields.keys().map(String::as_str).filter(may_count).map(str::to_owned).collect();
-    let plain = |fields| content(&mut Fields::from_iter([("properties".to_owned(), Json::Object(fields))]));
-    match (options.shape(&names.iter().map(String::as_str).collect::<Vec<_>>()), position) {
+    let mut shape = options.shape(&names.iter().map(String::as_str).collect::<Vec<_>>());
+    let place = |wanted: &str| names.iter().position(|name| name == wanted);
+    let kind = options
+        .type_column
+        .as_deref()
+        .map_or_else(|| ["type", "label", "_label"].into_iter().find_map(place), place);
+    // Outside a list of edges, `start` and `end` are more often times.
+    let may_be_edge = |ends: &&[&str; 2]| {
+        listing == Listing::Edges || (kind.is_some() && options.key.is_none() && ends[0] != "start")
+    };
+    if !matches!(shape, Some(Shape::Edge { .. })) {
+        match ENDS.iter().filter(may_be_edge).find_map(|[from, to]| place(from).zip(place(to))) {
+            Some((from, to)) => shape = Some(Shape::Edge { from, to, kind }),
+            None if listing == Listing::Edges => {
+                return Err(wrong(format!(
+                    "an edge has no ends among {names:?}: name them with --from and --to"
+                )));
+            }
+            None => {}
+        }
+    }
+    match (shape, position) {
         (Some(Shape::Edge { from, to, kind }), _) => {
             let mut take = |place: usize| key(fields.remove(&names[place]).as_ref(), &names[place]);
             let (from, to) = (take(from)?, take(to)?);
-            let kind = kind.and_then(|kind| {
-                key(fields.get(&names[kind]), "").ok().inspect(|_| _ = fields.remove(&names[kind]))
-            });
-            options.edge(load, number, [&from, &to], kind, plain(fields)?)
+            let is_type = |kind: &usize| {
+                options.type_column.is_some() || !fields[&names[*kind]].as_str().is_some_and(is_direction)
+            };
+            let kind =
+                kind.filter(|kind| fields.contains_key(&names[*kind])).filter(is_type).and_then(|kind| {
+                    key(fields.get(&names[kind]), "").ok().inspect(|_| _ = fields.remove(&names[kind]))
+                });
+            let content = plain(fields, load)?;
+            options.edge(load, number, [&from, &to], kind, content)
         }
         (Some(Shape::Node { key: place }), _) => {
-            options.node(load, number, &key(fields.get(&names[place]), &names[place])?, plain(fields)?)
+            let (key, content) = (key(fields.get(&names[place]), &names[place])?, plain(fields, load)?);
+            options.node(load, number, &key, content)
         }
-        (None, Some(position)) => options.node(load, number, &position.to_string(), plain(fields)?),
+        (None, Some(position)) => {
+            let content = plain(fields, load)?;
+            options.node(load, number, &position.to_string(), content)
+        }
         (None, None) => Err(wrong(format!(
             "neither \"node\" nor \"edge\" among {names:?}: name the key with --key, or the ends with --from and --to"
         ))),
     }
+}
+
+/// An object whose members are properties, or which has them in `properties`, perhaps beside its `labels`.
+fn plain(mut fields: Fields, load: &mut Load) -> Result<Content, ClusterError> {
+    let is_drawing = |name: &str, value: &Json| {
+        (["position", "style"].contains(&name) && value.is_object()) || (name == "caption" && value == "")
+    };
+    let is_envelope = fields.get("properties").and_then(Json::as_object).is_some_and(|inner| {
+        // An inner `id` is the user's, and the outer one stays the key.
+        let fits = |name: &str| ENVELOPE.contains(&name) && (name == "id" || !inner.contains_key(name));
+        fields.iter().all(|(name, value)| name == "properties" || fits(name) || is_drawing(name, value))
+    });
+    let mut nested = Fields::new();
+    if is_envelope && let Some(Json::Object(properties)) = fields.remove("properties") {
+        load.notice_once("the members of \"properties\" become properties, and \"labels\" beside it labels");
+        fields.retain(|name, value| !is_drawing(name, value));
+        if fields
+            .get("labels")
+            .and_then(Json::as_array)
+            .is_some_and(|labels| labels.iter().all(Json::is_string))
+        {
+            nested.extend(fields.remove_entry("labels"));
+        }
+        fields.extend(properties);
+    }
+    nested.insert("properties".to_owned(), Json::Object(fields));
+    content(&mut nested)
+}
+
+/// APOC writes a point as a map with its `crs`.
+fn with_points(mut content: Content) -> Content {
+    fn point(value: &Value) -> Option<Value> {
+        match value {
+            Value::Array(items) if !items.is_empty() => {
+                items.iter().map(point).collect::<Option<_>>().map(Value::Array)
+            }
+            Value::Map(members) => {
+                let names = ["crs", "x", "y", "z", "longitude", "latitude", "height"];
+                let is_system = matches!(members.get("crs")?, Value::String(crs) if ["wgs-84", "cartesian"].contains(&crs.trim_end_matches("-3d")));
+                let is_point = is_system && members.keys().all(|name| names.contains(&name.as_str()));
+                is_point.then(|| cells::point(&json::properties_to_text(members))).flatten()
+            }
+            _ => None,
+        }
+    }
+    for (name, value) in &mut content.properties {
+        if let Some(point) = point(value) {
+            *value = point;
+            content.marks.types.insert(name.clone(), "point".to_owned());
+        }
+    }
+    content
 }
 
 /// As `export` writes it.

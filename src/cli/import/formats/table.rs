@@ -1,251 +1,272 @@
-//! CSV: a node or an edge a row. It is read twice, first to see what its columns hold.
+//! CSV files and sheets: a node or an edge a row. A table is read twice, first to check every guess against all its rows.
 
 use super::{
     Content, Load, Options,
-    cells::{Type, digits, truth},
+    cells::{Notation, Type},
     header::{Header, Role},
-    spaced,
+    record::RecordReader,
+    survey::{Inference, Survey, decimal_of},
 };
 use crate::{
     cli::{
         files::{
-            at, formula,
-            rows::{Row, Rows},
+            dialect,
+            rows::{Cell, Row, Rows},
+            spool::Spool,
             text::Text,
             wrong,
         },
         import::args::Decimal,
-        output,
     },
     error::ClusterError,
+    files::quoting::Quoting,
 };
 
-const SIGNS: [Decimal; 2] = [Decimal::Point, Decimal::Comma];
-
-/// What the cells of a column can be.
-#[derive(Clone, Debug, Default)]
-struct Survey {
-    cells: u64,
-    truths: u64,
-    /// For each of [`SIGNS`].
-    numbers: [Numbers; 2],
-    /// The first cell that is another number with each of them.
-    doubtful: Option<(u64, String)>,
+pub(super) enum Source<'s> {
+    Text(&'s Text, Quoting),
+    /// Rows by their numbers.
+    Sheet(&'s mut Spool<(u64, Vec<Cell>)>),
 }
 
-#[derive(Clone, Debug, Default)]
-struct Numbers {
-    count: u64,
-    has_fractions: bool,
-    /// The first cell that is none.
-    other: Option<(u64, String)>,
+/// What a row is to its table.
+enum Verdict {
+    Data,
+    /// It has fewer cells than the header.
+    Short,
+    Skipped(&'static str),
+    Bad(ClusterError),
 }
 
-impl Survey {
-    fn note(&mut self, line: u64, text: &str) {
-        self.cells += 1;
-        self.truths += u64::from(truth(text).is_some());
-        let read = SIGNS.map(|sign| digits(text, sign));
-        if read.iter().all(Option::is_some) && read[0] != read[1] {
-            self.doubtful.get_or_insert_with(|| (line, text.to_owned()));
-        }
-        for (numbers, digits) in self.numbers.iter_mut().zip(read) {
-            match digits {
-                Some(digits) => {
-                    numbers.count += 1;
-                    numbers.has_fractions |= digits.contains(['.', 'e', 'E']);
-                }
-                None => _ = numbers.other.get_or_insert_with(|| (line, text.to_owned())),
-            }
-        }
-    }
-
-    fn has_numbers(&self, sign: Decimal) -> bool {
-        self.numbers[sign as usize].other.is_none()
-    }
+/// What the first pass has found.
+#[derive(Default)]
+struct Findings {
+    surveys: Vec<Survey>,
+    rows: u64,
+    has_quote_error: bool,
+    /// How many rows are short, and the line and the cells of the first.
+    short: Option<(u64, u64, usize)>,
+    /// The first row with a quoted cell that spans what looks like whole rows.
+    swallowing: Option<u64>,
+    /// The first end of an edge like `2.0`, which pandas writes for an integer in a column with gaps.
+    float_end: Option<(u64, String)>,
 }
 
 /// Returns how many rows there were.
 pub(super) fn read(
-    text: &Text,
-    header: &Header,
+    mut source: Source<'_>,
+    mut header: Header,
     options: &Options,
     load: &mut Load,
 ) -> Result<u64, ClusterError> {
-    let (mut surveys, mut count) = (vec![Survey::default(); header.columns.len()], 0);
-    each_row(text, header, &mut |row, skipped| {
-        if let Some(why) = skipped {
-            load.skip(row.line, why);
-            return Ok(());
+    let mut findings = survey(&mut source, &header, options, load)?;
+    if let (Source::Text(text, quoting), Some(separator)) = (&mut source, header.separator)
+        && findings.has_quote_error
+        && options.quoting.is_none()
+        && let Some((other, notice)) = dialect::fallback(|| text.reader(), separator, header.line)?
+    {
+        *quoting = other;
+        load.notice(None, format_args!("{notice}; --quoting overrides that"));
+        findings = survey(&mut source, &header, options, load)?;
+    }
+    let decimal = match (options.decimal, &source) {
+        (Some(decimal), Source::Text(..)) => decimal,
+        (None, Source::Text(..)) => decimal_of(&findings.surveys, &header)?,
+        (_, Source::Sheet(_)) => Decimal::Point,
+    };
+    for (column, survey) in header.columns.iter_mut().zip(&findings.surveys) {
+        if column.role == Role::Type
+            && !header.is_typed
+            && options.type_column.is_none()
+            && survey.holds_directions()
+        {
+            column.role = Role::Property;
         }
-        count += 1;
-        for ((survey, column), cell) in surveys.iter_mut().zip(&header.columns).zip(&row.cells) {
-            let may_be_number = matches!(column.holds, Some(Type::Int | Type::Float))
-                || (column.holds.is_none() && !header.is_typed);
-            if may_be_number
-                && matches!(column.role, Role::Property | Role::Key)
-                && !cell.text.trim().is_empty()
+    }
+    let knows_marks = !options.null_marks.is_empty();
+    let columns = header.columns.iter().zip(&findings.surveys);
+    let columns =
+        Vec::from_iter(columns.map(|(column, survey)| survey.infer(column, &header, decimal, knows_marks)));
+    report(&findings, &header, &columns, options, load);
+
+    let notation = Notation { decimal, date_order: options.date_order };
+    let reader = RecordReader { header: &header, columns, notation, options };
+    let text = if let Source::Text(text, _) = source { Some(text) } else { None };
+    each_row(&mut source, &header, &mut |row, verdict| {
+        let taken = match verdict {
+            Verdict::Skipped(why) => {
+                load.skip(row.line, why);
+                Ok(())
+            }
+            Verdict::Bad(error) => Err(error),
+            Verdict::Short if load.has_rejects() => Err(wrong(cell_count(row.cells.len(), &header))),
+            Verdict::Data | Verdict::Short => reader.take(row, Content::default(), load),
+        };
+        let cells = || Vec::from_iter(row.cells.iter().map(|cell| cell.text.as_str())).join("\t");
+        let written = || text.map_or_else(|| Ok(cells()), |text| text.slice(row.span.clone()));
+        taken.or_else(|error| load.reject(row.line, error, written))
+    })?;
+    Ok(findings.rows)
+}
+
+fn survey(
+    source: &mut Source<'_>,
+    header: &Header,
+    options: &Options,
+    load: &mut Load,
+) -> Result<Findings, ClusterError> {
+    let mut findings =
+        Findings { surveys: vec![Survey::default(); header.columns.len()], ..Findings::default() };
+    each_row(source, header, &mut |row, verdict| {
+        load.surveyed.one_more();
+        match verdict {
+            Verdict::Skipped(_) => return Ok(()),
+            Verdict::Short if !load.has_rejects() => {
+                findings.short.get_or_insert((0, row.line, row.cells.len())).0 += 1;
+            }
+            Verdict::Short | Verdict::Bad(_) => {
+                findings.rows += 1;
+                findings.has_quote_error |= row.quote_error.is_some();
+                return Ok(());
+            }
+            Verdict::Data => {}
+        }
+        findings.rows += 1;
+        for ((survey, column), cell) in findings.surveys.iter_mut().zip(&header.columns).zip(&row.cells) {
+            let text = cell.text.trim();
+            let is_open = matches!(column.holds, Some(Type::Int | Type::Float))
+                || (column.holds.is_none() && (!header.is_typed || header.is_apoc));
+            if is_open
+                && matches!(column.role, Role::Property | Role::Key | Role::Type)
+                && !text.is_empty()
+                && !options.is_null(text)
             {
-                survey.note(row.line, cell.text.trim());
+                survey.note(row.line, text, cell.kind, column.role);
+            }
+            if matches!(column.role, Role::From | Role::To)
+                && text.strip_suffix(".0").is_some_and(|whole| whole.parse::<i64>().is_ok())
+            {
+                findings.float_end.get_or_insert_with(|| (row.line, text.to_owned()));
+            }
+            if cell.is_quoted
+                && header.separator.is_some_and(|separator| spans_rows(text, separator, header.columns.len()))
+            {
+                findings.swallowing.get_or_insert(row.line);
             }
         }
         Ok(())
     })?;
-    let decimal = options.decimal.map_or_else(|| decimal_of(&surveys, header), Ok)?;
-    let mut types = Vec::new();
-    for (column, survey) in header.columns.iter().zip(&surveys) {
-        let numbers = &survey.numbers[decimal as usize];
-        types.push(match (&column.holds, &numbers.other) {
-            (Some(holds), _) => holds.clone(),
-            _ if survey.cells == 0 => Type::Text,
-            _ if survey.truths == survey.cells => Type::Bool,
-            (None, None) if numbers.has_fractions => Type::Float,
-            (None, None) => Type::Int,
-            (None, Some((line, other))) => {
-                if numbers.count * 2 >= survey.cells {
-                    let place = load.files.name(load.place(*line));
-                    output::message(&format!(
-                        "{place}: {other:?} is no number, so column {:?} holds texts",
-                        column.name
-                    ));
-                }
-                Type::Text
-            }
-        });
-    }
-    let table = Table { header, types, decimal, options };
-    each_row(text, header, &mut |row, skipped| {
-        if skipped.is_some() { Ok(()) } else { table.take(row, load) }
-    })?;
-    Ok(count)
+    Ok(findings)
 }
 
-/// Takes a row, with why it is no part of the table where it is not.
-type Take<'t> = &'t mut dyn FnMut(&Row, Option<&'static str>) -> Result<(), ClusterError>;
+/// Prints what was inferred, and what may be wrong with it.
+fn report(findings: &Findings, header: &Header, columns: &[Inference], options: &Options, load: &mut Load) {
+    if findings.rows > 0 {
+        let types = Vec::from_iter(columns.iter().map(|column| column.holds.to_string()));
+        load.notice(None, header.describe(&types, options));
+    }
+    for (line, notice) in columns.iter().flat_map(|column| &column.notices) {
+        load.notice(Some(*line).filter(|line| *line > 0), notice);
+    }
+    if let Some((count, line, cells)) = findings.short {
+        let next = "their last columns are left empty, and --rejects FILE sets them aside";
+        load.notice(
+            Some(line),
+            format_args!("{}; rows that are too short: {count}; {next}", cell_count(cells, header)),
+        );
+    }
+    if let Some((line, end)) = &findings.float_end {
+        load.notice(
+            Some(*line),
+            format_args!(
+                "keys are compared as they are written, so {end:?} does not name {:?}",
+                &end[..end.len() - 2]
+            ),
+        );
+    }
+    if header.line > 0
+        && !header.is_typed
+        && options.key.is_none()
+        && options.columns.is_empty()
+        && let Some(column) =
+            header.columns.iter().find(|column| column.name.parse::<f64>().is_ok_and(f64::is_finite))
+    {
+        load.notice(
+            Some(header.line),
+            format_args!(
+                "the header has the number {}; if that row is data, name the columns with --columns",
+                column.name
+            ),
+        );
+    }
+    if let Some(line) = findings.swallowing.filter(|_| options.quoting.is_none()) {
+        load.notice(
+            Some(line),
+            "a quoted cell has lines that look like rows; if they are, say --quoting none",
+        );
+    }
+}
 
-fn each_row(text: &Text, header: &Header, take: Take<'_>) -> Result<(), ClusterError> {
-    let (mut rows, mut are_numbered) = (Rows::new(text.reader()?, header.separator).peekable(), None);
+/// Whether a cell's later lines could be rows. Prose has commas, so there it takes more than one such line.
+fn spans_rows(text: &str, separator: u8, columns: usize) -> bool {
+    let Some((_, rest)) = text.split_once('\n') else { return false };
+    let separators = |line: &str| line.bytes().filter(|byte| *byte == separator).count();
+    let mut lines = rest.lines();
+    let has_last = lines.next_back().is_some_and(|last| separators(last) > 0);
+    has_last
+        && (separator == b'\t' || rest.contains('\n'))
+        && lines.all(|line| separators(line) + 1 == columns)
+}
+
+fn cell_count(cells: usize, header: &Header) -> String {
+    let separator =
+        header.separator.map(|it| format!(" separated by {:?}", char::from(it))).unwrap_or_default();
+    format!("{cells} cells{separator}, and the header has {}", header.columns.len())
+}
+
+type Take<'t> = &'t mut dyn FnMut(&Row, Verdict) -> Result<(), ClusterError>;
+
+fn each_row(source: &mut Source<'_>, header: &Header, take: Take<'_>) -> Result<(), ClusterError> {
+    let rows: Box<dyn Iterator<Item = Result<Row, ClusterError>>> = match source {
+        Source::Text(text, quoting) => {
+            let mut rows = Rows::with_quoting(text.reader()?, header.separator.unwrap_or(b','), *quoting);
+            Box::new(std::iter::from_fn(move || rows.next_unchecked().transpose()))
+        }
+        Source::Sheet(rows) => {
+            Box::new(rows.read()?.map(|row| row.map(|(line, cells)| Row::new(line, cells))))
+        }
+    };
+    let width = header
+        .columns
+        .iter()
+        .rposition(|it| !it.name.is_empty() || it.role != Role::Property)
+        .map_or(0, |last| last + 1);
+    let (mut rows, mut are_numbered) = (rows.peekable(), None);
     while let Some(row) = rows.next().transpose()? {
         let first = &row.cells[0].text;
         let is_sum = || ["total", "totals", "sum", "grand total"].contains(&first.to_lowercase().as_str());
-        let skipped = match row.line.cmp(&header.line) {
-            std::cmp::Ordering::Less => Some("a row above the header"),
-            std::cmp::Ordering::Equal => continue,
-            _ if are_numbered == Some(true) && !header.is_typed && rows.peek().is_none() && is_sum() => {
-                Some("a row of totals")
+        let verdict = match row.quote_error {
+            _ if row.line < header.line => Verdict::Skipped("a row above the header"),
+            Some(error) => Verdict::Bad(wrong(format!("{error}, unless --quoting says backslash or none"))),
+            None if row.line == header.line => continue,
+            None if are_numbered == Some(true) && !header.is_typed && rows.peek().is_none() && is_sum() => {
+                Verdict::Skipped("a row of totals")
             }
-            std::cmp::Ordering::Greater => {
-                *are_numbered.get_or_insert(true) &= first.ends_with(|it: char| it.is_ascii_digit());
-                None
+            None if row.cells.iter().skip(header.columns.len()).any(|cell| !cell.text.is_empty()) => {
+                let next = match header.separator {
+                    Some(_) => {
+                        "a cell with the separator in it needs quotes, and --separator names another one"
+                    }
+                    None => "name each column",
+                };
+                Verdict::Bad(wrong(format!("{}: {next}", cell_count(row.cells.len(), header))))
             }
+            None if row.cells.len() < width && header.separator.is_some() => Verdict::Short,
+            None => Verdict::Data,
         };
-        take(&row, skipped).map_err(at(format_args!("line {}", row.line)))?;
+        if row.line > header.line {
+            *are_numbered.get_or_insert(true) &= first.ends_with(|it: char| it.is_ascii_digit());
+        }
+        take(&row, verdict)?;
     }
     Ok(())
-}
-
-/// The sign with which alone some column holds fractions. Else what goes with the separator, unless a number contradicts that.
-fn decimal_of(surveys: &[Survey], header: &Header) -> Result<Decimal, ClusterError> {
-    let is_either = |survey: &Survey| SIGNS.iter().all(|sign| survey.has_numbers(*sign));
-    let is_shown = |sign: &Decimal| {
-        surveys.iter().any(|survey| {
-            survey.has_numbers(*sign) && survey.numbers[*sign as usize].has_fractions && !is_either(survey)
-        })
-    };
-    let shown = SIGNS.into_iter().find(is_shown);
-    let (usual, sign) = if header.separator == b';' && !header.is_typed {
-        (Decimal::Comma, ',')
-    } else {
-        (Decimal::Point, '.')
-    };
-    let mut doubtful =
-        surveys.iter().filter(|survey| is_either(survey)).filter_map(|survey| survey.doubtful.as_ref());
-    // Where that is unusual, what shows it may be lists like `1,2`: nothing else becomes a thousand times larger for it.
-    let is_doubtful = |text: &str| match shown {
-        Some(shown) => shown != usual && text.contains(sign),
-        None => !text.contains(sign),
-    };
-    match doubtful.find(|(_, text)| is_doubtful(text)) {
-        Some((line, text)) => Err(wrong(format!(
-            "line {line}: {text:?} may have thousands or a fraction: say --decimal point or --decimal comma"
-        ))),
-        None => Ok(shown.unwrap_or(usual)),
-    }
-}
-
-struct Table<'t> {
-    header: &'t Header,
-    types: Vec<Type>,
-    decimal: Decimal,
-    options: &'t Options,
-}
-
-impl Table<'_> {
-    fn take(&self, row: &Row, load: &mut Load) -> Result<(), ClusterError> {
-        let Header { columns, is_typed, is_guarded, is_padded, .. } = self.header;
-        if row.cells.iter().skip(columns.len()).any(|cell| !cell.text.is_empty()) {
-            let (cells, columns) = (row.cells.len(), columns.len());
-            return Err(wrong(format!(
-                "{cells} cells, and the header has {columns}: a cell with the separator in it needs quotes"
-            )));
-        }
-        let (mut content, mut key, mut from, mut to, mut kind) = (Content::default(), None, None, None, None);
-        for (place, ((column, holds), cell)) in columns.iter().zip(&self.types).zip(&row.cells).enumerate() {
-            let text = if *is_typed { &cell.text } else { cell.text.trim() };
-            if text.is_empty()
-                && !(*is_typed && cell.is_quoted && column.role == Role::Property && *holds == Type::Text)
-            {
-                continue;
-            }
-            // A column that is declared as text keeps its cells as they are written.
-            let is_verbatim = column.role == Role::Property && column.holds == Some(Type::Text) && !is_padded;
-            let text = if is_verbatim { cell.padded.as_deref().unwrap_or(&cell.text) } else { text };
-            let unguarded = (*is_guarded && text.contains('\'')).then(|| formula::unguard(text));
-            let text = &*column.completed(unguarded.as_deref().unwrap_or(text));
-            // Several columns make one key.
-            let join =
-                |before: Option<String>| Some(spaced(before.as_deref().or(column.space.as_deref()), text));
-            match column.role {
-                Role::Property if column.name.is_empty() && column.holds.is_none() => {
-                    holds.put(&format!("column {}", place + 1), text, self.decimal, &mut content)?;
-                }
-                Role::Property => holds.put(&column.name, text, self.decimal, &mut content)?,
-                Role::Key => {
-                    key = join(key);
-                    content.marks.labels.extend(column.option("label").map(str::to_owned));
-                    if !column.name.is_empty() {
-                        holds.put(&column.name, text, self.decimal, &mut content)?;
-                    }
-                }
-                Role::Labels => content.marks.labels.extend(labels(text)),
-                Role::From => from = join(from),
-                Role::To => to = join(to),
-                Role::Type => kind = Some(text.to_owned()),
-                Role::EdgeKey => content.marks.edge_key = Some(text.to_owned()),
-                Role::Ignored => {}
-            }
-        }
-        match (key, from, to) {
-            (_, Some(from), Some(to)) => self.options.edge(load, row.line, [&from, &to], kind, content),
-            (Some(key), None, None) => self.options.node(load, row.line, &key, content),
-            (None, None, None) if columns.iter().any(|column| column.role == Role::Key) => {
-                Err(wrong("the row has no key: give it one, or remove it"))
-            }
-            _ if self.options.missing_nodes == Some(super::Missing::Skip) => {
-                load.skip(row.line, "an end of the edge is blank");
-                Ok(())
-            }
-            _ => Err(wrong("an end of the edge is blank: --missing-nodes skip leaves such rows out")),
-        }
-    }
-}
-
-/// `A;B`, `:A:B`, or JSON where a label has such signs.
-pub(super) fn labels(text: &str) -> Vec<String> {
-    let split = text
-        .split(if text.starts_with(':') { ':' } else { ';' })
-        .map(str::trim)
-        .filter(|label| !label.is_empty());
-    let listed = text.starts_with('[').then(|| serde_json::from_str(text).ok()).flatten();
-    listed.unwrap_or_else(|| split.map(str::to_owned).collect())
 }

@@ -83,7 +83,13 @@ fn import(
     // Beside the backup, because the usual temporary directory may be small, or in memory.
     let spill_dir = unfinished.as_ref().map_or_else(std::env::temp_dir, |it| it.path().into());
     let sorters = Sorters { nodes: Nodes::new(&spill_dir), edges: Edges::new(&spill_dir) };
-    let Load { files, mut skipped, sink, .. } = formats::read_all(paths, options, sorters)?;
+    let Load { files, mut skipped, scripts, sink, .. } = formats::read_all(paths, options, sorters)?;
+    if let Some((name, _)) = scripts.first() {
+        return Err(ClusterError::new(
+            ErrorCode::Usage,
+            format!("{name} is Cypher, which needs a cluster: leave out --to-backup"),
+        ));
+    }
 
     let shape = Shape { partitions, position: POSITION, level: FeatureLevel::RELEASE_0_2 };
     let mut writer = BackupWriter::new(&spill_dir, shape);

@@ -5,11 +5,12 @@
 //! | `files`, `page/` | what the browser runs, as it is written |
 //! | `guard` | who may see what |
 //! | `overview` | members, partitions, slow statements |
-//! | `query`, `sheet` | the query box, and its bounded result |
+//! | `query`, `sheet`, `picture` | the console's statements, and their bounded results |
 
 mod files;
 mod guard;
 mod overview;
+mod picture;
 mod query;
 mod sheet;
 

@@ -1,4 +1,4 @@
-//! The page's query box: one statement, as a transaction of its own.
+//! The page's console: one statement, as a transaction of its own.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +26,8 @@ use crate::{
             supervision::activity::{Client, Protocol},
         },
     },
-    query::{Error, Map},
+    query::{Description, Error, Failure, Kind, Map, Value},
+    wire::json::from_json,
 };
 
 /// Rows that are read at a time.
@@ -39,6 +40,11 @@ struct Question {
     statement: String,
     #[serde(default)]
     writes: bool,
+    /// A map, in JSON or in Cypher. Text, since a browser rounds large integers.
+    #[serde(default)]
+    parameters: String,
+    /// A point in time to read at.
+    as_of: Option<String>,
 }
 
 impl Http {
@@ -50,6 +56,12 @@ impl Http {
         let question = read(body).await?;
         // Its sender may have taken its time.
         serving.users.authorize(&login, None, "the page")?;
+        let as_of = question
+            .as_of
+            .as_deref()
+            .map(|text| serving.transactions.point_in_time(&Value::String(text.into())));
+        let as_of =
+            as_of.transpose().map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, error.what()))?;
         let mut clock = StatementClock::new(serving, Call::PageRun);
         clock.begin(&question.statement);
         let client = Client::new(Protocol::Http, login, net::client_address(&request.extensions));
@@ -58,8 +70,14 @@ impl Http {
             .transactions
             .default_timeout()
             .map_or(PAGE_STATEMENT_MAX, |limit| limit.min(PAGE_STATEMENT_MAX));
+        let terms = BeginOptions {
+            timeout: Some(limit),
+            only_reads: !question.writes,
+            as_of,
+            ..BeginOptions::default()
+        };
         // Where the browser leaves, this is dropped, and the statement ends wherever it is.
-        let result = serving.transactions.job(Box::pin(run(session, question, limit))).await?;
+        let result = serving.transactions.job(Box::pin(run(session, question, terms))).await?;
         clock.end(Ending::done_if(result.is_ok()));
         result.map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, limit)))
     }
@@ -77,11 +95,10 @@ async fn read(body: Body) -> Result<Question, Refusal> {
     })
 }
 
-async fn run(mut session: Session, question: Question, limit: Duration) -> Result<Json, Error> {
+async fn run(mut session: Session, question: Question, terms: BeginOptions) -> Result<Json, Error> {
     let (began, mut sheet) = (Instant::now(), Sheet::default());
-    let terms =
-        BeginOptions { timeout: Some(limit), only_reads: !question.writes, ..BeginOptions::default() };
-    let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, Map::new()).await?;
+    let parameters = parameters(&mut session, question.parameters.trim(), terms).await?;
+    let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, parameters).await?;
     let (summary, is_cut) = loop {
         let (batch, end) = session.next(RESULT, ROWS).await?;
         let is_cut = batch.rows.iter().any(|row| sheet.add(row).is_err());
@@ -91,16 +108,54 @@ async fn run(mut session: Session, question: Question, limit: Duration) -> Resul
             None => {}
         }
     };
-    let summary = transact::summary(&summary);
+    let step = |step: &Description| {
+        json!({
+            "operator": step.operator, "depth": step.depth, "arguments": step.arguments(), "variables": step.identifiers(),
+            "estimated": step.estimated_rows(), "rows": step.rows, "hits": step.hits,
+        })
+    };
+    let notifications = session.notifications.iter().map(|notification| &*notification.description);
     Ok(json!({
         "columns": columns.iter().map(|name| &**name).collect::<Json>(),
         "rows": sheet.rows,
+        "json": sheet.json,
         "is_cut": is_cut,
+        "only_reads": summary.kind == Kind::Read,
         "graph": sheet.picture,
-        "changes": summary.counters,
-        "plan": summary.plan,
+        "changes": transact::summary(&summary).counters,
+        "plan": summary.plan.iter().flatten().map(step).collect::<Json>(),
+        "notifications": notifications.collect::<Json>(),
         "ms": began.elapsed().as_millis(),
     }))
+}
+
+/// Reads JSON, or evaluates Cypher without writing.
+async fn parameters(session: &mut Session, text: &str, terms: BeginOptions) -> Result<Map, Error> {
+    let value = match serde_json::from_str(if text.is_empty() { "{}" } else { text }) {
+        Ok(json) => Some(from_json(json)),
+        Err(_) => {
+            let (terms, statement) =
+                (BeginOptions { only_reads: true, ..terms }, format!("RETURN\n{text}\nAS parameters"));
+            let started = session.run_alone(terms, Map::new(), RESULT, &statement, Map::new()).await;
+            started.map_err(|error| Error {
+                message: format!("In the parameters: {}", error.message),
+                ..error
+            })?;
+            let (batch, end) = session.next(RESULT, ROWS).await?;
+            if end.is_none() {
+                session.close(RESULT).await?;
+            }
+            batch.rows.first().and_then(|row| row.first().cloned())
+        }
+    };
+    match value {
+        Some(Value::Map(map)) => Ok(Arc::unwrap_or_clone(map)),
+        _ => Err(Failure {
+            code: "Neo.ClientError.Request.Invalid",
+            message: "The parameters are no map: write {name: 'Ann'}.".into(),
+        }
+        .into()),
+    }
 }
 
 /// Where the page has set the terms, the advice for drivers does not help.

@@ -20,3 +20,7 @@ export async function ask(what, body, signal) {
   if (!response.ok) throw Object.assign(new Error((await response.text()).trim()), { status: response.status });
   return response.json();
 }
+
+/** Runs a statement that only reads. */
+export const read = (statement, parameters = {}, { asOf, signal } = {}) =>
+  ask("query", { statement, parameters: JSON.stringify(parameters), as_of: asOf }, signal);

@@ -37,6 +37,20 @@ export function hued(element, nth) {
   return element;
 }
 
+/** A label keeps its colour everywhere on the page. */
+const labels = new Map();
+
+export function labelled(element, label) {
+  if (!labels.has(label)) labels.set(label, labels.size);
+  return hued(element, labels.get(label));
+}
+
+export function button(text, action) {
+  const element = html("button", { type: "button" }, text);
+  element.addEventListener("click", action);
+  return element;
+}
+
 export const named = (name, nth) => hued(html("span", { class: "named" }, name), nth);
 export const badge = (text, tone) => html("span", { class: `badge ${tone}` }, text);
 export const time = (date) => html("time", { class: "quiet", title: date.toString() }, date.toLocaleTimeString("en-GB"));

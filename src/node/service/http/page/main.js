@@ -1,12 +1,25 @@
 // Keeps the page up to date, and asks for a password when the node wants one.
 
+import { showRunning, showSlow } from "./activity.js";
 import { ask, isLoggedOn, logOff, logOn } from "./api.js";
 import { showCluster } from "./cluster.js";
+import { closeConsole, openConsole } from "./console.js";
 import { byId, counted, fill } from "./dom.js";
-import { clearResult, showSlow } from "./query.js";
 
 const PAUSE_MS = 1000;
 const TIMEOUT_MS = 10_000;
+const PAGES = ["console", "activity", "cluster"];
+
+/** Why this browser may run no statements, if it may not. */
+let closedBecause;
+
+function showPage() {
+  const wanted = closedBecause ? "cluster" : (PAGES.find((page) => location.hash === `#${page}`) ?? PAGES[0]);
+  for (const [nth, page] of PAGES.entries()) {
+    byId(`${page}-page`).hidden = page !== wanted;
+    byId("pages").children[nth].ariaCurrent = page === wanted ? "page" : null;
+  }
+}
 
 function showState(state, tone, problems) {
   fill("state", state);
@@ -26,9 +39,12 @@ function show(overview) {
   showCluster(overview);
   showSlow(overview);
   fill("closed", closed ?? "");
-  byId("query").hidden = Boolean(closed);
+  closedBecause = closed;
+  byId("pages").hidden = Boolean(closed);
+  showPage();
+  if (serving && !closed) openConsole();
   byId("slow-card").hidden = !overview.shows_slow;
-  byId("cluster").classList.remove("stale");
+  byId("cluster-page").classList.remove("stale");
   byId("log-off").hidden = !isLoggedOn();
   byId("board").hidden = false;
   if (!byId("log-on").hidden) byId("statement").focus();
@@ -43,10 +59,11 @@ function faultOf({ id, replicas }) {
 async function askForPassword() {
   fill("log-on-problem", isLoggedOn() ? "The user's name or the password is wrong." : "");
   logOff();
-  clearResult();
+  closeConsole();
   fill("slow");
+  fill("running");
   showState("not logged on", "warn", []);
-  byId("board").hidden = byId("log-off").hidden = true;
+  byId("board").hidden = byId("log-off").hidden = byId("pages").hidden = true;
   byId("log-on").hidden = false;
   byId(byId("user").value ? "password" : "user").focus();
   await new Promise((resolve) => byId("log-on").addEventListener("submit", resolve, { once: true }));
@@ -58,12 +75,13 @@ async function follow() {
   for (;;) {
     try {
       if (!document.hidden) show(await ask("overview", {}, AbortSignal.timeout(TIMEOUT_MS)));
+      if (!document.hidden && !byId("activity-page").hidden) await showRunning(AbortSignal.timeout(TIMEOUT_MS));
     } catch (error) {
       if (error.status === 401) {
         await askForPassword();
         continue;
       }
-      byId("cluster").classList.add("stale");
+      byId("cluster-page").classList.add("stale");
       if (error.status) showState(error.status === 403 ? "refused" : "not serving", "bad", [error.message]);
       else showState("no answer", "bad", ["This node does not answer: what is shown is old. The page keeps trying."]);
     }
@@ -86,5 +104,6 @@ function offerThemes() {
 
 byId("log-on").addEventListener("submit", (event) => event.preventDefault());
 byId("log-off").addEventListener("click", () => location.reload());
+window.addEventListener("hashchange", showPage);
 offerThemes();
 follow();

@@ -1,0 +1,39 @@
+//! Statements in the dumps of Neo4j and Memgraph that mean nothing here. The parser reads their other old syntax.
+
+/// The first words in upper case, with `(` and `:` as words of their own.
+fn words(statement: &str) -> Vec<String> {
+    let start: String = statement.chars().take(200).collect();
+    start
+        .to_uppercase()
+        .replace('(', " ( ")
+        .replace(':', " : ")
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect()
+}
+
+pub(in crate::cli) fn is_schema_command(statement: &str) -> bool {
+    let words = words(statement);
+    let names_rule = words
+        .iter()
+        .take(4)
+        .take_while(|word| *word != "(")
+        .any(|word| word == "INDEX" || word == "CONSTRAINT");
+    words.first().is_some_and(|verb| verb == "CREATE" || verb == "DROP") && names_rule
+}
+
+/// Why a statement is left out, if it is.
+pub(in crate::cli) fn needless(statement: &str) -> Option<&'static str> {
+    let words = words(statement);
+    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        ["CREATE", "LOOKUP", "INDEX", ..] => Some("labels and types need no index"),
+        ["CREATE" | "DROP", "INDEX", "ON", ":", ..] | ["CREATE" | "DROP", "EDGE", "INDEX", "ON", ":", ..]
+            if !statement.contains('(') =>
+        {
+            Some("labels and types need no index")
+        }
+        ["CALL", "DB.AWAITINDEX", "(", "'" | "\"", ":", ..] => Some("an index is usable at once"),
+        ["STORAGE", "MODE", ..] | ["ANALYZE", "GRAPH"] | ["FREE", "MEMORY"] => Some("it tunes Memgraph"),
+        _ => None,
+    }
+}

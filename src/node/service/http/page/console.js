@@ -1,0 +1,153 @@
+// The console: runs the editor's statement, and shows its result in the chosen view.
+
+import { ask } from "./api.js";
+import { byId, counted, fill } from "./dom.js";
+import { saveCsv, saveJson, saveSvg } from "./downloads.js";
+import { loadHistory, remember, setStatement } from "./editor.js";
+import { clearGraph, explore } from "./explorer.js";
+import { fit } from "./graph.js";
+import { showPlan, showRows } from "./results.js";
+import { clearSchema, loadSchema } from "./schema.js";
+import { asOf, loadTimeline, onTravel, resetTime } from "./timeline.js";
+
+const VIEWS = ["graph", "rows", "plan"];
+
+/** The statement that runs: its `controller` cancels it. */
+let running;
+/** The last statement with its parameters, unless it wrote. The time slider runs it again. */
+let repeatable;
+let result;
+let isOpen = false;
+
+/** Reads the overview, unless that has succeeded before. */
+export async function openConsole() {
+  if (isOpen) return;
+  isOpen = true;
+  loadHistory();
+  isOpen = await refresh();
+}
+
+export function closeConsole() {
+  running?.controller.abort();
+  [isOpen, repeatable] = [false, undefined];
+  clearResult();
+  clearSchema();
+  byId("timeline").hidden = true;
+}
+
+async function refresh() {
+  const [hasSchema] = await Promise.all([loadSchema(runStatement), loadTimeline(true)]);
+  return hasSchema;
+}
+
+function clearResult() {
+  result = undefined;
+  for (const id of ["summary", "failure", "notifications", "rows", "plan"]) fill(id);
+  for (const id of ["views", "downloads", ...VIEWS]) byId(id).hidden = true;
+  clearGraph();
+}
+
+/** For statements that the page has written, which only read. */
+function runStatement(statement) {
+  if (running?.writes) return;
+  setStatement(statement);
+  run({ statement, parameters: "", writes: false }, false);
+}
+
+async function run(question, isTravel) {
+  if (running?.writes) return;
+  running?.controller.abort();
+  const own = { controller: new AbortController(), writes: question.writes };
+  setRunning(own);
+  if (!isTravel) {
+    remember(question.statement);
+    clearResult();
+    repeatable = undefined;
+  }
+  byId("welcome").hidden = true;
+  fill("summary", "Running …");
+  const time = asOf();
+  try {
+    const answer = await ask("query", { ...question, as_of: time }, own.controller.signal);
+    const hasWritten = Object.keys(answer.changes).length > 0;
+    if (answer.only_reads) repeatable = { ...question, writes: false };
+    showResult(answer, time, isTravel);
+    if (hasWritten) refresh();
+    else if (!time && !isTravel) loadTimeline(false);
+    // The slider has moved meanwhile.
+    if (repeatable && asOf() !== time) queueMicrotask(() => run(repeatable, true));
+  } catch (error) {
+    if (running !== own) return;
+    const silence = own.controller.signal.aborted ? "Cancelled." : "The node did not answer.";
+    const doubt = question.writes ? " The statement may have been committed: check before you run it again." : "";
+    clearResult();
+    fill("failure", error.status ? error.message : silence + doubt);
+  } finally {
+    if (running === own) setRunning(undefined);
+  }
+}
+
+function setRunning(statement) {
+  running = statement;
+  if (document.activeElement === byId("cancel")) byId("run").focus();
+  byId("run").ariaDisabled = Boolean(running?.writes);
+  byId("cancel").hidden = !running;
+}
+
+function showResult(answer, time, isTravel) {
+  const { columns, rows, is_cut: isCut, graph, changes, plan, notifications, ms } = answer;
+  const count = counted(rows.length, "row");
+  const changed = Object.entries(changes).map(([what, count]) => `${what.replaceAll("-", " ")}: ${count}`);
+  fill("summary", [isCut ? `Cut off after ${count}; kotoba-cluster query gives all` : count, ...changed, `${ms} ms`].join(" · "));
+  fill("failure");
+  // The past may lack a label.
+  if (!time) fill("notifications", notifications.join("\n"));
+  showRows(columns, rows);
+  showPlan(plan);
+  // While the slider moves the view stays, even if the graph was empty then.
+  const keepsView = isTravel && result && (result.graph.nodes.length > 0 || !byId("as-graph").disabled || !graph.nodes.length);
+  result = answer;
+  if (!keepsView) {
+    const offered = { graph: graph.nodes.length > 0, rows: true, plan: plan.length > 0 };
+    for (const view of VIEWS) byId(`as-${view}`).parentElement.hidden = byId(`as-${view}`).disabled = !offered[view];
+    byId(`as-${["plan", "graph", "rows"].find((view) => offered[view])}`).checked = true;
+  }
+  byId("views").hidden = false;
+  byId("downloads").hidden = !columns.length;
+  showView();
+  if (!byId("as-graph").disabled) explore(graph, time, isTravel);
+}
+
+function showView() {
+  for (const view of VIEWS) byId(view).hidden = !byId(`as-${view}`).checked;
+  byId("save-svg").hidden = byId("graph").hidden;
+}
+
+byId("query").addEventListener("submit", (event) => {
+  event.preventDefault();
+  const writes = byId("writes").checked;
+  if (writes) resetTime();
+  run({ statement: byId("statement").value, parameters: byId("parameters").value, writes }, false);
+});
+byId("views").addEventListener("change", () => {
+  showView();
+  if (!byId("graph").hidden) fit();
+});
+onTravel(() => repeatable && run(repeatable, true));
+byId("refresh").addEventListener("click", refresh);
+byId("cancel").addEventListener("click", () => running?.controller.abort());
+byId("save-csv").addEventListener("click", () => saveCsv(result));
+byId("save-json").addEventListener("click", () => saveJson(result));
+byId("save-svg").addEventListener("click", saveSvg);
+byId("query").addEventListener("keydown", (event) => {
+  if (event.key === "Escape") running?.controller.abort();
+  if (event.key !== "Enter" || event.target.matches("button")) return;
+  // Enter in another field would submit: a write must not run again by accident.
+  if (event.target.matches("input")) event.preventDefault();
+  if (event.ctrlKey || event.metaKey) byId("query").requestSubmit();
+});
+document.addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.target.matches("textarea, #log-on input, #parameters")) return;
+  event.preventDefault();
+  byId("statement").focus();
+});

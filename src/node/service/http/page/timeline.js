@@ -1,0 +1,91 @@
+// The time slider. Each stop is the graph behind one commit; a long history gets evenly spaced stops instead.
+
+import { read } from "./api.js";
+import { byId, counted, fill } from "./dom.js";
+
+/** So many changes are read to find the commits. */
+const CHANGES_MAX = 5000;
+const EVEN_STOPS = 500;
+/** The slider rests for so long before the statement runs again. */
+const REST_MS = 120;
+const COMMITS = `CALL db.changes($from, $to) YIELD timestamp, time WITH timestamp, time LIMIT ${CHANGES_MAX}
+  RETURN timestamp, max(time) AS time, count(*) AS changes ORDER BY timestamp`;
+
+const slider = byId("time");
+/** Oldest first. The slider's last position, behind them, is the present. */
+let stops = [];
+let resting;
+/** The commits that were read, and the timestamp at which reading goes on. */
+let known = { commits: [], until: null };
+
+/** The timestamp that the slider shows, as text. Undefined: the present. */
+export const asOf = () => stops[slider.value]?.timestamp.toString();
+
+export function resetTime() {
+  clearTimeout(resting);
+  slider.value = slider.max;
+  describe();
+}
+
+/** A cluster below feature level 9 has no slider. */
+export async function loadTimeline(fromStart) {
+  const { commits, until: from } = fromStart ? { commits: [], until: null } : known;
+  try {
+    const [[to]] = (await read("CALL db.timestamp() YIELD timestamp")).rows;
+    const rows = isLong(commits) ? [] : (await read(COMMITS, { from, to })).rows;
+    const added = rows.map(([timestamp, time, changes]) => ({ timestamp: BigInt(timestamp), time, changes: Number(changes) }));
+    known = { commits: [...commits, ...added], until: to };
+  } catch {
+    known = { commits: [], until: null };
+  }
+  if (asOf()) return;
+  stops = known.commits.length ? stopsOf(known.commits, BigInt(known.until)) : [];
+  slider.max = stops.length;
+  byId("timeline").hidden = !stops.length;
+  resetTime();
+}
+
+const isLong = (commits) => commits.reduce((sum, { changes }) => sum + changes, 0) >= CHANGES_MAX;
+
+/** A snapshot has the changes with lower timestamps. */
+function stopsOf(commits, now) {
+  const first = { timestamp: commits[0].timestamp, text: "before the first retained change" };
+  if (!isLong(commits)) {
+    const behind = ({ timestamp, time, changes }) => ({ timestamp: timestamp + 1n, text: `${clock(time)} · ${counted(changes, "change")}` });
+    return [first, ...commits.slice(0, -1).map(behind)];
+  }
+  const even = (_, nth) => ({ timestamp: first.timestamp + ((now - first.timestamp) * BigInt(nth + 1)) / BigInt(EVEN_STOPS) });
+  return [first, ...Array.from({ length: EVEN_STOPS - 1 }, even)];
+}
+
+const clock = (time) => (Number.isNaN(Date.parse(time)) ? "time unknown" : new Date(time).toLocaleString("sv"));
+
+function describe() {
+  const stop = stops[slider.value];
+  slider.ariaValueText = stop ? (stop.text ?? `timestamp ${stop.timestamp}`) : "now";
+  fill("time-note", slider.ariaValueText);
+  byId("time-note").title = stop ? `AS OF ${stop.timestamp}` : "";
+  byId("timeline").classList.toggle("past", Boolean(stop));
+  byId("present").hidden = !stop;
+}
+
+async function findTime() {
+  const stop = stops[slider.value];
+  if (!stop || stop.text) return;
+  const result = await read("CALL db.timestamp() YIELD time", {}, { asOf: asOf() }).catch(() => undefined);
+  stop.text = result && clock(result.rows[0][0]);
+  describe();
+}
+
+export function onTravel(travel) {
+  slider.addEventListener("input", () => {
+    describe();
+    clearTimeout(resting);
+    resting = setTimeout(() => [travel(), findTime()], REST_MS);
+  });
+  byId("present").addEventListener("click", () => {
+    resetTime();
+    slider.focus();
+    travel();
+  });
+}

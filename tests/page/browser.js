@@ -1,0 +1,73 @@
+// One page in headless Chromium, and the runner of its checks.
+
+const assert = require("node:assert/strict");
+const { chromium } = require("playwright-core");
+const cluster = require("./cluster.js");
+
+const PATIENCE_MS = 90_000;
+
+/** Its `browser` and its current `page`. */
+const tab = {};
+const complaints = [];
+
+const sees = (selector, hasText) => tab.page.locator(selector, { hasText }).first().waitFor();
+const count = (selector) => tab.page.locator(selector).count();
+const shoot = (name) => tab.page.screenshot({ path: `target/page/${name}.png` });
+const goTo = (name) => tab.page.getByRole("link", { name }).click();
+
+async function press(...keys) {
+  for (const key of keys) await tab.page.keyboard.press(key);
+}
+
+async function eventually(attempt) {
+  for (const until = Date.now() + PATIENCE_MS; ; await tab.page.waitForTimeout(200)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (Date.now() > until) throw error;
+    }
+  }
+}
+
+async function open(origin, options = {}) {
+  await tab.page?.close();
+  const page = (tab.page = await tab.browser.newPage({ viewport: { width: 1400, height: 800 }, ...options }));
+  page.setDefaultTimeout(PATIENCE_MS);
+  page.on("pageerror", (error) => complaints.push(error.stack));
+  page.on("console", (message) => message.type() === "error" && !/^Failed to load/.test(message.text()) && complaints.push(message.text()));
+  page.on("request", (request) => /^https?:\/\/(?!127\.0\.0\.1:)/.test(request.url()) && complaints.push(request.url()));
+  await eventually(() => page.request.get(`${origin}/livez`));
+  if (process.env.FROM_DISK) {
+    const file = (route) => route.request().url().split("/").pop();
+    await page.route(/\.(js|css)$/, (route) => route.fulfill({ path: `src/node/service/http/page/${file(route)}` }));
+    await page.route(/\/$/, (route) => route.fulfill({ path: "src/node/service/http/page/index.html" }));
+  }
+  await page.goto(origin);
+}
+
+async function run(statement) {
+  await tab.page.getByLabel("Query", { exact: true }).fill(statement);
+  await press("Control+Enter");
+}
+
+/** Each check goes on where the one before has ended. */
+async function runChecks(checks) {
+  const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking"];
+  tab.browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
+  try {
+    for (const [name, check] of Object.entries(checks)) {
+      await check(tab.page);
+      assert.deepEqual(complaints, []);
+      console.log(`ok: ${name}`);
+    }
+  } catch (error) {
+    console.error(complaints.join("\n"));
+    await shoot("failed");
+    throw error;
+  } finally {
+    await tab.browser.close();
+    await cluster.end();
+  }
+}
+
+module.exports = { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks };

@@ -1,0 +1,188 @@
+// The console as a person uses it, on graphs of 20, 200 and 2,000 nodes.
+
+const assert = require("node:assert/strict");
+const fs = require("node:fs");
+const { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks } = require("./browser.js");
+const cluster = require("./cluster.js");
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+const TEAM = `
+  UNWIND ['Kyoto', 'Oslo', 'Lima'] AS name CREATE (:City {name: name});
+  UNWIND ['Acme', 'Globex'] AS name CREATE (:Company {name: name});
+  WITH ['Ann', 'Ben', 'Chie', 'Dag', 'Eva', 'Femi', 'Gus', 'Hana', 'Ines', 'Jun', 'Kofi', 'Lena', 'Mio', 'Nils', 'Omar'] AS names
+  UNWIND range(0, 14) AS i MATCH (c:City {name: ['Kyoto', 'Oslo', 'Lima'][i % 3]})
+  CREATE (:Person {name: names[i], id: i, born: date({year: 1970 + 2 * i, month: i % 12 + 1, day: 3})})-[:LIVES_IN]->(c);
+  MATCH (p:Person), (c:Company) WHERE p.id < 8 AND c.name = ['Acme', 'Globex'][p.id % 2] CREATE (p)-[:WORKS_AT]->(c);
+  MATCH (a:Person), (b:Person) WHERE a.id >= 10 AND b.id = a.id - 4 CREATE (a)-[:KNOWS {since: 2000 + a.id}]->(b);
+  CREATE CONSTRAINT FOR (p:Person) REQUIRE p.name IS UNIQUE; CREATE INDEX FOR (p:Person) ON (p.born)`;
+
+const drawn = (nodes, relationships) =>
+  eventually(async () => assert.deepEqual([await count(".vertex"), await count(".edge")], [nodes, relationships]));
+const scale = async () => Number(/scale\((.*)\)/.exec(await tab.page.locator("#canvas > g").getAttribute("transform"))[1]);
+const captions = () => tab.page.locator("#canvas > g > g:last-child text.shown").allTextContents();
+const statement = () => tab.page.getByLabel("Query", { exact: true });
+
+/** A tab in the text presses that key. */
+async function type(text) {
+  for (const part of text.split(/(\t)/)) await (part === "\t" ? press("Tab") : tab.page.keyboard.type(part));
+}
+
+async function vertex(caption) {
+  const all = await tab.page.locator("#canvas > g > g:last-child text").allTextContents();
+  return tab.page.locator(".vertex").nth(all.indexOf(caption));
+}
+
+async function download(format) {
+  const saving = tab.page.waitForEvent("download");
+  await tab.page.getByRole("button", { name: format }).click();
+  return fs.readFileSync(await (await saving).path(), "utf8");
+}
+
+/** Groups of twenty around a hub, and each hub linked to an earlier one. */
+function load(label, nodes) {
+  const ids = [...Array(nodes).keys()];
+  const line = (id) => JSON.stringify({ node: `${label}${id}`, labels: [id % 20 ? label : `${label}Hub`, "Sample"], properties: { name: `${label} ${id}`, size: nodes } });
+  const link = (from, to) => JSON.stringify({ edge: "LINKS", from: `${label}${from}`, to: `${label}${to}` });
+  const links = ids.slice(1).map((id) => link(id, id % 20 ? id - (id % 20) : 20 * Math.floor(id / 70)));
+  const more = ids.filter((id) => id % 20 > 14).map((id) => link(id, id - 3));
+  fs.writeFileSync(`${cluster.directory}/graph.jsonl`, [...ids.map(line), ...links, ...more].join("\n"));
+  cluster.command("import", "graph.jsonl");
+  return links.length + more.length;
+}
+
+runChecks({
+  async "an empty graph says what to do, and the overview follows a refresh"() {
+    for (const node of [0, 1, 2]) cluster.start(node);
+    await open(`http://${cluster.addresses[0]}`);
+    await sees("#state", /^serving/);
+    await sees("#welcome", "import");
+    cluster.command("query", TEAM);
+    await tab.page.getByRole("button", { name: "Refresh" }).click();
+    await sees("#labels", "City3Company2Person15");
+    await sees("#types", "KNOWS5");
+    await sees("#indexes", ":Person(born)range index:Person(name)uniqueness constraint");
+  },
+
+  async "20 nodes: captions, relationships between them, properties, zoom and drag"(page) {
+    await run("MATCH (n) RETURN n");
+    await drawn(20, 28);
+    await eventually(async () => assert.equal((await captions()).length, 20));
+    await (await vertex("Kofi")).click();
+    await sees("#panel", 'borndate("1990-11-03")id10name"Kofi"');
+    await shoot("20-nodes");
+    const fitted = await scale();
+    await page.mouse.wheel(0, -200);
+    await eventually(async () => assert((await scale()) > 1.5 * fitted));
+    await press("0");
+    assert.equal(await scale(), fitted);
+    const ann = await vertex("Ann");
+    await ann.dragTo(page.locator("#canvas"), { targetPosition: { x: 30, y: 30 } });
+    assert((await ann.boundingBox()).x - (await page.locator("#canvas").boundingBox()).x < 30);
+    await press("Escape");
+    await page.getByLabel("Caption of Person").selectOption("id");
+    assert((await captions()).includes("14"));
+    await page.getByLabel("Caption of Person").selectOption("");
+  },
+
+  async "a node is expanded and hidden, by pointer and by keyboard"(page) {
+    await page.getByRole("button", { name: /^Company/ }).click();
+    await drawn(2, 0);
+    await (await vertex("Acme")).dblclick();
+    await drawn(6, 4);
+    await press("Delete");
+    await drawn(1, 0);
+    await press("ArrowRight", "Enter");
+    await drawn(5, 4);
+  },
+
+  async "the editor highlights, completes, takes parameters and recalls"(page) {
+    await statement().fill("");
+    await type("mat\t (p:Pe\t)-[:K\t]->() WHERE p.na\t = $w");
+    assert.equal(await statement().inputValue(), "MATCH (p:Person)-[:KNOWS]->() WHERE p.name = $w");
+    assert.deepEqual(await page.locator("#highlighted :is(.keyword, .label)").allTextContents(), ["MATCH", "Person", "KNOWS", "WHERE"]);
+    await page.getByLabel("Parameters").fill("{who: 'Kofi'}");
+    await statement().focus();
+    await type("h\t RETURN p.b");
+    await sees("#completions", "born");
+    await shoot("completion");
+    await press("Tab", "Control+Enter");
+    await sees("#rows", "1990-11-03");
+    await press("Control+ArrowUp");
+    assert.equal(await statement().inputValue(), "MATCH (n:Company) RETURN n LIMIT 100");
+    await page.reload();
+    await sees("#recent", "$who RETURN p.born");
+  },
+
+  async "a plan is a tree"() {
+    await run("PROFILE MATCH (p:Person)-[:LIVES_IN]->(c) WHERE EXISTS { (p)-[:KNOWS]->() } RETURN c.name, count(*) ORDER BY c.name");
+    await sees("#plan li li .operator", "rows");
+    await shoot("plan");
+  },
+
+  async "the slider shows the graph before a deletion"(page) {
+    cluster.command("query", "MATCH (c:Company) DETACH DELETE c");
+    await run("MATCH (n) RETURN n");
+    await drawn(18, 20);
+    await eventually(async () => assert.equal(await page.getByLabel("History").getAttribute("max"), "2"));
+    await page.getByLabel("History").press("ArrowLeft");
+    await drawn(20, 28);
+    await sees("#time-note", /^\d{4}-.* changes$/);
+    await shoot("history");
+    await press("Home");
+    await drawn(0, 0);
+    await page.getByRole("button", { name: "Back to now" }).click();
+    await drawn(18, 20);
+  },
+
+  async "users' text stays text, in the page and in downloads"(page) {
+    cluster.command("query", `CREATE (:\`${MARKUP}\` {name: '${MARKUP}', \`<b>\`: '=1+1'})`);
+    await page.getByRole("button", { name: "Refresh" }).click();
+    await page.getByRole("button", { name: MARKUP }).first().click();
+    await drawn(1, 0);
+    await page.locator(".vertex").click();
+    await sees("#panel", `${MARKUP}ExpandHide<b>"=1+1"`);
+    assert.equal(await count("main img, main b:not(.operator b, #partitions b)"), 0);
+    assert.match(await download("SVG"), /^<svg xmlns=.*<circle .*>&lt;img src=x/s);
+    await run("RETURN '=1+1' AS `@a`, 'x\"y;-z' AS b, -9007199254740993 AS c, null AS d");
+    await sees("#rows", "=1+1");
+    assert.equal(await download("CSV"), `\uFEFF"'@a","b","c","d"\r\n"'=1+1","x""y;'-z",-9007199254740993,\r\n`);
+    assert.equal(await download("JSON"), '{"columns":["@a","b","c","d"],"rows":[["=1+1","x\\"y;-z",-9007199254740993,null]]}\n');
+  },
+
+  async "200 and 2,000 nodes are drawn whole, with captions at every zoom"(page) {
+    for (const [label, nodes] of [["Item", 200], ["Part", 2000]]) {
+      const relationships = load(label, nodes);
+      await page.getByRole("button", { name: "Refresh" }).click();
+      await run(`MATCH (n:Sample {size: ${nodes}}) RETURN n`);
+      await drawn(nodes, relationships);
+      await eventually(async () => assert((await captions()).length >= 20));
+      await page.waitForTimeout(500);
+      await shoot(`${nodes}-nodes`);
+      const before = await captions();
+      while ((await scale()) < 0.8) await page.getByLabel("Zoom in").click();
+      await eventually(async () => assert((await captions()).some((caption) => !before.includes(caption))));
+      await shoot(`${nodes}-nodes-zoomed`);
+    }
+  },
+
+  async "a running statement is listed and terminated"(page) {
+    await run("CALL apoc.util.sleep(29000)");
+    await goTo("Statements");
+    await sees("#running", "apoc.util.sleep");
+    await shoot("statements");
+    await page.locator("#running tr", { hasText: "sleep" }).getByRole("button", { name: "Terminate" }).click();
+    await goTo("Console");
+    await sees("#failure", /terminated/i);
+  },
+
+  async "the console fits a dark screen and a phone"(page) {
+    await page.emulateMedia({ colorScheme: "dark" });
+    await page.getByRole("button", { name: /^LIVES_IN/ }).click();
+    await drawn(18, 20);
+    await shoot("console-dark");
+    await page.setViewportSize({ width: 390, height: 800 });
+    assert.equal(await page.evaluate(() => document.querySelector("main").scrollWidth), 390);
+    await page.getByRole("button", { name: "Fit" }).click();
+    await shoot("console-phone");
+  },
+});

@@ -1,0 +1,132 @@
+//! Imports into a cluster that has data, dumps, and scripts for the shell.
+
+use std::fs;
+
+use serde_json::{Value as Json, json};
+
+use crate::{command::Finished, harness::Cluster};
+
+async fn start() -> Cluster {
+    let mut cluster = Cluster::prepare(1, 2);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    cluster
+}
+
+/// Runs a command, with the file as its last argument.
+async fn with_file(cluster: &Cluster, command: &str, name: &str, text: &str) -> Finished {
+    let path = cluster.path(name);
+    fs::write(&path, text).unwrap();
+    cluster.command(&Vec::from_iter(command.split(' ').chain(path.to_str()))).await
+}
+
+async fn rows(cluster: &Cluster, statement: &str) -> Json {
+    cluster.command(&["query", statement, "--output=json"]).await.success().json()["rows"].take()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_update_what_they_name_and_never_merge_other_things() {
+    let cluster = start().await;
+    with_file(&cluster, "import --label Boat", "boats.csv", "id,name\n1,Heron").await.success();
+    for (command, file) in
+        [("import --label Dock", "id,name\n1,Quay"), ("import --label Dock --key dock", "dock,town\n1,Velm")]
+    {
+        let refused = with_file(&cluster, command, "docks.csv", file).await;
+        assert!(
+            refused.code != 0 && refused.stderr.contains("line 2: the key \"1\" names :Dock here"),
+            "{refused:?}"
+        );
+    }
+    with_file(&cluster, "import --label Dock --space dock", "docks.csv", "id,name\n1,Quay").await.success();
+    let added = with_file(&cluster, "import --label Old", "old.csv", "id\n1").await.success();
+    assert!(added.stderr.contains("they become one node"), "{added:?}");
+    with_file(&cluster, "import --label Wreck --merge-labels", "wreck.csv", "id,name\n1,Egret")
+        .await
+        .success();
+    let nodes = rows(&cluster, "MATCH (n) RETURN n.name, size(labels(n)) ORDER BY n.name").await;
+    assert_eq!(nodes, json!([["Egret", 3], ["Quay", 1]]));
+
+    let edge =
+        |sum: u8| format!(r#"{{"edge":"PAYS","from":"1","to":"1","key":"k","properties":{{"sum":{sum}}}}}"#);
+    with_file(&cluster, "import", "e.jsonl", &edge(1)).await.success();
+    rows(&cluster, "MATCH ()-[r]->() SET r.sum = 2").await;
+    for (command, sum, updated) in
+        [("import --dry-run", 1, 1), ("import", 1, 1), ("import", 3, 1), ("import", 3, 0)]
+    {
+        let report = with_file(&cluster, &format!("{command} --output=json"), "e.jsonl", &edge(sum))
+            .await
+            .success()
+            .json();
+        assert_eq!((&report["created"], &report["updated"]), (&json!(0), &json!(updated)), "{command} {sum}");
+    }
+    assert_eq!(rows(&cluster, "MATCH ()-[r]->() RETURN r.sum").await, json!([[3]]));
+    assert!(cluster.command(&["export"]).await.success().stdout.contains(r#""key":"k""#));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_and_parquet_bring_the_graph_back() {
+    const GRAPH: &str = "MATCH (n) OPTIONAL MATCH (n)-[r]->(m) RETURN labels(n), properties(n), type(r), properties(r), m.k, \
+        valueType(n.day), valueType(n.at) ORDER BY n.k, r.w";
+    const SCHEMA: &str = "SHOW INDEXES YIELD createStatement, name RETURN createStatement ORDER BY name";
+    let mut cluster = start().await;
+    let create = "CREATE CONSTRAINT one FOR (n:`A b`) REQUIRE n.k IS UNIQUE; CREATE FULLTEXT INDEX words FOR (n:B) ON EACH [n.t];
+        CREATE (a:`A b`:B {k: -9223372036854775808, t: 'q\"\\\\;\\n:commit\\u0007', `x``y`: [1.0e21, 0.5], day: date('2024-01-31')}),
+        (b {k: 2, at: localdatetime('2024-01-31T10:00:00.5')}), (a)-[:`K k` {w: 1}]->(b), (a)-[:`K k` {w: 1}]->(b)";
+    cluster.command(&["query", create]).await.success();
+    let (graph, schema) = (rows(&cluster, GRAPH).await, rows(&cluster, SCHEMA).await);
+    assert!(
+        cluster.command(&["export"]).await.success().stderr.contains("constraints and indexes left out: 2")
+    );
+    let dump = cluster.command(&["export", "--format=cypher"]).await.success().stdout;
+    let tables = cluster.path("tables").display().to_string();
+    let listed =
+        cluster.command(&["export", "--format=parquet", "--directory", &tables]).await.success().stdout;
+
+    for command in ["import", "query --file", "parquet"] {
+        cluster.begin_anew();
+        cluster.launch(0);
+        cluster.until_serving().await;
+        if command == "parquet" {
+            let files = listed.lines().filter_map(|line| line.split(' ').next());
+            cluster.command(&Vec::from_iter(["import"].into_iter().chain(files))).await.success();
+        } else {
+            with_file(&cluster, command, "dump.cypher", &dump).await.success();
+            assert_eq!(rows(&cluster, SCHEMA).await, schema, "{command}");
+        }
+        assert_eq!(rows(&cluster, GRAPH).await, graph, "{command}");
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_dumps_of_other_databases_load() {
+    let cluster = start().await;
+    let memgraph = "CREATE INDEX ON :T(n);\nCREATE (:T:A {n: 0, a: 1, b: 2});\nDROP INDEX ON :T(n);\nCREATE INDEX ON :A;\n\
+        CREATE CONSTRAINT ON (u:A) ASSERT EXISTS (u.a);\nCREATE CONSTRAINT ON (u:A) ASSERT u.a, u.b IS UNIQUE;\n\
+        CREATE EDGE INDEX ON :K(w);\nMATCH (u:T) REMOVE u:T, u.n;";
+    with_file(&cluster, "import", "dump", memgraph).await.success();
+    let apoc = "BEGIN\nCREATE CONSTRAINT ON (n:T) ASSERT (n.n) IS UNIQUE;\nCOMMIT\nSCHEMA AWAIT\n:param rows => [{n: 1, d: date('2024-01-31')}]\n\
+        :begin\nUNWIND $rows AS row CREATE (:B {d: row.d});\n:commit\n:begin\nCREATE (:Never);\n:rollback\nDROP CONSTRAINT ON (n:T) ASSERT (n.n) IS UNIQUE;";
+    for command in ["import", "query --file"] {
+        with_file(&cluster, command, "apoc.cypher", apoc).await.success();
+    }
+    let names = rows(&cluster, "SHOW CONSTRAINTS YIELD name RETURN name ORDER BY name").await;
+    assert_eq!(names, json!([["constraint_A_a_b"], ["required_A_a"]]));
+
+    for (command, script, part) in [
+        ("import", "CREATE (:Never);\n\nCREATE (;", "line 3"),
+        ("import", ":begin\nCREATE (:Never);", "never committed"),
+        ("import", "CREATE (:Never);\n/* open\nCREATE ();", "line 2"),
+        ("query --file", "CREATE (:Never);\n:rollback", "no transaction is open"),
+        ("query --file", ":begin\nCREATE (:Never);", "no :commit"),
+        ("query --file", "CREATE (:Never);\nRETURN 1 / 0;", "statement 2, which begins in line 2"),
+        ("query --file", "CREATE (:Never);\n:comit", "line 2: \":comit\" is unknown"),
+    ] {
+        let failed = with_file(&cluster, command, "bad.cypher", script).await;
+        assert!(failed.code != 0 && failed.stderr.contains(part), "{failed:?}");
+    }
+    let shown = cluster.command(&["query", "MATCH (n) RETURN n ORDER BY n.a"]).await.success().stdout;
+    assert_eq!(shown, format!("n\n(:A {{a: 1, b: 2}})\n{}", "(:B {d: date(\"2024-01-31\")})\n".repeat(2)));
+    cluster.finish();
+}
