@@ -33,6 +33,8 @@ const TEXT_BYTES_MAX: usize = 4096;
 const TOKEN_BYTES: usize = 320;
 /// How long an estimate is used.
 const ESTIMATE_AGE: Duration = Duration::from_secs(10);
+/// The same for an estimate of zero: a follower may be about to apply a label's first entities.
+const EMPTY_ESTIMATE_AGE: Duration = Duration::from_millis(100);
 /// Partitions that an estimate is made from. Entities are spread by their hashes, so any will do.
 const SAMPLED: usize = 4;
 
@@ -119,9 +121,10 @@ impl Transactions {
         if label.len() > LABEL_BYTES_MAX {
             return Some(0);
         }
-        if let Some((_, count)) =
-            self.kept().estimates[place].get(label).filter(|(made, _)| made.elapsed() < ESTIMATE_AGE)
-        {
+        let is_fresh = |(made, count): &&(Instant, u64)| {
+            made.elapsed() < if *count == 0 { EMPTY_ESTIMATE_AGE } else { ESTIMATE_AGE }
+        };
+        if let Some((_, count)) = self.kept().estimates[place].get(label).filter(is_fresh) {
             return Some(*count);
         }
         let here = self.partitions().filter(|partition| self.coordinator.routing.is_here(partition.group()));
