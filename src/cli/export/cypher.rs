@@ -11,9 +11,10 @@ use std::{
 
 use tokio::time::timeout;
 
+use super::scan;
 use crate::{
     cli::{output, progress::Count},
-    client::{Client, Part, Statements},
+    client::{Client, Statements},
     error::{ClusterError, ErrorCode},
     graph::Cid,
     limits::STATEMENT_BYTES_MAX,
@@ -50,18 +51,9 @@ pub(super) async fn run(client: &Client) -> Result<(), ClusterError> {
         "CREATE INDEX {INDEX} IF NOT EXISTS FOR (n:{LABEL}) ON (n.{ID});\nCALL db.awaitIndexes(300);\n"
     ))?;
     node.begin().await?;
-    for statement in ["MATCH (n) RETURN n", "MATCH ()-[r]->() RETURN r"] {
-        node.run(statement, &Map::new()).await?;
-        loop {
-            match node.next().await? {
-                Part::Columns(_) => {}
-                Part::Rows(rows) => {
-                    progress.add(rows.len());
-                    rows.iter().flatten().try_for_each(|entity| dump.add(entity))?;
-                }
-                Part::Done(_) => break dump.flush()?,
-            }
-        }
+    for statement in scan::STATEMENTS {
+        scan::run(&mut node, statement, &mut progress, |entity| dump.add(entity)).await?;
+        dump.flush()?;
     }
     node.roll_back().await?;
     let clean =

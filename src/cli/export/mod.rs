@@ -5,6 +5,7 @@ mod cypher;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
 mod parquet;
+mod scan;
 mod table;
 
 use std::{

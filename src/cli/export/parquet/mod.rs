@@ -14,12 +14,13 @@ use std::{
 };
 
 use self::table::Table;
+use super::scan;
 use crate::{
     cli::{output, progress::Count},
-    client::{Client, Part},
+    client::Client,
     error::{ClusterError, ErrorCode},
     graph::Cid,
-    query::{Map, Node, Relationship, Value},
+    query::{Node, Relationship, Value},
 };
 
 /// The table of the nodes without a label. No label is empty.
@@ -46,18 +47,8 @@ pub(super) async fn run(client: &Client, directory: &Path) -> Result<(), Cluster
     let (mut tables, mut progress) = (Tables::default(), Count::new("nodes and relationships read"));
     let mut node = client.statements().await?;
     node.begin().await?;
-    for statement in ["MATCH (n) RETURN n", "MATCH ()-[r]->() RETURN r"] {
-        node.run(statement, &Map::new()).await?;
-        loop {
-            match node.next().await? {
-                Part::Columns(_) => {}
-                Part::Rows(rows) => {
-                    progress.add(rows.len());
-                    rows.iter().flatten().try_for_each(|entity| tables.add(entity))?;
-                }
-                Part::Done(_) => break,
-            }
-        }
+    for statement in scan::STATEMENTS {
+        scan::run(&mut node, statement, &mut progress, |entity| tables.add(entity)).await?;
     }
     node.roll_back().await?;
     let whole = staging.path().join("graph");
