@@ -21,6 +21,9 @@ const drawn = (nodes, relationships) =>
 const scale = async () => Number(/scale\((.*)\)/.exec(await tab.page.locator("#canvas > g").getAttribute("transform"))[1]);
 const captions = () => tab.page.locator("#canvas > g > g:last-child text.shown").allTextContents();
 const statement = () => tab.page.getByLabel("Query", { exact: true });
+const writes = () => tab.page.getByLabel("Allow writes");
+const slider = () => tab.page.getByLabel("History");
+const backToNow = () => tab.page.getByRole("button", { name: "Back to now" }).click();
 
 /** A tab in the text presses that key. */
 async function type(text) {
@@ -130,8 +133,122 @@ runChecks({
     await shoot("history");
     await press("Home");
     await drawn(0, 0);
-    await page.getByRole("button", { name: "Back to now" }).click();
+    await backToNow();
     await drawn(18, 20);
+  },
+
+  async "with writes allowed, a read stays in the past and a write there is refused"() {
+    await writes().check();
+    await slider().press("Home");
+    await run("MATCH (n) RETURN count(n) AS nodes");
+    await sees("#rows", /^nodes0$/);
+    await run("CREATE (:Late)");
+    await sees("#failure", "Back to now");
+    await shoot("write-in-the-past");
+    await backToNow();
+    await run("MATCH (n) RETURN count(n) AS nodes");
+    await sees("#rows", /^nodes18$/);
+    await writes().uncheck();
+  },
+
+  async "a write's result is never shown as the past"(page) {
+    await writes().check();
+    await run("MATCH (c:City) SET c.seen = true RETURN count(c) AS cities");
+    await sees("#rows", "cities3");
+    await slider().press("Home");
+    await sees("#summary", "Run a read");
+    assert.equal(await page.textContent("#rows"), "");
+    await backToNow();
+    await run("CALL apoc.util.sleep(2000) MATCH (c:City) REMOVE c.seen RETURN count(c) AS cities");
+    await slider().press("Home");
+    await sees("#rows", "cities3");
+    assert.equal(await page.textContent("#time-note"), "now");
+    await writes().uncheck();
+  },
+
+  async "an aggregate over the empty past has a row, unless it has a grouping key"() {
+    await slider().press("Home");
+    await run("RETURN COUNT { (n) } AS nodes, COUNT { ()-->() } AS rels");
+    await sees("#rows", /^nodesrels00$/);
+    await run("MATCH (n) RETURN count(n) AS nodes, COUNT { ()-->() } AS key");
+    await sees("#rows", /^nodeskey$/);
+    await backToNow();
+    await sees("#rows", /^nodeskey1820$/);
+  },
+
+  async "only a cancelled write may have been committed"(page) {
+    await writes().check();
+    await run("CALL apoc.util.sleep(20000)");
+    await press("Escape");
+    await sees("#failure", /^Cancelled\.$/);
+    const sent = page.waitForRequest((request) => request.postDataJSON()?.writes);
+    await run("CALL apoc.util.sleep(20000) CREATE (:Late)");
+    await sent;
+    await press("Escape");
+    await sees("#failure", "may have been committed");
+    await writes().uncheck();
+  },
+
+  async "a mistake in the parameters is told in terms of what was typed"(page) {
+    const mistakes = [
+      ["{a:", /ends too early/],
+      ["a: 1", /in braces/],
+      ["  {a 1}", /Expected :, found 1 \(column 6\)$/],
+      ["{a: 1} x", /Expected the end, found x \(column 8\)$/],
+      ['{"a": 1,}', /JSON.*column 9/],
+    ];
+    for (const [typed, message] of mistakes) {
+      await page.getByLabel("Parameters").fill(typed);
+      await run("RETURN $a");
+      await sees("#failure", message);
+    }
+    await page.getByLabel("Parameters").fill("");
+  },
+
+  async "a command of Neo4j Browser gets a hint"() {
+    for (const [command, hint] of [[":help", "Ctrl+Enter"], ["// all\n:SCHEMA", "overview lists"], [":param x => 1", "Parameters box"]]) {
+      await run(command);
+      await sees("#failure", hint);
+    }
+    await shoot("command");
+  },
+
+  async "the graph stays in view when the window shrinks"(page) {
+    const isWhole = () => page.locator("#canvas").evaluate((canvas) => {
+      const frame = canvas.getBoundingClientRect();
+      const boxes = [...canvas.querySelectorAll(".vertex")].map((vertex) => vertex.getBoundingClientRect());
+      return boxes.every(({ left, top, right, bottom }) => left >= frame.left && top >= frame.top && right <= frame.right && bottom <= Math.min(frame.bottom, innerHeight));
+    });
+    await run("MATCH (n) RETURN n");
+    await drawn(18, 20);
+    const fitted = await scale();
+    for (const isZoomed of [false, true]) {
+      if (isZoomed) await page.getByLabel("Zoom out").click();
+      await page.setViewportSize({ width: 900, height: 500 });
+      await eventually(async () => assert(await isWhole()));
+      await shoot("small-window");
+      await page.setViewportSize({ width: 1400, height: 800 });
+      await eventually(async () => assert.equal(await scale(), fitted));
+    }
+  },
+
+  async "a label keeps its colour when another is created"(page) {
+    const colour = () => page.getByRole("button", { name: /^Person/ }).evaluate((chip) => getComputedStyle(chip).backgroundColor);
+    await page.reload();
+    const before = await colour();
+    cluster.command("query", "CREATE (:Airport)");
+    await page.reload();
+    await sees("#labels", "Airport");
+    assert.equal(await colour(), before);
+  },
+
+  async "the SVG download is well-formed whatever the captions hold"(page) {
+    cluster.command("query", "CREATE (:Odd {name: 'a\\u0000\\u001b\\uffff😀'})");
+    await run("MATCH (n:Odd) RETURN n");
+    await drawn(1, 0);
+    await eventually(async () => assert.equal((await captions()).length, 1));
+    const parse = (text) => new DOMParser().parseFromString(text, "image/svg+xml").documentElement.textContent;
+    assert.equal(await page.evaluate(parse, await download("SVG")), "a\uFFFD\uFFFD\uFFFD😀");
   },
 
   async "users' text stays text, in the page and in downloads"(page) {

@@ -21,6 +21,9 @@ export async function ask(what, body, signal) {
   return response.json();
 }
 
+/** Whether the node refused a statement because it writes. Nothing was changed. */
+export const isRefusedWrite = (error) => error.status === 422 && error.message.startsWith("The statement writes");
+
 /** Runs a statement that only reads. */
 export const read = (statement, parameters = {}, { asOf, signal } = {}) =>
   ask("query", { statement, parameters: JSON.stringify(parameters), as_of: asOf }, signal);

@@ -1,12 +1,12 @@
 // The console: runs the editor's statement, and shows its result in the chosen view.
 
-import { ask } from "./api.js";
+import { ask, isRefusedWrite } from "./api.js";
 import { byId, counted, fill } from "./dom.js";
 import { saveCsv, saveJson, saveSvg } from "./downloads.js";
 import { loadHistory, remember, setStatement } from "./editor.js";
 import { clearGraph, explore } from "./explorer.js";
 import { fit } from "./graph.js";
-import { showPlan, showRows } from "./results.js";
+import { commandHint, explainRefusal, showPlan, showRows } from "./results.js";
 import { clearSchema, loadSchema } from "./schema.js";
 import { asOf, loadTimeline, onTravel, resetTime } from "./timeline.js";
 
@@ -67,10 +67,21 @@ async function run(question, isTravel) {
   byId("welcome").hidden = true;
   fill("summary", "Running …");
   const time = asOf();
+  const send = (writes) => ask("query", { ...question, writes, as_of: time }, own.controller.signal);
+  let isWrite = false;
   try {
-    const answer = await ask("query", { ...question, as_of: time }, own.controller.signal);
+    const hint = commandHint(question.statement);
+    if (hint) return showFailure(hint);
+    // Only the node knows whether a statement writes, so each is tried as a read first.
+    const answer = await send(false).catch((error) => {
+      isWrite = question.writes && isRefusedWrite(error);
+      if (!isWrite) throw error;
+      return send(true);
+    });
     const hasWritten = Object.keys(answer.changes).length > 0;
     if (answer.only_reads) repeatable = { ...question, writes: false };
+    // A result that cannot follow the slider belongs to the present.
+    else if (asOf() !== time) resetTime();
     showResult(answer, time, isTravel);
     if (hasWritten) refresh();
     else if (!time && !isTravel) loadTimeline(false);
@@ -79,12 +90,24 @@ async function run(question, isTravel) {
   } catch (error) {
     if (running !== own) return;
     const silence = own.controller.signal.aborted ? "Cancelled." : "The node did not answer.";
-    const doubt = question.writes ? " The statement may have been committed: check before you run it again." : "";
-    clearResult();
-    fill("failure", error.status ? error.message : silence + doubt);
+    const doubt = isWrite ? " The statement may have been committed: check before you run it again." : "";
+    showFailure(error.status ? explainRefusal(error, question.parameters, time) : silence + doubt);
   } finally {
     if (running === own) setRunning(undefined);
   }
+}
+
+/** Nothing of another point in time stays on the screen. */
+function travel() {
+  if (repeatable) return run(repeatable, true);
+  if (running) return;
+  clearResult();
+  if (asOf()) fill("summary", "Run a read to see the graph at this point in time.");
+}
+
+function showFailure(text) {
+  clearResult();
+  fill("failure", text);
 }
 
 function setRunning(statement) {
@@ -125,15 +148,14 @@ function showView() {
 
 byId("query").addEventListener("submit", (event) => {
   event.preventDefault();
-  const writes = byId("writes").checked;
-  if (writes) resetTime();
+  const writes = byId("writes").checked && !asOf();
   run({ statement: byId("statement").value, parameters: byId("parameters").value, writes }, false);
 });
 byId("views").addEventListener("change", () => {
   showView();
   if (!byId("graph").hidden) fit();
 });
-onTravel(() => repeatable && run(repeatable, true));
+onTravel(travel);
 byId("refresh").addEventListener("click", refresh);
 byId("cancel").addEventListener("click", () => running?.controller.abort());
 byId("save-csv").addEventListener("click", () => saveCsv(result));

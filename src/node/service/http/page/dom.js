@@ -37,12 +37,14 @@ export function hued(element, nth) {
   return element;
 }
 
-/** A label keeps its colour everywhere on the page. */
-const labels = new Map();
+/** Steps in lightness, which make it rarer that two labels share a colour. */
+const SHADES = ["0%", "13%", "-13%"];
 
+/** A label's colour depends only on its name, by the FNV-1a hash. */
 export function labelled(element, label) {
-  if (!labels.has(label)) labels.set(label, labels.size);
-  return hued(element, labels.get(label));
+  const hash = [...label].reduce((sum, character) => Math.imul(sum ^ character.codePointAt(0), 0x01000193), 0x811c9dc5) >>> 3;
+  element.style.setProperty("--shade", SHADES[hash % SHADES.length]);
+  return hued(element, hash);
 }
 
 export function button(text, action) {

@@ -3,6 +3,8 @@
 import { byId, html, set, svg } from "./dom.js";
 
 const STYLES = ["fill", "stroke", "stroke-width", "stroke-opacity", "stroke-linejoin", "paint-order", "font-size", "font-family", "text-anchor", "marker-end"];
+/** Characters that XML cannot hold, even escaped. */
+const NOT_XML = /[^\t\n\r -\uD7FF\uE000-\uFFFD\u{10000}-\u{10FFFF}]/gu;
 
 function save(name, type, text) {
   const href = URL.createObjectURL(new Blob([text], { type }));
@@ -40,5 +42,5 @@ export function saveSvg() {
   const canvas = byId("canvas");
   const ground = svg("rect", { width: "100%", height: "100%", fill: getComputedStyle(byId("graph")).backgroundColor });
   const picture = svg("svg", { viewBox: `0 0 ${canvas.clientWidth} ${canvas.clientHeight}` }, ground, ...[...canvas.children].flatMap(copy));
-  save("graph.svg", "image/svg+xml", new XMLSerializer().serializeToString(picture));
+  save("graph.svg", "image/svg+xml", new XMLSerializer().serializeToString(picture).replace(NOT_XML, "\uFFFD"));
 }

@@ -17,7 +17,7 @@ const world = svg("g", {}, ...Object.values(layers));
 const arrow = { id: "arrow", markerUnits: "userSpaceOnUse", markerWidth: 9, markerHeight: 8, refX: 8, refY: 4, orient: "auto" };
 canvas.append(svg("marker", arrow, svg("path", { d: "M0 0 9 4 0 8z" })), world);
 
-const viewport = new Viewport(canvas, world, showCaptions);
+const viewport = new Viewport(canvas, world, () => vertices, showCaptions);
 const entities = new WeakMap();
 let [vertices, edges] = [[], []];
 let selected;

@@ -1,9 +1,27 @@
-// A result as a table, and its plan as a tree.
+// A result as a table, its plan as a tree, or why there is none.
 
+import { isRefusedWrite } from "./api.js";
+import { tokens } from "./cypher.js";
 import { button, byId, counted, html, table } from "./dom.js";
 
 /** Rows that the table grows by. */
 const ROWS_AT_ONCE = 500;
+const MAP_HINT = "Write a map in braces, such as {name: 'Ann', age: 30}.";
+/** Commands of Neo4j Browser and cypher-shell, and what takes their place. */
+const COMMANDS = [
+  [/^params?$/, `Use the Parameters box below the editor. ${MAP_HINT}`],
+  [/^schema$/, "The overview lists labels, relationship types, indexes and constraints. SHOW INDEXES and SHOW CONSTRAINTS give details."],
+  [/^history$/, "The overview lists recent statements, and Ctrl+↑ recalls them."],
+  [/^queries$/, "The Statements page lists running and slow statements."],
+  [/^sysinfo$/, "The Cluster page shows members and partitions."],
+  [/^(server|connect|disconnect)$/, "The console uses the node in the address bar, and asks you to log on if the cluster has users."],
+  [/^(use|dbs)$/, "A cluster has one database."],
+  [/^(begin|commit|rollback)$/, "Each statement is a transaction of its own. The prompt of `kotoba-cluster query` has :begin, :commit and :rollback."],
+  [/^auto$/, "Leave it out: CALL { … } IN TRANSACTIONS runs as it is."],
+  [/^clear$/, "Each result replaces the last one. Clear, in the overview, forgets the recent statements."],
+  [/^style$/, "The legend beside the graph chooses each label's caption."],
+];
+const HELP = "Run a Cypher statement with Ctrl+Enter, or click a label in the overview. Ctrl+Space completes a word. SHOW PROCEDURES and SHOW FUNCTIONS list what you can call.";
 
 export function showRows(columns, rows, count = ROWS_AT_ONCE) {
   const cells = rows.slice(0, count).map((row) => row.map((cell) => html("code", {}, cell)));
@@ -28,4 +46,30 @@ export function showPlan(steps) {
     lists.push(inner);
   }
   byId("plan").replaceChildren(lists[0]);
+}
+
+/** Undefined unless the statement is a command such as `:help`. */
+export function commandHint(statement) {
+  const [colon, name] = tokens(statement.slice(0, 1000)).filter(({ kind }) => !["blank", "comment"].includes(kind));
+  if (colon?.text !== ":" || !name) return undefined;
+  const [, hint = HELP] = COMMANDS.find(([pattern]) => pattern.test(name.text.toLowerCase())) ?? [];
+  return `The console has no commands such as :${name.text}. ${hint}`;
+}
+
+export function explainRefusal(error, parameters, asOf) {
+  if (asOf && isRefusedWrite(error)) return 'The statement writes, and the past cannot be changed: click "Back to now", and run it with "Allow writes" ticked.';
+  const [, what, line, column] = /^In the parameters: (.*) \(line (\d+), column (\d+)\)$/.exec(error.message.split("\n")[0]) ?? [];
+  return what ? `In the parameters: ${parameterMistake(parameters, what, Number(line), Number(column))}` : error.message;
+}
+
+/** The node reads what is not JSON, trimmed, as line 2 of a statement. Its message is about that statement. */
+function parameterMistake(typed, what, line, column) {
+  if (!/^\s*\{/.test(typed)) return `Expected { at the start. ${MAP_HINT}`;
+  if (line > 2) return `The text ends too early. ${MAP_HINT}`;
+  try {
+    if (/^\s*\{\s*"/.test(typed)) JSON.parse(typed);
+  } catch (error) {
+    return `A key in double quotes makes them JSON. ${error.message}`;
+  }
+  return `${what.replace(/^Expected a clause.*?, found /, "Expected the end, found ")} (column ${column + typed.search(/\S/)})`;
 }

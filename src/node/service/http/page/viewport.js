@@ -12,12 +12,15 @@ export class Viewport {
   x = 0;
   y = 0;
   scale = 1;
+  /** Whether the view is as `fit` has left it. */
+  #isFitted = false;
   #pointers = new Map();
+  #lastSize = { x: 0, y: 0 };
   #resting;
 
-  /** `world` is the group within `canvas` that moves. */
-  constructor(canvas, world, onRest) {
-    Object.assign(this, { canvas, world, onRest });
+  /** `world` is the group within `canvas` that moves. `points` gives what is drawn in it. */
+  constructor(canvas, world, points, onRest) {
+    Object.assign(this, { canvas, world, points, onRest });
     canvas.addEventListener("wheel", (event) => {
       event.preventDefault();
       this.zoom(Math.exp(-Math.max(-200, Math.min(200, event.deltaY * (event.deltaMode ? 30 : 1))) / 400), this.#local(event));
@@ -30,7 +33,7 @@ export class Viewport {
     canvas.addEventListener("pointermove", (event) => this.#drag(event));
     for (const type of ["pointerup", "pointercancel"]) canvas.addEventListener(type, (event) => this.#pointers.delete(event.pointerId));
     canvas.addEventListener("keydown", (event) => event.key in ZOOM_KEYS && !event.ctrlKey && !event.metaKey && this.zoom(ZOOM_KEYS[event.key]));
-    new ResizeObserver(() => this.#apply()).observe(canvas);
+    new ResizeObserver(() => this.#resize()).observe(canvas);
   }
 
   get size() {
@@ -64,11 +67,24 @@ export class Viewport {
     const scales = spans.map(([least, most], axis) => (Object.values(this.size)[axis] - 2 * MARGIN) / (most - least));
     this.scale = Math.max(SCALES.least, Math.min(SCALES.fitting, ...scales));
     this.centre({ x: (spans[0][0] + spans[0][1]) / 2, y: (spans[1][0] + spans[1][1]) / 2 });
+    this.#isFitted = true;
   }
 
   centre(point) {
     for (const axis of ["x", "y"]) this[axis] = this.size[axis] / 2 - point[axis] * this.scale;
     this.#apply();
+  }
+
+  /** The centre stays, and a graph that was wholly in view remains so. */
+  #resize() {
+    const [before, size, points] = [this.#lastSize, this.size, this.points()];
+    if (!size.x || !size.y) return;
+    this.#lastSize = size;
+    const showsAll = (within) => points.every((point) => this.shows(point, within));
+    const wasWhole = showsAll(before);
+    for (const axis of ["x", "y"]) this[axis] += (size[axis] - before[axis]) / 2;
+    if (points.length && (this.#isFitted || (wasWhole && !showsAll(size)))) this.fit(points);
+    else this.#apply();
   }
 
   #local({ clientX, clientY }) {
@@ -89,6 +105,7 @@ export class Viewport {
   }
 
   #apply() {
+    this.#isFitted = false;
     set(this.world, { transform: `translate(${this.x} ${this.y}) scale(${this.scale})` });
     clearTimeout(this.#resting);
     this.#resting = setTimeout(this.onRest, REST_MS);
