@@ -3,9 +3,11 @@
 //! The first byte of an input picks the file extension, the second the flags. The rest is up to three files, separated by
 //! [`FILE_SEPARATOR`]. Whether a guess about a file is right is not checked; what is accepted must not depend on the
 //! encoding, and must survive `export` and `import`. After a first byte of [`GENERATED`] the rest describes a graph instead,
-//! which is written in a foreign format and must be read back exactly.
+//! which is written in a foreign format and must be read back exactly. After [`BINARY`] it is one file, such as Parquet or gzip,
+//! and after [`WORKSHEET`] the XML of a workbook's sheet.
 
 mod generated;
+mod workbook;
 
 use std::{collections::BTreeSet, fs, io::BufReader};
 
@@ -18,9 +20,11 @@ use crate::{Situations, choices::Choices, heap};
 
 /// What the seeds reach together.
 pub const SITUATIONS: &[&str] = &[
+    "a binary file",
     "a file that is not UTF-8",
     "a generated graph",
     "a refusal",
+    "a workbook",
     "an edge",
     "another encoding",
     "equal edges",
@@ -33,6 +37,10 @@ pub const SITUATIONS: &[&str] = &[
 pub const FILE_SEPARATOR: u8 = 0x1c;
 /// The first byte of an input that describes a graph.
 pub const GENERATED: u8 = b'G';
+/// The first byte of an input that is not split into files.
+pub const BINARY: u8 = b'B';
+/// The first byte of an input that is packed as a workbook, because no mutation of an archive passes its checksums.
+pub const WORKSHEET: u8 = b'W';
 
 const EXTENSIONS: [&str; 8] = ["", "csv", "tsv", "txt", "json", "edges", "graphml", "dot"];
 const FLAGS: [&[&str]; 16] = [
@@ -63,6 +71,8 @@ pub fn run(bytes: &[u8]) -> Situations {
             generated::check(&mut Choices::new(rest));
             situations.reach("a generated graph");
         }
+        [BINARY, file @ ..] => situations.reach_if(check_binary(file), "a binary file"),
+        [WORKSHEET, sheet @ ..] => situations.reach_if(check_binary(&workbook::pack(sheet)), "a workbook"),
         [extension, flags, rest @ ..] => {
             let extension = EXTENSIONS[usize::from(*extension) % EXTENSIONS.len()];
             check_files(rest, extension, FLAGS[usize::from(*flags) % FLAGS.len()], &mut situations);
@@ -109,6 +119,14 @@ fn check_files(bytes: &[u8], extension: &str, flags: &[&str], situations: &mut S
         }
     }
     check_export(entities, &mut variants);
+}
+
+/// Returns whether the file has entities.
+fn check_binary(file: &[u8]) -> bool {
+    let Ok(entities) = read(&[file], "", &["--max-unpacked=16KiB"]) else { return false };
+    let has_entities = !entities.is_empty();
+    check_export(entities, &mut Choices::new(&crc32fast::hash(file).to_le_bytes()));
+    has_entities
 }
 
 fn read(files: &[impl AsRef<[u8]>], extension: &str, flags: &[&str]) -> Result<Vec<FileEntity>, String> {

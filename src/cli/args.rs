@@ -327,7 +327,7 @@ pub(super) struct QueryArgs {
     /// Reads statements from a file. All of them are one transaction, unless it has :begin or :source.
     #[arg(long, value_name = "FILE")]
     pub(super) file: Option<PathBuf>,
-    /// What $NAME stands for: NAME=TEXT, NAME:=JSON, or NAME=@FILE for JSON, or for the rows of a CSV file as a list of maps.
+    /// What $NAME stands for: NAME=TEXT, NAME:=JSON, 'NAME => EXPRESSION', or NAME=@FILE for JSON, or for the rows of a CSV file as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(super) parameters: Vec<String>,
     /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: told by content].

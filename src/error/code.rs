@@ -204,7 +204,7 @@ codes! {
         "the disk failed", next "check the disk, then restart the node; replace the disk if it happens again";
     /// The address cannot be listened at.
     AddressInUse = 27, Error, FailedPrecondition, Nothing, AfterChange,
-        "the address cannot be used", next "stop what listens there, or choose another --address";
+        "the address cannot be used", next "stop what listens there, or choose another --address or --bolt-address";
     /// Peers that are needed do not answer.
     PeersDown = 28, Unavailable, Unavailable, Nothing, Same,
         "peers do not answer", next "start them, or correct --peers; this node goes on waiting";

@@ -75,7 +75,7 @@ fn messages_say_what_where_and_what_to_do() {
     let error = ClusterError::new(ErrorCode::AddressInUse, "port 8080 is taken, at 127.0.0.1:8080");
     assert_eq!(
         error.report(),
-        "error[KDB-0027]: port 8080 is taken, at 127.0.0.1:8080; next: stop what listens there, or choose another --address"
+        "error[KDB-0027]: port 8080 is taken, at 127.0.0.1:8080; next: stop what listens there, or choose another --address or --bolt-address"
     );
     assert!(
         ClusterError::NotLeader("node-2".into()).to_string().contains("node-2 does; next: ask the leader")

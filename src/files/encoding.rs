@@ -9,6 +9,7 @@ use crate::error::ClusterError;
 
 /// Bytes by which a format is told.
 pub(crate) const HEAD_BYTES: u64 = 64 << 10;
+const TAR_MAGIC_AT: usize = 257;
 /// How files begin that are no text, or not only the data.
 const OTHERS: [(&[u8], &str); 10] = [
     (gzip::MAGIC, "gzip within gzip: unpack it with gunzip"),
@@ -25,6 +26,11 @@ const OTHERS: [(&[u8], &str); 10] = [
 
 /// Refuses a file that begins like a known format that is not text.
 pub(crate) fn check_is_text(head: &[u8]) -> Result<(), ClusterError> {
+    if head.get(TAR_MAGIC_AT..).is_some_and(|rest| rest.starts_with(b"ustar"))
+        && head[..TAR_MAGIC_AT].contains(&0)
+    {
+        return Err(wrong("this looks like a tar archive: unpack it with tar -xf"));
+    }
     match OTHERS.iter().find(|(magic, _)| head.starts_with(magic)) {
         Some((_, what)) => Err(wrong(format!("this looks like {what}"))),
         None => Ok(()),

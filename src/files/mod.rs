@@ -1,6 +1,7 @@
 //! Reads text files as people save them. `import`, `--param rows=@` and `LOAD CSV` share it.
 
 pub(crate) mod encoding;
+mod escapes;
 pub(crate) mod gzip;
 pub(crate) mod quoting;
 pub(crate) mod rows;

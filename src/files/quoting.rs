@@ -9,6 +9,8 @@ pub(crate) enum Quoting {
     Double,
     /// Within quotes, \" is a quotation mark and \\ a backslash.
     Backslash,
+    /// PostgreSQL's COPY and MySQL: escapes like \n and \\ count in every cell, and \N is a missing value.
+    Escaped,
     /// Quotation marks are ordinary characters.
     None,
 }

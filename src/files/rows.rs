@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     at_line,
+    escapes::EscapedCell,
     quoting::{QuoteCheck, QuoteError, Quoting},
     read_error, too_long, unreadable, wrong,
 };
@@ -104,6 +105,9 @@ impl<R: BufRead> Rows<R> {
 
     /// Adds the next cell to a row. Returns whether it is the last.
     fn cell(&mut self, row: &mut Row) -> Result<bool, ClusterError> {
+        if self.quoting == Quoting::Escaped {
+            return self.escaped_cell(row);
+        }
         let is_quoted = self.skip(b" ")? == Some(b'"') && self.quoting != Quoting::None;
         let mut check = is_quoted.then(|| QuoteCheck::new(self.separator, self.quoting));
         let (mut text, spaces) = (Vec::new(), std::mem::take(&mut self.spaces));
@@ -133,6 +137,28 @@ impl<R: BufRead> Rows<R> {
         let padded = (!is_quoted && (spaces > 0 || length < text.len())).then(|| " ".repeat(spaces) + &text);
         text.truncate(length);
         row.cells.push(Cell { text, is_quoted, padded, kind: CellKind::Unknown });
+        Ok(is_last)
+    }
+
+    fn escaped_cell(&mut self, row: &mut Row) -> Result<bool, ClusterError> {
+        let (mut cell, spaces) = (EscapedCell::new(self.separator), std::mem::take(&mut self.spaces));
+        let is_last = loop {
+            let Some(&byte) = self.from.fill_buf().map_err(read_error)?.first() else { break true };
+            self.from.consume(1);
+            self.offset += 1;
+            self.line += u64::from(byte == b'\n');
+            if self.offset - row.span.start >= IMPORT_LINE_BYTES_MAX {
+                return Err(too_long());
+            }
+            if let Some(is_last) = cell.feed(byte) {
+                break is_last;
+            }
+        };
+        let (text, error) = cell.finish();
+        row.quote_error = row.quote_error.or(error);
+        let text = " ".repeat(spaces) + str::from_utf8(&text).map_err(unreadable)?;
+        // Programs write this format, so blanks are data, as in quotes.
+        row.cells.push(Cell { is_quoted: !text.is_empty(), text, ..Cell::default() });
         Ok(is_last)
     }
 

@@ -122,6 +122,9 @@ fn describe(status: &Status) -> String {
         {
             cause
         }
+        Some(cause) if cause.contains("frame with invalid size") => {
+            format!("it does not answer in plain gRPC: is this a Bolt port, or does it need TLS? ({cause})")
+        }
         Some(cause) => format!("{} ({cause})", status.message()),
         None if status.message().is_empty() => format!("{:?}", status.code()),
         None => status.message().to_owned(),

@@ -37,7 +37,7 @@ pub enum Value {
     Time(Time),
     /// A day and a time of day.
     LocalDateTime(LocalDateTime),
-    /// A moment, in a time zone.
+    /// An instant, in a time zone.
     DateTime(DateTime),
     /// A length of time.
     Duration(Duration),
@@ -133,7 +133,7 @@ pub struct LocalDateTime {
     pub nanoseconds: u32,
 }
 
-/// A moment.
+/// An instant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DateTime {
     /// Since 1970-01-01T00:00:00Z.
@@ -144,12 +144,12 @@ pub struct DateTime {
     pub zone: Zone,
 }
 
-/// How a moment is told.
+/// The time zone of an instant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Zone {
     /// At an offset from UTC, in seconds east of Greenwich.
     Offset(i32),
-    /// In a zone of the time zone database, and the offset that holds there at the moment.
+    /// In a zone of the time zone database, and the offset that holds there at the instant.
     Named(Arc<str>, i32),
 }
 

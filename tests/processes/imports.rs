@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{command::Finished, harness::Cluster};
 
-async fn start() -> Cluster {
+pub(crate) async fn start() -> Cluster {
     let mut cluster = Cluster::prepare(1, 2);
     cluster.launch(0);
     cluster.until_serving().await;
@@ -20,7 +20,7 @@ async fn with_file(cluster: &Cluster, command: &str, name: &str, text: &str) -> 
     cluster.command(&Vec::from_iter(command.split(' ').chain(path.to_str()))).await
 }
 
-async fn rows(cluster: &Cluster, statement: &str) -> Json {
+pub(crate) async fn rows(cluster: &Cluster, statement: &str) -> Json {
     cluster.command(&["query", statement, "--output=json"]).await.success().json()["rows"].take()
 }
 
@@ -128,5 +128,51 @@ async fn the_dumps_of_other_databases_load() {
     }
     let shown = cluster.command(&["query", "MATCH (n) RETURN n ORDER BY n.a"]).await.success().stdout;
     assert_eq!(shown, format!("n\n(:A {{a: 1, b: 2}})\n{}", "(:B {d: date(\"2024-01-31\")})\n".repeat(2)));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_import_adds_no_edge_after_a_revert_or_when_a_column_becomes_floats() {
+    let cluster = start().await;
+    let import = async |edges: &str| {
+        let command = "import --missing-nodes create --output=json";
+        let report =
+            with_file(&cluster, command, "e.csv", &format!("from,to,w\n{edges}")).await.success().json();
+        [&report["edges"]["created"], &report["edges"]["unchanged"]].map(|count| count.as_u64().unwrap())
+    };
+    assert_eq!(import("a,b,1\na,b,1\nc,d,2").await, [3, 0]);
+    let before = rows(&cluster, "CALL db.timestamp()").await[0][0].take();
+    rows(&cluster, "MATCH (a {id: 'a'}) DETACH DELETE a").await;
+    rows(&cluster, &format!("CALL db.revert({before})")).await;
+    assert_eq!(import("a,b,1\na,b,1\nc,d,2").await, [0, 3]);
+    let grown = "a,b,1\na,b,1\nc,d,2\na,b,1\nc,d,2.5\nc,d,2";
+    assert_eq!([import(grown).await, import(grown).await], [[3, 3], [0, 6]]);
+    assert_eq!(rows(&cluster, "MATCH ()-[r]->() RETURN count(r), sum(r.w)").await, json!([[6, 9.5]]));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_warns_of_nodes_without_keys_and_of_a_dump_that_is_cut_off() {
+    let cluster = start().await;
+    rows(&cluster, "CREATE (:Boat {id: 1})").await;
+    for (command, file, is_warned) in [
+        ("import --label Dock --space dock", "id\n1", false),
+        ("import --label Boat", "id\n2", false),
+        ("import --label Boat", "id\n1", true),
+    ] {
+        let told = with_file(&cluster, command, "n.csv", file).await.success().stderr;
+        assert_eq!(
+            told.contains("the cluster has a :Boat whose \"id\" is 1"),
+            is_warned,
+            "{command}: {told}"
+        );
+    }
+    let dump = cluster.command(&["export", "--format=cypher"]).await.success().stdout;
+    for (text, is_warned) in
+        [(dump.as_str(), false), (dump.split_inclusive(":commit\n").next().unwrap(), true)]
+    {
+        let told = with_file(&cluster, "import --dry-run", "d.cypher", text).await.success().stderr;
+        assert_eq!(told.contains("is it cut off"), is_warned, "{told}");
+    }
     cluster.finish();
 }

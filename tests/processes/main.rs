@@ -48,6 +48,7 @@ mod page;
 mod paused_node;
 mod probes;
 mod projection;
+mod prompt;
 mod read_terms;
 mod rebuild;
 mod recover;

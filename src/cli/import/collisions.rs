@@ -115,7 +115,7 @@ fn collision(key: &str, (labels, properties): Node<'_>, (old_labels, old): Node<
 }
 
 /// The properties that repeat a node's key.
-fn key_columns<'p>(key: &str, properties: &'p Properties) -> BTreeSet<&'p String> {
+pub(super) fn key_columns<'p>(key: &str, properties: &'p Properties) -> BTreeSet<&'p String> {
     let is_key =
         |text: &str| key.strip_suffix(text).is_some_and(|space| space.is_empty() || space.ends_with(':'));
     let holds_key = |value: &Value| match value {

@@ -290,7 +290,7 @@ pub(super) fn duplicate_key(key: &str) -> ClusterError {
 /// An edge names a node that is not `within` the places that were searched.
 pub(super) fn missing_node(name: &str, within: &str) -> ClusterError {
     let what = format!(
-        "{name:?} is neither the key nor the CID of a node in {within} (--missing-nodes creates such nodes, or skips their edges)"
+        "{name:?} is neither the key nor the CID of a node in {within} (--missing-nodes creates such nodes, or skips their edges; a node that Cypher has created has no such key)"
     );
     ClusterError::new(ErrorCode::EndpointMissing, what)
 }

@@ -8,10 +8,11 @@
 
 mod args;
 mod collisions;
+mod duplicates;
+mod existing_edges;
 mod formats;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
-mod keyed_edges;
 mod load;
 mod matching;
 mod notes;
@@ -36,7 +37,7 @@ pub(super) use self::{
 };
 use self::{
     args::{Missing, Options},
-    keyed_edges::KeyedEdges,
+    existing_edges::{Existing, ExistingEdges},
     load::{END_MISSING, Load, Skipped},
     notes::subject,
     spools::Spools,
@@ -192,8 +193,9 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     if has_matches && !options.merge_labels {
         collisions::check(client, load, cluster.partitions).await?;
     }
-    let keyed = match has_matches && load.sink.has_edge_keys && cluster.takes_marks {
-        true => Some(KeyedEdges::find(client, &mut load.sink, cluster.partitions).await?),
+    duplicates::warn(client, load, cluster.partitions).await?;
+    let mut existing = match has_matches && cluster.takes_marks {
+        true => ExistingEdges::find(client, &mut load.sink, cluster.partitions).await?,
         false => None,
     };
 
@@ -203,10 +205,18 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     let mut nodes = nodes
         .chain(implied.read()?.map(|node| Step::of_node(node?, true, named)))
         .filter_map(Result::transpose);
-    let edges = edges.read()?.map(|edge| {
+    let mut equal_edges = 0;
+    let edge_steps = edges.read()?.map(|edge| {
         let edge = edge?;
         let place = edge.place;
-        let existing = keyed.as_ref().map_or(Ok(None), |keyed| keyed.get(&edge, named))?;
+        let existing = match existing.as_mut().map_or(Ok(None), |existing| existing.take(&edge, named))? {
+            Some(Existing::Equal) => {
+                equal_edges += 1;
+                return Ok(None);
+            }
+            Some(Existing::Keyed(edge)) => Some(edge),
+            None => None,
+        };
         let why = if edge.marks.edge_key.is_some() && !cluster.takes_marks {
             "edges with a key, or equal to others, need feature level 4"
         } else if let Some(step) = Step::of_edge(&edge, existing, named)? {
@@ -222,9 +232,9 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         }
         Ok(None)
     });
-    let mut edges = edges.filter_map(Result::transpose);
+    let mut edge_steps = edge_steps.filter_map(Result::transpose);
     let (mut tallies, mut acknowledged) = ([Tally::default(), Tally::default()], 0);
-    let stages: [(&str, Steps<'_>); 2] = [("nodes", &mut nodes), ("edges", &mut edges)];
+    let stages: [(&str, Steps<'_>); 2] = [("nodes", &mut nodes), ("edges", &mut edge_steps)];
     for (((what, steps), count), tally) in stages.into_iter().zip(counts).zip(&mut tallies) {
         let progress = Progress::new(what, count);
         if options.dry_run {
@@ -240,7 +250,9 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
             return Err(ClusterError::new(error.code(), what));
         }
     }
-    let (seconds, [nodes, edges]) = (began.elapsed().as_secs_f64(), tallies);
+    drop(edge_steps);
+    let (seconds, [nodes, mut edges]) = (began.elapsed().as_secs_f64(), tallies);
+    edges.unchanged += equal_edges;
     let during =
         |(id, count): (String, u64)| count.saturating_sub(fsyncs_before.get(&id).copied().unwrap_or(0));
     let fsyncs = fsyncs(client).await?.into_iter().map(during).sum();

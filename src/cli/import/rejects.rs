@@ -9,7 +9,10 @@ use std::{
 use serde_json::json;
 
 use super::load::{Files, Place};
-use crate::error::{ClusterError, ErrorCode};
+use crate::{
+    cli::files::input,
+    error::{ClusterError, ErrorCode},
+};
 
 pub(super) struct Rejects {
     path: PathBuf,
@@ -23,6 +26,13 @@ impl Rejects {
             .is_ok_and(|own| inputs.iter().any(|input| input.canonicalize().is_ok_and(|it| it == own)))
         {
             let what = format!("--rejects would overwrite the input {}: name another file", path.display());
+            return Err(ClusterError::new(ErrorCode::Usage, what));
+        }
+        if is_other_data(path).map_err(|error| unwritable(path, &error))? {
+            let what = format!(
+                "--rejects would overwrite {}, which is no file of rejects: name another file",
+                path.display()
+            );
             return Err(ClusterError::new(ErrorCode::Usage, what));
         }
         let file = File::create(path).map_err(|error| unwritable(path, &error))?;
@@ -44,6 +54,12 @@ impl Rejects {
     pub(super) fn flush(&mut self) -> Result<(), ClusterError> {
         self.file.flush().map_err(|error| unwritable(&self.path, &error))
     }
+}
+
+/// Whether the path has contents that no import has written. It is probably an input that took the place of the flag's value.
+fn is_other_data(path: &Path) -> io::Result<bool> {
+    let is_filled = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+    Ok(is_filled && !input::starts_with(&File::open(path)?, br#"{"file":"#).is_ok_and(|is_own| is_own))
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> ClusterError {

@@ -62,9 +62,14 @@ pub(super) async fn run(
             format!("{flag} does not apply to Cypher: leave it out"),
         ));
     }
-    let (began, mut statements) = (Instant::now(), 0);
+    let (began, mut statements, mut leftover) = (Instant::now(), 0, None);
     for (name, text) in scripts {
-        statements += check(name, text).map_err(at(name))?;
+        statements += check(name, text, &mut leftover).map_err(at(name))?;
+    }
+    if let Some(label) = leftover {
+        output::message(&format!(
+            "the dump never removes its temporary label {label}: is it cut off, or is a part missing?"
+        ));
     }
     let mut changes = Counters::new();
     if !options.dry_run {
@@ -100,8 +105,8 @@ pub(super) async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns how many statements there are to run.
-fn check(name: &str, text: &Text) -> Result<u64, ClusterError> {
+/// Returns how many statements there are to run. `leftover` is a dump's temporary label, until a statement removes it.
+fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, ClusterError> {
     let (mut statements, mut begun, mut progress) = (0, None, Count::new("statements parsed"));
     let mut needless = BTreeMap::new();
     for item in Script::new(text)? {
@@ -114,6 +119,7 @@ fn check(name: &str, text: &Text) -> Result<u64, ClusterError> {
             Item::Statement(text) => {
                 statements += 1;
                 progress.one_more();
+                dialects::track_temporary_label(&text, leftover);
                 Statement::parse(&text).map(drop).map_err(|error| of_statement(error.code, &error.message))
             }
             Item::Command(Command::Begin) => {
@@ -127,7 +133,7 @@ fn check(name: &str, text: &Text) -> Result<u64, ClusterError> {
             }
             Item::Command(Command::Unknown(command)) => Err(shell::unknown(&command)),
             Item::Command(Command::Exit) => break,
-            Item::Command(Command::Param(_) | Command::Help | Command::Nothing) => Ok(()),
+            Item::Command(Command::Param(_) | Command::Help | Command::History | Command::Nothing) => Ok(()),
         };
         checked.map_err(at(format_args!("line {line}")))?;
     }

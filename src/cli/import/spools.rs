@@ -38,8 +38,6 @@ pub(super) struct Spools {
     pub(super) named: Notes<Named>,
     /// Whether any name is a CID.
     pub(super) has_cids: bool,
-    /// Whether the files give any edge a key.
-    pub(super) has_edge_keys: bool,
     parallel: ParallelEdges,
 }
 
@@ -52,7 +50,6 @@ impl Spools {
             names: Spool::new()?,
             named: Notes::default(),
             has_cids: false,
-            has_edge_keys: false,
             parallel: ParallelEdges::default(),
         })
     }
@@ -92,7 +89,6 @@ impl Sink for Spools {
     fn edge(&mut self, mut edge: Record<Ends>) -> Result<(), ClusterError> {
         self.mention(edge.place, &edge.name.from)?;
         self.mention(edge.place, &edge.name.to)?;
-        self.has_edge_keys |= edge.marks.edge_key.is_some();
         let content = (&edge.name, &edge.marks.types, &edge.block);
         let content = subject(&postcard::to_allocvec(&content).expect("plain data always encodes"));
         edge.marks.edge_key = self.parallel.distinguish(content, edge.marks.edge_key.take())?;

@@ -1,6 +1,7 @@
 //! Files of every format, and what they are read as.
 
 mod inference;
+mod parquet;
 
 use super::*;
 use crate::graph::{Marks, NodeBlock, Properties, Value, json::properties_to_text};

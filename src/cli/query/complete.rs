@@ -6,13 +6,17 @@ use std::{
 };
 
 use rustyline::{
-    Context, Helper, completion::Completer, highlight::Highlighter, hint::Hinter, validate::Validator,
+    Context, Helper,
+    completion::{Completer, FilenameCompleter},
+    highlight::Highlighter,
+    hint::Hinter,
+    validate::Validator,
 };
 
 use crate::{
     client::{Client, Part},
     error::ClusterError,
-    query::{Map, Value, functions},
+    query::{Map, Procedures, Value, functions},
 };
 
 /// Keywords, and what is called like a function without being in their tables.
@@ -21,7 +25,7 @@ const WORDS: &str = "AND AS ASC BY CALL CASE CONSTRAINT CONSTRAINTS CONTAINS CRE
     REMOVE REQUIRE RETURN SET SHOW SKIP STARTS THEN TRUE UNION UNIQUE UNWIND WHEN WHERE WITH XOR YIELD all( any( avg( collect( \
     count( date( datetime( duration( max( min( none( reduce( shortestPath( sum(";
 
-const COMMANDS: [&str; 7] = ["begin", "commit", "exit", "help", "param", "rollback", "source"];
+const COMMANDS: [&str; 8] = ["begin", "commit", "exit", "help", "history", "param", "rollback", "source"];
 
 /// Statements that tell names, each with what stands before those.
 const NAMES: [(char, &str); 3] =
@@ -96,6 +100,12 @@ impl Words {
             let commands = COMMANDS.into_iter().filter(|command| command.starts_with(&begun));
             return (before.len(), commands.map(str::to_owned).collect());
         }
+        let called = typed.trim_end_matches(|character| !ends_word(character) || character == '.');
+        if called.split_whitespace().next_back().is_some_and(|word| word.eq_ignore_ascii_case("call")) {
+            let begun = typed[called.len()..].to_lowercase();
+            let names = Procedures::built_in().names().filter(|name| name.to_lowercase().starts_with(&begun));
+            return (called.len(), names.map(|name| format!("{name}(")).collect());
+        }
         let mark = match before.chars().next_back() {
             Some(':' | '|') => ':',
             Some('.' | '{') => '.',
@@ -118,6 +128,10 @@ impl Completer for Words {
     type Candidate = String;
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
+        if line[..at].trim_start().starts_with(":source ") {
+            let (start, paths) = FilenameCompleter::new().complete_path(line, at)?;
+            return Ok((start, paths.into_iter().map(|path| path.replacement).collect()));
+        }
         Ok(self.offer(&line[..at]))
     }
 }
@@ -145,6 +159,7 @@ mod tests {
             ("n.mat", 2, "matter"),
             ("é.É", 3, "`été prochain`"),
             ("UNWIND $", 8, "rows"),
+            ("call db.lab", 5, "db.labels("),
             ("RETURN toup", 7, "toUpper("),
         ] {
             assert_eq!(words.offer(typed), (at, vec![offered.to_owned()]), "{typed}");

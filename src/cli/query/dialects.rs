@@ -37,3 +37,14 @@ pub(in crate::cli) fn needless(statement: &str) -> Option<&'static str> {
         _ => None,
     }
 }
+
+/// Notes the label by which a dump of ours, of APOC or of Memgraph finds its nodes, and forgets it when a statement removes it.
+pub(in crate::cli) fn track_temporary_label(statement: &str, label: &mut Option<&str>) {
+    let labels = ["`DUMP IMPORT LABEL`", "`UNIQUE IMPORT LABEL`", "__mg_vertex__"];
+    if let Some(named) =
+        labels.into_iter().find(|label| statement.contains(label)).filter(|_| !is_schema_command(statement))
+    {
+        let is_removed = ["n", "u"].iter().any(|node| statement.contains(&format!("REMOVE {node}:{named}")));
+        *label = (!is_removed).then_some(named);
+    }
+}

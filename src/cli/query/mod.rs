@@ -2,6 +2,7 @@
 
 mod complete;
 pub(super) mod dialects;
+mod history;
 pub(super) mod parameters;
 mod prompt;
 pub(super) mod script;
@@ -49,7 +50,9 @@ struct Settings {
 
 pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
     let encoding = args.encoding.as_deref();
-    let parameters = parameters::read(&args.parameters, encoding)?;
+    let (assignments, values): (Vec<_>, Vec<_>) =
+        args.parameters.into_iter().partition(|it| parameters::is_assignment(it));
+    let mut parameters = parameters::read(&values, encoding)?;
     let file = match (&args.statement, &args.file) {
         (Some(_), _) => None,
         (None, None) if std::io::stdin().is_terminal() => None,
@@ -69,6 +72,9 @@ pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
     let scope = (args.statement.is_some() || file.is_some()).then(|| Scope::of(items()?)).transpose()?;
     let settings = Settings { snapshot: args.snapshot.options(), form: args.output };
     let client = connect(args.connect).await?;
+    for assignment in assignments {
+        parameters::assign(&client, &assignment, &mut parameters).await?;
+    }
     let mut shell = Shell::new(&client, parameters, settings, encoding);
     let failed = |state: &'static str| {
         move |error: ClusterError| ClusterError::new(error.code(), format!("{}; {state}", error.what()))

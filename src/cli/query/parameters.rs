@@ -41,6 +41,11 @@ pub(super) fn read(arguments: &[String], encoding: Option<&str>) -> Result<Map, 
     Ok(parameters)
 }
 
+/// Whether an argument is cypher-shell's `NAME => EXPRESSION`, which [`assign`] reads. Without the blank, `a=>1` is a text.
+pub(super) fn is_assignment(argument: &str) -> bool {
+    argument.split_once('=').is_some_and(|(name, text)| name.ends_with(' ') && text.starts_with('>'))
+}
+
 fn usage(what: String) -> ClusterError {
     ClusterError::new(ErrorCode::Usage, what)
 }
@@ -81,6 +86,9 @@ pub(in crate::cli) async fn assign(
     };
     let (name, rest) = (&text[..name_end], text[name_end..].trim_start());
     let map = match rest.strip_prefix("=>").or_else(|| rest.strip_prefix(':')) {
+        Some(expression) if name.starts_with(|first: char| first.is_ascii_digit()) => {
+            format!("{{`{name}`: {expression}\n}}")
+        }
         Some(expression) if !name.is_empty() => format!("{{{name}: {expression}\n}}"),
         None if text == "clear" => {
             parameters.clear();

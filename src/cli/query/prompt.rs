@@ -1,6 +1,6 @@
-//! The prompt: statements typed one after the other, with those of earlier times at hand.
+//! The interactive prompt.
 
-use std::{env, path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use rustyline::{CompletionType, Config, error::ReadlineError, history::FileHistory};
 use tokio::{signal::ctrl_c, time::timeout};
@@ -8,13 +8,13 @@ use tokio::{signal::ctrl_c, time::timeout};
 use super::{
     super::output,
     complete::Words,
+    history::{self, HistoryFile},
     script::{Command, Item, Splitter},
     shell::Shell,
 };
 use crate::{
     client::Client,
     error::{ClusterError, ErrorCode},
-    query::before_password,
     runtime::tasks,
 };
 
@@ -22,21 +22,19 @@ const GREETING: &str = "Statements end with a semicolon. :help lists the command
 /// How long a large graph is searched for names to complete.
 const SEARCH: Duration = Duration::from_secs(5);
 
-type Editor = rustyline::Editor<Words, FileHistory>;
+pub(super) type Editor = rustyline::Editor<Words, FileHistory>;
 
 /// Reads statements and runs them until the input ends.
 pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), ClusterError> {
     let broken =
         |error: ReadlineError| ClusterError::new(ErrorCode::File, format!("the prompt failed: {error}"));
-    let config = Config::builder().completion_type(CompletionType::List).build();
+    let config =
+        Config::builder().completion_type(CompletionType::List).max_history_size(history::ENTRIES_MAX);
+    let config = config.map_err(broken)?.build();
     let (mut editor, words) = (Editor::with_config(config).map_err(broken)?, Words::new(&shell.parameters));
     editor.set_helper(Some(words.clone()));
     tokio::spawn(timeout(SEARCH, words.clone().ask(client.clone())));
-    let history = history();
-    if let Some(history) = &history {
-        // There is none at the first time.
-        let _ = editor.load_history(history);
-    }
+    let mut history = HistoryFile::load(&mut editor);
     output::message(GREETING);
     let mut splitter = Splitter::default();
     'input: loop {
@@ -59,19 +57,16 @@ pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), Clu
         // A paste may bring several lines.
         let items = Vec::from_iter(typed.split_inclusive('\n').flat_map(|line| splitter.push(line)));
         for (_, item) in items {
-            let entry = match &item {
-                Item::Statement(statement) => {
-                    before_password(statement).is_none().then(|| format!("{statement};"))
-                }
-                Item::Command(Command::Source(path)) => Some(format!(":source {path}")),
-                // A parameter may be a password.
-                Item::Command(_) => None,
-            };
-            if let Some(entry) = &entry {
-                // Without a history it runs all the same.
-                let _ = editor.add_history_entry(entry);
-                let _ = history.as_ref().map(|history| editor.save_history(history));
+            if item == Item::Command(Command::History) {
+                history::print(&editor)?;
+                continue;
             }
+            let entry = history::entry(&item);
+            if let Some(entry) = &entry {
+                history.add(&mut editor, entry);
+            }
+            // A mistyped command must not cost the open transaction.
+            let runs_statements = matches!(item, Item::Statement(_) | Item::Command(Command::Source(_)));
             let stopped = match item {
                 Item::Command(Command::Source(_)) => "Stopped. What the file has committed stays.",
                 _ => "Stopped. It has changed nothing, unless its commit had begun.",
@@ -85,13 +80,17 @@ pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), Clu
                         words.learn(entry.as_deref().filter(|entry| !entry.starts_with(':')).unwrap_or_default());
                         continue;
                     }
+                    // The advice of that code is about the command line.
+                    Err(error) if error.code() == ErrorCode::Usage => output::visible(&format!("error[{}]: {}", error.code(), error.what())),
                     Err(error) => output::visible(&error.report()),
                 },
             };
             output::message(&failure);
-            shell.abort();
-            if shell.is_in_transaction() {
-                output::message("The transaction is aborted: end it with :rollback.");
+            if runs_statements {
+                shell.abort();
+                if shell.is_in_transaction() {
+                    output::message("The transaction is aborted: end it with :rollback.");
+                }
             }
             // The rest of a paste may depend on what has failed.
             splitter = Splitter::default();
@@ -115,8 +114,4 @@ async fn read(
         (editor, line)
     });
     reading.await.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))
-}
-
-fn history() -> Option<PathBuf> {
-    env::var_os("HOME").map(|home| PathBuf::from(home).join(".kotoba_history"))
 }

@@ -25,6 +25,8 @@ pub(in crate::cli) enum Command {
     /// There is one database, and indexes need no waiting.
     Nothing,
     Help,
+    /// Only the prompt has one.
+    History,
     Exit,
     Unknown(String),
 }
@@ -136,6 +138,7 @@ impl Splitter {
                 self.mode = Mode::Statement;
                 return rest;
             }
+            "history" if is_alone => (Command::History, behind),
             "auto" => return behind,
             "param" | "params" => {
                 self.mode = Mode::Param;

@@ -40,7 +40,13 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         parse(quoting)
     });
     let records = records.map_err(|error| error.what())?;
-    let titles = records.iter().take(SAMPLE).position(|record| width(record) > 1);
+    // A header may begin with `#` too, so a comment is known by the blank behind it.
+    let is_comment = |record: &Row| !record.cells[0].is_quoted && record.cells[0].text.starts_with("# ");
+    let names_columns = |record: &Row| record.cells.iter().all(|cell| cell.text.parse::<f64>().is_err());
+    let first = records.iter().take(SAMPLE).position(|record| width(record) > 1);
+    let behind_comments =
+        records.iter().take(SAMPLE).position(|record| width(record) > 1 && !is_comment(record));
+    let titles = behind_comments.filter(|at| names_columns(&records[*at])).or(first);
     let titles = titles.filter(|titles| *titles == 0 || is_table(&records)).unwrap_or(0);
     let (header, records) =
         records[titles..].split_first().ok_or("it is empty: its first line must name the columns")?;
@@ -116,6 +122,7 @@ mod tests {
         for text in [
             "name,size\nAnn,\"1,5\"\nBo,\"2,5\"",
             "name;size\rAnn;1,5\rBo;2,5\r",
+            "# exported today, 2 rows\nname,size\nAnn,\"1,5\"\nBo,\"2,5\"",
             "sep=|\r\nname|size\r\nAnn|1,5\r\nBo|2,5\r\n",
             "People;;\n;;\nname;size;\nAnn;1,5;\n;;\nBo;2,5;\n",
             "\tname \t size\n0\t \"Ann\"\t1,5\n1\tBo \t2,5\n",

@@ -1,6 +1,10 @@
 //! Runs statements and commands as cypher-shell does: each statement is a transaction, unless `:begin` has opened one.
 
-use std::{ops::ControlFlow, path::Path};
+use std::{
+    env,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
 
 use super::{
     Progress, Settings, dialects, parameters, print,
@@ -16,7 +20,7 @@ use crate::{
     },
     client::{Client, Statements},
     error::{ClusterError, ErrorCode},
-    query::{Literal, Map},
+    query::{Identifier, Literal, Map},
 };
 
 const HELP: &str = "\
@@ -27,6 +31,7 @@ A statement ends with a semicolon. Commands end with their line:
   :param NAME => 1   sets $NAME to the value of an expression; so does :param {NAME: 1}
   :param             lists the parameters, and :param clear forgets them
   :source FILE       runs a file
+  :history           lists earlier statements
   :help              shows this
   :exit              ends, as ctrl-d does
 Tab completes, the arrow keys bring back earlier statements, and ctrl-c stops one.
@@ -54,6 +59,12 @@ fn usage(what: impl Into<String>) -> ClusterError {
     ClusterError::new(ErrorCode::Usage, what)
 }
 
+/// No shell expands the `~/` of a command's argument.
+fn expand_home(path: &str) -> PathBuf {
+    let within = path.strip_prefix("~/").zip(env::var_os("HOME"));
+    within.map_or_else(|| path.into(), |(rest, home)| Path::new(&home).join(rest))
+}
+
 pub(super) fn no_transaction() -> ClusterError {
     usage("no transaction is open: :begin opens one")
 }
@@ -61,7 +72,7 @@ pub(super) fn no_transaction() -> ClusterError {
 /// The error for a command that does not exist.
 pub(in crate::cli) fn unknown(command: &str) -> ClusterError {
     usage(format!(
-        "{command:?} is unknown: the commands are :begin, :commit, :rollback, :param, :source, :help and :exit"
+        "{command:?} is unknown: the commands are :begin, :commit, :rollback, :param, :source, :history, :help and :exit"
     ))
 }
 
@@ -102,15 +113,19 @@ impl<'s> Shell<'s> {
             }
             Item::Command(Command::Param(text)) if ["", "list"].contains(&text.as_str()) => {
                 for (name, value) in &self.parameters {
-                    output::line(&output::visible(&format!(":param {name} => {}", Literal(value))))?;
+                    output::line(&output::visible(&format!(
+                        ":param {} => {}",
+                        Identifier(name),
+                        Literal(value)
+                    )))?;
                 }
             }
             Item::Command(Command::Param(text)) => {
                 parameters::assign(self.client, &text, &mut self.parameters).await?;
             }
-            Item::Command(Command::Source(path)) => return Box::pin(self.source(Path::new(&path))).await,
+            Item::Command(Command::Source(path)) => return Box::pin(self.source(&expand_home(&path))).await,
             Item::Command(Command::Help) => output::line(HELP)?,
-            Item::Command(Command::Nothing) => {}
+            Item::Command(Command::Nothing | Command::History) => {}
             Item::Command(Command::Exit) => return Ok(ControlFlow::Break(())),
             Item::Command(Command::Unknown(command)) => return Err(unknown(&command)),
         }

@@ -140,16 +140,16 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// Entities are shown as patterns.
+/// Entities are shown as patterns, and points as calls.
 fn table_cell(value: &Value) -> String {
-    if has_entity(value) { Literal(value).to_string() } else { text(value) }
+    if needs_literal(value) { Literal(value).to_string() } else { text(value) }
 }
 
-fn has_entity(value: &Value) -> bool {
+fn needs_literal(value: &Value) -> bool {
     match value {
-        Value::List(items) => items.iter().any(has_entity),
-        Value::Map(entries) => entries.values().any(has_entity),
-        other => matches!(other, Value::Node(_) | Value::Relationship(_) | Value::Path(_)),
+        Value::List(items) => items.iter().any(needs_literal),
+        Value::Map(entries) => entries.values().any(needs_literal),
+        other => matches!(other, Value::Node(_) | Value::Relationship(_) | Value::Path(_) | Value::Point(_)),
     }
 }
 

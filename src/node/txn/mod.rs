@@ -40,7 +40,7 @@ use self::{
     commit::write_set::WriteSet,
     contention::LockService,
     projection::{ProjectionService, Slot},
-    read::{convoy::Convoy, numeric_ids::RecentIds, read_set::Reads, shared_snapshot::SharedSnapshot},
+    read::{batch_gate::BatchGate, numeric_ids::RecentIds, read_set::Reads, shared_snapshot::SharedSnapshot},
     search::SearchService,
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
@@ -103,7 +103,7 @@ pub(crate) struct Transactions {
     search: SearchService,
     files: StatementFiles,
     shared_snapshot: SharedSnapshot,
-    convoy: Convoy,
+    batch_gate: BatchGate,
     closing: ClosingService,
     /// The memory of all statements and transactions.
     pool: Pool,
@@ -156,7 +156,7 @@ impl Transactions {
             search: SearchService::new(&pool),
             files,
             shared_snapshot: SharedSnapshot::default(),
-            convoy: Convoy::default(),
+            batch_gate: BatchGate::default(),
             closing: ClosingService::default(),
             pool,
             budget,

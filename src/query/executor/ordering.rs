@@ -141,8 +141,8 @@ fn value_prefix(value: &Value) -> Option<u64> {
         Value::Float(number) => number.to_bits() | 1 << 63,
         Value::String(text) => bytes_prefix(text.as_bytes()),
         Value::Date(date) => signed(date.days),
-        Value::DateTime(moment) => signed(moment.seconds),
-        Value::LocalDateTime(moment) => signed(moment.seconds),
+        Value::DateTime(instant) => signed(instant.seconds),
+        Value::LocalDateTime(instant) => signed(instant.seconds),
         Value::Node(node) => bytes_prefix(&node.id.0),
         _ => return None,
     })

@@ -34,7 +34,7 @@ impl Name {
 #[derive(Clone, Debug)]
 pub(crate) struct Statement {
     pub(crate) mode: Mode,
-    /// The moment whose graph it reads.
+    /// The point in time whose graph it reads.
     pub(crate) as_of: Option<Expression>,
     pub(crate) body: Body,
     /// How deep a walk over the tree recurses.

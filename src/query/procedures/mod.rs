@@ -92,6 +92,11 @@ impl Procedures {
         self.0.insert(0, Arc::new(procedure));
     }
 
+    #[cfg(all(feature = "node", not(madsim)))]
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|procedure| &*procedure.name)
+    }
+
     pub(crate) fn named(&self, name: &str) -> Option<&Arc<Procedure>> {
         self.0.iter().find(|procedure| procedure.name.eq_ignore_ascii_case(name))
     }

@@ -27,7 +27,7 @@ pub fn add(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
         Value::LocalDateTime(local) => later_local(*local, duration.months, duration.days)
             .and_then(|local| clock::after(local, duration.seconds, i64::from(duration.nanoseconds)))
             .map(Value::LocalDateTime),
-        Value::DateTime(moment) => later_moment(moment, duration).map(Value::DateTime),
+        Value::DateTime(instant) => later_moment(instant, duration).map(Value::DateTime),
         Value::Duration(other) => sum(duration, *other).map(Value::Duration).ok_or_else(duration::too_long),
         _ => return None,
     })
@@ -68,10 +68,10 @@ pub(super) fn later_local(local: LocalDateTime, months: i64, days: i64) -> Resul
 }
 
 /// Months and days are those of the place, however long they are there. Seconds are as long everywhere.
-fn later_moment(moment: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
-    let place = Place::from(moment);
-    let moment = place.moment(later_local(place::local(moment), duration.months, duration.days)?)?;
-    let utc = LocalDateTime { seconds: moment.seconds, nanoseconds: moment.nanoseconds };
+fn later_moment(instant: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
+    let place = Place::from(instant);
+    let instant = place.instant(later_local(place::local(instant), duration.months, duration.days)?)?;
+    let utc = LocalDateTime { seconds: instant.seconds, nanoseconds: instant.nanoseconds };
     let utc = clock::after(utc, duration.seconds, i64::from(duration.nanoseconds))?;
     place.tell(utc.seconds, utc.nanoseconds)
 }

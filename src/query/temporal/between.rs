@@ -35,11 +35,11 @@ pub(super) fn between(unit: Unit, start: &Value, end: &Value) -> Result<Value, P
     let have_days = start.date.is_some() && end.date.is_some();
     let date = start.date.or(end.date).unwrap_or(Date { days: 0 });
     let place = start.place.clone().or_else(|| end.place.clone()).unwrap_or(Place::Offset(0));
-    let moment = |parts: &Parts| {
+    let instant = |parts: &Parts| {
         let local = clock::join(parts.date.unwrap_or(date), parts.time.unwrap_or(0))?;
-        parts.place.as_ref().unwrap_or(&place).moment(local)
+        parts.place.as_ref().unwrap_or(&place).instant(local)
     };
-    let (mut start, end) = (moment(&start)?, moment(&end)?);
+    let (mut start, end) = (instant(&start)?, instant(&end)?);
 
     let (mut months, mut days) = (0, 0);
     if have_days && unit != Unit::Seconds {
@@ -51,7 +51,7 @@ pub(super) fn between(unit: Unit, start: &Value, end: &Value) -> Result<Value, P
         if unit != Unit::Months {
             days = days_between(arithmetic::later_local(from, months, 0)?, to);
         }
-        start = place.moment(arithmetic::later_local(from, months, days)?)?;
+        start = place.instant(arithmetic::later_local(from, months, days)?)?;
     }
     let (seconds, nanoseconds) = match unit {
         Unit::Months | Unit::Days => (0, 0),

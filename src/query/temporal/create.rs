@@ -34,7 +34,7 @@ pub(super) fn current(kind: Kind, place: Option<&str>, now: &DateTime) -> Result
     }
 }
 
-/// The moment so many seconds and nanoseconds after the start of 1970, in UTC.
+/// The instant so many seconds and nanoseconds after the start of 1970, in UTC.
 pub(super) fn from_epoch(seconds: i64, nanoseconds: i64) -> Result<Value, Problem> {
     let seconds = seconds
         .checked_add(nanoseconds.div_euclid(clock::NANOSECONDS_OF_SECOND))

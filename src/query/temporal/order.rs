@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::{clock::NANOSECONDS_OF_SECOND, duration::SECONDS_OF_MONTH, place};
 use crate::query::{Duration, Value, Zone};
 
-/// The order of two values of one type, by the moment that they are. The same moment at two places is equal only to
+/// The order of two values of one type, by the instant that they are. The same instant at two places is equal only to
 /// itself. None for values of other or different types, and for durations: whether a month is longer than 30 days is not
 /// known.
 pub fn compare(a: &Value, b: &Value) -> Option<Ordering> {
@@ -21,12 +21,12 @@ pub fn compare(a: &Value, b: &Value) -> Option<Ordering> {
         }
         (Value::LocalDateTime(a), Value::LocalDateTime(b)) => a.cmp(b),
         (Value::DateTime(a), Value::DateTime(b)) => {
-            let [a, b] = [a, b].map(|moment| {
-                let name = match &moment.zone {
+            let [a, b] = [a, b].map(|instant| {
+                let name = match &instant.zone {
                     Zone::Offset(_) => None,
                     Zone::Named(name, _) => Some(name),
                 };
-                (moment.seconds, moment.nanoseconds, place::offset_of(&moment.zone), name)
+                (instant.seconds, instant.nanoseconds, place::offset_of(&instant.zone), name)
             });
             a.cmp(&b)
         }

@@ -63,9 +63,9 @@ pub(super) struct Parts {
 }
 
 impl From<&DateTime> for Parts {
-    fn from(moment: &DateTime) -> Self {
-        let (date, time) = clock::split(place::local(moment));
-        Self { date: Some(date), time: Some(time), place: Some(Place::from(moment)) }
+    fn from(instant: &DateTime) -> Self {
+        let (date, time) = clock::split(place::local(instant));
+        Self { date: Some(date), time: Some(time), place: Some(Place::from(instant)) }
     }
 }
 
@@ -82,7 +82,7 @@ impl Parts {
                 let (date, time) = clock::split(*local);
                 (Some(date), Some(time), None)
             }
-            Value::DateTime(moment) => return Some(Self::from(moment)),
+            Value::DateTime(instant) => return Some(Self::from(instant)),
             _ => return None,
         };
         Some(Self { date, time, place })
@@ -103,19 +103,19 @@ impl Parts {
             Kind::LocalDateTime => Value::LocalDateTime(local()?),
             Kind::DateTime => {
                 let place = self.place.clone().unwrap_or_else(|| Place::from(now));
-                Value::DateTime(place.moment(local()?)?)
+                Value::DateTime(place.instant(local()?)?)
             }
         })
     }
 
-    /// The same moment as another place tells it. Where nothing says which place tells it now, only the place changes.
+    /// The same instant as another place tells it. Where nothing says which place tells it now, only the place changes.
     pub(super) fn told_at(self, place: Place, now: &DateTime) -> Result<Self, Problem> {
         let Some(source) = &self.place else {
             return Ok(Self { place: Some(place), ..self });
         };
         if let Some(date) = self.date {
-            let moment = source.moment(clock::join(date, self.time.unwrap_or(0))?)?;
-            return Ok(Self::from(&place.tell(moment.seconds, moment.nanoseconds)?));
+            let instant = source.instant(clock::join(date, self.time.unwrap_or(0))?)?;
+            return Ok(Self::from(&place.tell(instant.seconds, instant.nanoseconds)?));
         }
         let offset = offset_today(&place, now)?;
         let later = i64::from(offset) - i64::from(offset_today(source, now)?);
@@ -128,7 +128,7 @@ impl Parts {
         match (&self.place, self.date) {
             (None, _) => Ok(place::offset_of(&now.zone)),
             (Some(place @ Place::Zone(_, None)), Some(date)) => {
-                Ok(place::offset_of(&place.moment(clock::join(date, self.time.unwrap_or(0))?)?.zone))
+                Ok(place::offset_of(&place.instant(clock::join(date, self.time.unwrap_or(0))?)?.zone))
             }
             (Some(place), _) => offset_today(place, now),
         }

@@ -1,4 +1,4 @@
-//! Where a moment is told, and the offset from UTC that holds there.
+//! Time zones, and their offsets from UTC.
 
 use std::sync::Arc;
 
@@ -26,9 +26,9 @@ pub(super) enum Place {
 impl From<&DateTime> for Place {
     /// A datetime stored under other zone rules counts as having a fixed offset, which preserves both its instant and its
     /// local time in calculations.
-    fn from(moment: &DateTime) -> Self {
-        match &moment.zone {
-            Zone::Named(name, offset) if follows_zone_rules(moment) => {
+    fn from(instant: &DateTime) -> Self {
+        match &instant.zone {
+            Zone::Named(name, offset) if follows_zone_rules(instant) => {
                 Self::Zone(Arc::clone(name), Some(*offset))
             }
             zone => Self::Offset(offset_of(zone)),
@@ -58,7 +58,7 @@ impl Place {
         }
     }
 
-    /// The moment as it is told here.
+    /// The instant in this zone.
     pub(super) fn tell(&self, seconds: i64, nanoseconds: u32) -> Result<DateTime, Problem> {
         let zone = match self {
             Self::Offset(offset) => Zone::Offset(*offset),
@@ -67,9 +67,9 @@ impl Place {
         in_range(DateTime { seconds, nanoseconds, zone })
     }
 
-    /// The moment when clocks here tell this time. Where they are set forward past it, it is as much later; where they
+    /// The instant when clocks here tell this time. Where they are set forward past it, it is as much later; where they
     /// tell it twice, it is the first, unless this place prefers the second.
-    pub(super) fn moment(&self, local: LocalDateTime) -> Result<DateTime, Problem> {
+    pub(super) fn instant(&self, local: LocalDateTime) -> Result<DateTime, Problem> {
         let (name, preferred) = match self {
             Self::Offset(offset) => {
                 return self.tell(local.seconds.saturating_sub(i64::from(*offset)), local.nanoseconds);
@@ -88,15 +88,15 @@ impl Place {
                 if holds(before)? || !holds(after)? { before } else { after }
             }
         };
-        // Where the time was passed over, this is the offset from before, and another one holds at the moment.
+        // Where the time was passed over, this is the offset from before, and another one holds at the instant.
         self.tell(told_at(offset), local.nanoseconds)
     }
 }
 
-/// What clocks tell at this moment where it is told.
-pub(super) fn local(moment: &DateTime) -> LocalDateTime {
-    let seconds = moment.seconds.saturating_add(i64::from(offset_of(&moment.zone)));
-    LocalDateTime { seconds, nanoseconds: moment.nanoseconds }
+/// The local time of an instant in its zone.
+pub(super) fn local(instant: &DateTime) -> LocalDateTime {
+    let seconds = instant.seconds.saturating_add(i64::from(offset_of(&instant.zone)));
+    LocalDateTime { seconds, nanoseconds: instant.nanoseconds }
 }
 
 /// Seconds east of Greenwich.
@@ -125,7 +125,7 @@ fn offset(text: &str) -> Option<i32> {
     is_offset.then_some(if text.starts_with('-') { -seconds } else { seconds })
 }
 
-fn in_range(moment: DateTime) -> Result<DateTime, Problem> {
-    clock::after(local(&moment), 0, 0)?;
-    Ok(moment)
+fn in_range(instant: DateTime) -> Result<DateTime, Problem> {
+    clock::after(local(&instant), 0, 0)?;
+    Ok(instant)
 }

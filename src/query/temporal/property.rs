@@ -52,7 +52,7 @@ fn of_time(nanoseconds: i64, name: &str) -> Option<i64> {
 fn of_place(value: &Value, name: &str) -> Option<Value> {
     let (offset, zone) = match value {
         Value::Time(time) => (time.offset_seconds, None),
-        Value::DateTime(moment) => match &moment.zone {
+        Value::DateTime(instant) => match &instant.zone {
             Zone::Offset(offset) => (*offset, None),
             Zone::Named(zone, offset) => (*offset, Some(zone.clone())),
         },
@@ -63,10 +63,11 @@ fn of_place(value: &Value, name: &str) -> Option<Value> {
         ("offset", _) => Value::String(Offset(offset).to_string().into()),
         ("offsetminutes", _) => Value::Integer(i64::from(offset / 60)),
         ("offsetseconds", _) => Value::Integer(i64::from(offset)),
-        ("epochseconds", Value::DateTime(moment)) => Value::Integer(moment.seconds),
-        ("epochmillis", Value::DateTime(moment)) => {
-            let milliseconds = moment.seconds.checked_mul(1000);
-            let sum = milliseconds.and_then(|sum| sum.checked_add(i64::from(moment.nanoseconds / 1_000_000)));
+        ("epochseconds", Value::DateTime(instant)) => Value::Integer(instant.seconds),
+        ("epochmillis", Value::DateTime(instant)) => {
+            let milliseconds = instant.seconds.checked_mul(1000);
+            let sum =
+                milliseconds.and_then(|sum| sum.checked_add(i64::from(instant.nanoseconds / 1_000_000)));
             sum.map_or(Value::Null, Value::Integer)
         }
         _ => return None,

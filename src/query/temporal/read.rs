@@ -72,7 +72,7 @@ pub(super) fn date_and_time(text: &str) -> Result<Parts, Problem> {
     let date = date(day)?;
     // An offset that does not hold in the zone says that one of the two is wrong.
     if let Some(place @ Place::Zone(name, Some(offset))) = &place
-        && place::offset_of(&place.moment(clock::join(date, time)?)?.zone) != *offset
+        && place::offset_of(&place.instant(clock::join(date, time)?)?.zone) != *offset
     {
         return Err(Problem::Argument(format!(
             "the offset in '{}' does not hold in {name} at that time (tzdata {}): remove the offset or the zone",

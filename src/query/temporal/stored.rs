@@ -25,8 +25,8 @@ pub fn from_text(kind: &str, text: &str) -> Option<Value> {
     };
     let parts = create::parse(kind, text).ok()?;
     match (&parts.place, parts.value(kind, &EPOCH).ok()?) {
-        (Some(Place::Offset(offset)), Value::DateTime(moment)) if is_zone_name(name) => {
-            Some(Value::DateTime(DateTime { zone: Zone::Named(name.into(), *offset), ..moment }))
+        (Some(Place::Offset(offset)), Value::DateTime(instant)) if is_zone_name(name) => {
+            Some(Value::DateTime(DateTime { zone: Zone::Named(name.into(), *offset), ..instant }))
         }
         _ => None,
     }
@@ -49,9 +49,9 @@ pub fn from_external_text(kind: &str, text: &str) -> Option<Value> {
 }
 
 /// Whether this program's zone rules give the datetime the offset that it has.
-pub fn follows_zone_rules(moment: &DateTime) -> bool {
-    let Zone::Named(name, _) = &moment.zone else { return true };
-    Rules::named(name).and_then(|rules| rules.offset(moment.seconds)) == Ok(place::offset_of(&moment.zone))
+pub fn follows_zone_rules(instant: &DateTime) -> bool {
+    let Zone::Named(name, _) = &instant.zone else { return true };
+    Rules::named(name).and_then(|rules| rules.offset(instant.seconds)) == Ok(place::offset_of(&instant.zone))
 }
 
 /// Whether some version of the time zone database could have this name.

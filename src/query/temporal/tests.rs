@@ -115,26 +115,26 @@ fn numbers_say_a_value() {
 #[test]
 fn fields_change_another_value() {
     let leap = || value("date 2024-02-29");
-    let moment = || value("datetime 2024-07-01T22:30:15.5+02:00[Europe/Berlin]");
+    let instant = || value("datetime 2024-07-01T22:30:15.5+02:00[Europe/Berlin]");
     for (function, argument, expected) in [
         ("date", map([("date", leap()), ("year", Value::Integer(2023))]), "2023-02-28"),
         ("date", map([("date", leap()), ("quarter", Value::Integer(4))]), "2024-11-29"),
         ("date", map([("date", leap()), ("month", Value::Null)]), "2024-02-29"),
-        ("date", map([("date", leap()), ("datetime", moment())]), "Argument"),
+        ("date", map([("date", leap()), ("datetime", instant())]), "Argument"),
         ("date", map([("date", value("localtime 12:00"))]), "Type"),
         ("date", map([("date", leap()), ("year", Value::Float(2023.0))]), "Type"),
-        ("localtime", map([("time", moment()), ("millisecond", Value::Integer(1))]), "22:30:15.001"),
-        ("time", map([("time", moment()), ("timezone", text("Asia/Tokyo"))]), "05:30:15.500+09:00"),
-        ("localdatetime", map([("date", leap()), ("time", moment())]), "2024-02-29T22:30:15.500"),
+        ("localtime", map([("time", instant()), ("millisecond", Value::Integer(1))]), "22:30:15.001"),
+        ("time", map([("time", instant()), ("timezone", text("Asia/Tokyo"))]), "05:30:15.500+09:00"),
+        ("localdatetime", map([("date", leap()), ("time", instant())]), "2024-02-29T22:30:15.500"),
         ("localdatetime", map([("date", leap()), ("timezone", text("Z"))]), "Argument"),
         (
             "datetime",
-            map([("datetime", moment()), ("timezone", text("Asia/Tokyo"))]),
+            map([("datetime", instant()), ("timezone", text("Asia/Tokyo"))]),
             "2024-07-02T05:30:15.500+09:00[Asia/Tokyo]",
         ),
         (
             "datetime",
-            map([("date", moment()), ("timezone", text("Asia/Tokyo"))]),
+            map([("date", instant()), ("timezone", text("Asia/Tokyo"))]),
             "2024-07-01T00:00+09:00[Asia/Tokyo]",
         ),
     ] {

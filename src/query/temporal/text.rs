@@ -34,7 +34,7 @@ pub(crate) fn to_cypher_string(value: &Value) -> Option<String> {
         Value::LocalTime(time) => with_seconds(time.nanoseconds),
         Value::Time(time) => format!("{}{}", with_seconds(time.nanoseconds), Offset(time.offset_seconds)),
         Value::LocalDateTime(value) => local(*value),
-        Value::DateTime(moment) => match (local(place::local(moment)), &moment.zone) {
+        Value::DateTime(instant) => match (local(place::local(instant)), &instant.zone) {
             (local, Zone::Offset(offset)) => format!("{local}{}", Offset(*offset)),
             (local, Zone::Named(name, offset)) => format!("{local}{}[{name}]", Offset(*offset)),
         },

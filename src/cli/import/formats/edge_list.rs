@@ -4,7 +4,7 @@
 use super::{
     Content, Load, Options,
     edge_columns::{Columns, Edge, check_is_no_adjacency, number, read_usual},
-    spaced,
+    python, spaced,
 };
 use crate::{
     cli::files::{text::Text, wrong},
@@ -59,9 +59,18 @@ pub(super) fn is_one(head: &str, ending: &str) -> bool {
         "txt" => {
             first_lines(head).all(fits) || first_lines(head).last().is_some_and(|words| is_numbered(&words))
         }
+        _ if has_commented_key(head) => false,
         _ => first_lines(head)
             .all(|words| (is_numbered(&words) || head.starts_with(['#', '%'])) && fits(words)),
     }
+}
+
+/// Whether the first line is the header of a table of nodes behind a `#`, as NumPy and Unix tools write it.
+fn has_commented_key(head: &str) -> bool {
+    let Some(line) = head.lines().next().and_then(|line| line.strip_prefix('#')) else { return false };
+    let names = split(line, separator(head)).0;
+    names.first().is_some_and(|first| ["id", "key"].iter().any(|key| key.eq_ignore_ascii_case(first)))
+        && first_lines(head).all(|words| words.len() == names.len())
 }
 
 /// Whether `--columns` describes an edge list.
@@ -112,10 +121,10 @@ pub(super) fn read(
                 .filter_map(|word| number(word, options).map_or(Some("type"), |_| names.next()));
             Vec::from_iter(["from", "to"].into_iter().chain(rest)).join(", ")
         };
-        let columns = columns.as_ref().map_or_else(usual, Columns::describe);
+        let (columns, first) = (columns.as_ref().map_or_else(usual, Columns::describe), first.join(" "));
         load.notice(
             None,
-            format_args!("an edge list, separated by {separator:?}: {columns}; --columns names others"),
+            format_args!("an edge list, separated by {separator:?}: {columns}; its first edge is {first:?}; --columns names others"),
         );
     }
     text.lines(&mut |number, line| {
@@ -131,8 +140,7 @@ pub(super) fn read(
         let mut take = || {
             let mut content = Content::default();
             if let Some(properties) = properties {
-                let properties = json::parse_document(properties)
-                    .or_else(|_| json::parse_document(&properties.replace('\'', "\"")))?;
+                let properties = parse_properties(properties)?;
                 content.properties = canonical_properties(json::properties_from_json(properties)?)?;
             }
             let edge = match &columns {
@@ -143,6 +151,17 @@ pub(super) fn read(
         };
         take().or_else(|error| load.reject(number, error, || Ok(line.to_owned())))
     })
+}
+
+fn parse_properties(text: &str) -> Result<serde_json::Value, ClusterError> {
+    match json::parse_document(text)
+        .or_else(|error| json::parse_document(&python::to_json(text).ok_or(error)?))
+    {
+        Err(json::JsonError::Syntax(_)) => Err(wrong(
+            "the properties in braces are neither JSON nor plain Python values: write GraphML or node-link JSON",
+        )),
+        parsed => Ok(parsed?),
+    }
 }
 
 pub(super) fn read_adjacency(text: &Text, options: &Options, load: &mut Load) -> Result<(), ClusterError> {

@@ -98,17 +98,29 @@ impl Header {
         Self::among(rows, None, options).map(|header| header.checked(options))
     }
 
-    /// The header of a file whose columns have names of their own.
-    pub(super) fn of_names(names: &[&str], options: &Options) -> Option<Result<Self, ClusterError>> {
+    /// The header of a file whose columns have types of their own. Only with Neo4j's `:ID` or `:START_ID` do names declare any.
+    pub(super) fn of_schema(names: &[&str], options: &Options) -> Option<Result<Self, ClusterError>> {
+        let mut header = Self::of_names(names, options)?;
+        if header.is_apoc || !header.is_typed {
+            for (column, name) in header.columns.iter_mut().zip(names) {
+                if column.role == Role::Property || (header.is_apoc && name.contains(':')) {
+                    *column = Column { holds: Some(Type::Text), ..Column::plain(name) };
+                }
+            }
+        }
+        Some(header.checked(options))
+    }
+
+    fn of_names(names: &[&str], options: &Options) -> Option<Self> {
         let cells = names.iter().map(|name| Cell { text: (*name).to_owned(), ..Cell::default() });
-        Self::of(&Row::new(0, cells.collect()), None, options).map(|header| header.checked(options))
+        Self::of(&Row::new(0, cells.collect()), None, options)
     }
 
     /// The header that `--columns` gives.
     fn of_flag(rows: &[Row], separator: Option<u8>, options: &Options) -> Result<Self, ClusterError> {
         let names = Vec::from_iter(options.columns.iter().map(String::as_str));
         let unusable = || wrong("--columns names no key and no ends of edges: add --key, or --from and --to");
-        let header = Self::of_names(&names, options).ok_or_else(unusable)??;
+        let header = Self::of_names(&names, options).ok_or_else(unusable)?.checked(options)?;
         let Some(first) = rows.first() else { return Ok(Self { separator, ..header }) };
         if separator.is_some() && rows.iter().all(|row| row.cells.len() < names.len()) {
             let (line, cells, columns) = (first.line, first.cells.len(), names.len());
@@ -181,6 +193,11 @@ impl Header {
         let column = |(nth, column): (usize, &Column)| {
             let holds = types.get(nth).map(|holds| format!(":{holds}")).unwrap_or_default();
             let role = match column.role {
+                Role::Property
+                    if column.name.is_empty() && self.columns[nth..].iter().any(|it| !it.name.is_empty()) =>
+                {
+                    return Some(format!("column {}{holds}", nth + 1));
+                }
                 Role::Property => {
                     return (!column.name.is_empty()).then(|| format!("{}{holds}", column.name));
                 }
@@ -239,6 +256,14 @@ impl Header {
                 }
             }
         }
+        // In a table of nodes, APOC's names for the parts of an edge are ordinary columns.
+        if !columns.iter().any(|it| it.role == Role::From) || !columns.iter().any(|it| it.role == Role::To) {
+            for (column, cell) in columns.iter_mut().zip(&row.cells) {
+                if ["_start", "_end", "_type"].contains(&cell.text.trim()) {
+                    *column = Column::plain(cell.text.trim());
+                }
+            }
+        }
         let is_padded = row.cells.iter().any(|cell| cell.padded.is_some());
         let is_apoc = is_apoc && !is_guarded;
         Some(Self { line: row.line, separator, columns, is_typed, is_apoc, is_guarded, is_padded })
@@ -276,15 +301,13 @@ fn apoc_name(text: &str) -> &str {
 }
 
 impl Column {
+    fn plain(name: &str) -> Self {
+        Self { name: name.to_owned(), role: Role::Property, holds: None, space: None, options: Vec::new() }
+    }
+
     /// `name`, `name:type`, `name:ID(space)`, with options in braces.
     fn of(text: &str, is_apoc: bool) -> Self {
-        let plain = Self {
-            name: text.to_owned(),
-            role: Role::Property,
-            holds: None,
-            space: None,
-            options: Vec::new(),
-        };
+        let plain = Self::plain(text);
         let (text, options) =
             text.strip_suffix('}').and_then(|text| text.rsplit_once('{')).unwrap_or((text, ""));
         let option = |option: &str| {

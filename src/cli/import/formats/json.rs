@@ -64,6 +64,7 @@ pub(in crate::cli::import) fn read(
     if has_lines {
         return text.lines(&mut |number, line| {
             object(line, Listing::Any, number, options, load)
+                .map_err(|error| with_advice(error, line))
                 .or_else(|error| load.reject(number, error, || Ok(line.to_owned())))
         });
     }
@@ -73,10 +74,20 @@ pub(in crate::cli::import) fn read(
     while reader.end().is_err() {
         if let Err(error) = documents.deserialize(&mut reader) {
             let what = format!("line {}: not JSON of a graph: {error}", error.line());
-            return Err(documents.failure.unwrap_or_else(|| wrong(what)));
+            return Err(documents.failure.unwrap_or_else(|| with_advice(wrong(what), &head)));
         }
     }
     Ok(())
+}
+
+/// Python writes floats that JSON does not have.
+fn with_advice(error: ClusterError, text: &str) -> ClusterError {
+    match [" NaN", ":NaN", "[NaN", "Infinity"].iter().any(|word| text.contains(word))
+        && error.what().contains("not JSON")
+    {
+        true => wrong(format!("{}; JSON has no NaN or Infinity: write null for them", error.what())),
+        false => error,
+    }
 }
 
 struct Documents<'d> {
@@ -242,6 +253,12 @@ fn object(
         (Some(Shape::Edge { from, to, kind }), _) => {
             let mut take = |place: usize| key(fields.remove(&names[place]).as_ref(), &names[place]);
             let (from, to) = (take(from)?, take(to)?);
+            if [&from, &to]
+                .iter()
+                .any(|end| end.strip_suffix(".0").is_some_and(|it| it.parse::<i64>().is_ok()))
+            {
+                load.notice_once("keys are compared as they are written, so an end like 2.0 does not name 2");
+            }
             let is_type = |kind: &usize| {
                 options.type_column.is_some() || !fields[&names[*kind]].as_str().is_some_and(is_direction)
             };

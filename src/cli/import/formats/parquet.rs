@@ -1,9 +1,9 @@
 //! Parquet: a node or an edge a row, with the types that the file declares.
 
-use std::{fmt::Display, fs::File, panic::AssertUnwindSafe, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, fmt::Display, fs::File, iter, sync::Arc};
 
 use parquet::{
-    basic::{LogicalType, TimeUnit, Type as Physical},
+    basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical},
     file::reader::{FileReader as _, SerializedFileReader},
     record::{self, Field},
     schema::types::Type as Schema,
@@ -14,6 +14,7 @@ use super::{
     Content, Load, Options,
     cells::{Notation, Type},
     header::{self, Header, Role},
+    panics::contain,
     record::RecordReader,
     survey::{Inference, shell_word},
 };
@@ -25,7 +26,7 @@ use crate::{
     },
     error::ClusterError,
     node::txn::statement::values::to_properties,
-    query::{Date, DateTime, LocalDateTime, LocalTime, Map, Value, Zone, temporal},
+    query::{Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Value, Zone, temporal},
     wire::json::to_json,
 };
 
@@ -33,26 +34,30 @@ pub(super) const MAGIC: &[u8] = b"PAR1";
 /// A float keeps so many decimal digits.
 const FLOAT_DIGITS: usize = 15;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
+/// The durations of pandas, which Parquet stores as integers, and their units in a second.
+const TIMEDELTAS: [(&str, i64); 4] = [
+    ("timedelta64[s]", 1),
+    ("timedelta64[ms]", 1000),
+    ("timedelta64[us]", 1_000_000),
+    ("timedelta64[ns]", NANOS_PER_SECOND),
+];
 
 fn damaged(error: impl Display) -> ClusterError {
     wrong(format!(
-        "this Parquet file cannot be read ({error}): write it again with snappy, zstd, gzip or lz4"
+        "this Parquet file cannot be read ({error}): if it is damaged or cut off, copy it again; if not, write it with snappy, zstd, gzip or lz4"
     ))
 }
 
 pub(super) fn read(file: File, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
-    // The library panics on some damaged files and unsupported types.
-    let read = std::panic::catch_unwind(AssertUnwindSafe(|| read_rows(file, options, load)));
-    read.unwrap_or_else(|_| Err(damaged("it is damaged, or has a type that is not supported")))
-}
-
-fn read_rows(file: File, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
     load.counts("row");
     let packed = file.metadata().map_err(unreadable)?.len();
-    let file = SerializedFileReader::new(file).map_err(damaged)?;
-    let chunks = file.metadata().row_groups().iter().flat_map(|group| group.columns());
-    let unpacked =
-        chunks.fold(0_u64, |sum, chunk| sum.saturating_add(chunk.uncompressed_size().unsigned_abs()));
+    let file = contain(|| SerializedFileReader::new(file)).map_err(damaged)?;
+    // Run-length encoding holds any number of values in a few bytes, so each value counts as a byte at least.
+    let sizes = file.metadata().row_groups().iter().flat_map(|group| {
+        let chunks = group.columns().iter();
+        chunks.map(|chunk| chunk.uncompressed_size().max(chunk.num_values()).max(group.num_rows()))
+    });
+    let unpacked = sizes.fold(0_u64, |sum, size| sum.saturating_add(size.unsigned_abs()));
     options.expansion_limit().check(packed, unpacked)?;
 
     let schemas = file.metadata().file_metadata().schema().get_fields();
@@ -61,19 +66,24 @@ fn read_rows(file: File, options: &Options, load: &mut Load) -> Result<(), Clust
         .find(|entry| entry.key == "pandas")
         .and_then(|entry| serde_json::from_str(entry.value.as_ref()?).ok());
     let pandas: Json = pandas.unwrap_or_default();
+    let mut units = BTreeMap::new();
     for column in pandas["columns"].as_array().into_iter().flatten() {
-        if let Some(kind) = column["numpy_type"]
-            .as_str()
-            .filter(|kind| kind.starts_with("timedelta") || kind.starts_with("period"))
-        {
+        let Some((name, kind)) = column["name"].as_str().zip(column["numpy_type"].as_str()) else { continue };
+        if let Some((_, per_second)) = TIMEDELTAS.into_iter().find(|(known, _)| *known == kind) {
+            units.insert(name, per_second);
+        } else if kind.starts_with("timedelta") || kind.starts_with("period") {
             load.notice(
                 None,
-                format_args!(
-                    "column {} is read as the integers in which pandas stores a {kind}",
-                    column["name"]
-                ),
+                format_args!("column {name:?} is read as the integers in which pandas stores a {kind}"),
             );
         }
+    }
+    let mut leaves = file.metadata().file_metadata().schema_descr().columns().iter();
+    if let Some(column) = leaves.find(|column| column.converted_type() == ConvertedType::INTERVAL) {
+        let name = column.path().string();
+        return Err(wrong(format!(
+            "column {name:?} holds intervals, which are not read: write it as text or as seconds"
+        )));
     }
     // pandas saves an index that counts up as its first value and its step.
     let range = &pandas["index_columns"][0];
@@ -81,7 +91,7 @@ fn read_rows(file: File, options: &Options, load: &mut Load) -> Result<(), Clust
     let index = index.filter(|(name, _)| schemas.iter().all(|schema| schema.name() != *name));
     let names = Vec::from_iter(schemas.iter().map(|schema| schema.name()).chain(index.map(|(name, _)| name)));
     let mut header =
-        Header::of_names(&names, options).ok_or_else(|| header::missing(&names.join(", ")))??;
+        Header::of_schema(&names, options).ok_or_else(|| header::missing(&names.join(", ")))??;
     // pandas saves a row number that is no column of the table.
     let unnamed_index = |name: &str| name.starts_with("__index_level_");
     header
@@ -101,14 +111,15 @@ fn read_rows(file: File, options: &Options, load: &mut Load) -> Result<(), Clust
         .map(|_| Inference { holds: Type::Text, drops_marks: false, notices: Vec::new() })
         .collect();
     let reader = RecordReader { header: &roles, columns, notation: Notation::default(), options };
-    for (number, row) in (1..).zip(file.get_row_iter(None).map_err(damaged)?) {
+    let mut rows = contain(|| file.get_row_iter(None)).map_err(damaged)?;
+    for (number, row) in (1..).zip(iter::from_fn(|| contain(|| rows.next().transpose()).transpose())) {
         let row = row.map_err(damaged).map_err(at(format_args!("row {number}")))?;
         let index = index.map(|(_, (start, step))| {
             Value::Integer(start.wrapping_add(step.wrapping_mul(u64::cast_signed(number - 1))))
         });
-        let taken = convert(&row, index, schemas, &header, options)
+        let taken = convert(&row, index, schemas, &units, &header, options)
             .and_then(|(cells, content)| reader.take(&Row::new(number, cells), content, load));
-        taken.or_else(|error| load.reject(number, error, || Ok(row.to_string())))?;
+        taken.or_else(|error| load.reject(number, error, || Ok(display(&row))))?;
     }
     Ok(())
 }
@@ -118,6 +129,7 @@ fn convert(
     row: &record::Row,
     index: Option<Value>,
     schemas: &[Arc<Schema>],
+    units: &BTreeMap<&str, i64>,
     header: &Header,
     options: &Options,
 ) -> Result<(Vec<Cell>, Content), ClusterError> {
@@ -125,6 +137,9 @@ fn convert(
     let stored = row.get_column_iter().zip(schemas).zip(&header.columns).map(|(((name, field), schema), column)| {
         if column.role == Role::Ignored {
             return Ok(Value::Null);
+        }
+        if let Some(duration) = units.get(name.as_str()).and_then(|unit| duration(field, *unit)) {
+            return Ok(duration);
         }
         value(field, schema, options.column_types.iter().any(|(declared, _)| declared == name)).map_err(|number| {
             let [text, float] = ["string", "float"].map(|holds| shell_word(&format!("{name}:{holds}")));
@@ -155,6 +170,27 @@ fn convert(
     Ok((cells, content))
 }
 
+/// pyarrow stores a duration as an integer, and fastparquet as a time of day.
+fn duration(field: &Field, per_second: i64) -> Option<Value> {
+    let (count, per_second) = match field {
+        Field::Long(count) => (*count, per_second),
+        Field::TimeMicros(count) => (*count, 1_000_000),
+        _ => return None,
+    };
+    let (seconds, nanoseconds) = split(count, per_second);
+    Some(Value::Duration(Duration { months: 0, days: 0, seconds, nanoseconds }))
+}
+
+/// Seconds and nanoseconds.
+fn split(count: i64, per_second: i64) -> (i64, u32) {
+    (count.div_euclid(per_second), (count.rem_euclid(per_second) * (NANOS_PER_SECOND / per_second)) as u32)
+}
+
+/// `DuckDB` writes its infinite dates and timestamps as the extreme integers.
+fn infinity(is_negative: bool) -> Value {
+    Value::String(if is_negative { "-infinity" } else { "infinity" }.into())
+}
+
 /// Fails with a number that neither an integer nor a float can hold, unless `--column-type` will convert it.
 fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, String> {
     let logical = schema.get_basic_info().logical_type_ref();
@@ -165,8 +201,10 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
         Ok::<_, String>(temporal::to_text(&value).map_or(value, |text| Value::String(text.into())))
     };
     let timestamp = |count: i64, per_second: i64| {
-        let seconds = count.div_euclid(per_second);
-        let nanoseconds = (count.rem_euclid(per_second) * (NANOS_PER_SECOND / per_second)) as u32;
+        if count.checked_abs() == Some(i64::MAX) {
+            return infinity(count < 0);
+        }
+        let (seconds, nanoseconds) = split(count, per_second);
         let is_local = match logical {
             Some(LogicalType::Timestamp(kind)) => !kind.is_adjusted_to_u_t_c,
             // The old type INT96 says nothing about a zone.
@@ -178,7 +216,11 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
         }
     };
     let time = |count: i64, per_second: i64| {
-        Value::LocalTime(LocalTime { nanoseconds: count.saturating_mul(NANOS_PER_SECOND / per_second) })
+        let (seconds, nanoseconds) = split(count, per_second);
+        match seconds {
+            0..86_400 => Value::LocalTime(LocalTime { nanoseconds: count * (NANOS_PER_SECOND / per_second) }),
+            _ => Value::Duration(Duration { months: 0, days: 0, seconds, nanoseconds }),
+        }
     };
     let per_second = |unit: &TimeUnit| match unit {
         TimeUnit::MILLIS => 1000,
@@ -206,7 +248,7 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
         Field::Float(number) => Value::Float((*number).into()),
         Field::Double(number) => Value::Float(*number),
         Field::Decimal(decimal) => {
-            let text = field.to_string().trim_end_matches('.').to_owned();
+            let text = display(field).trim_end_matches('.').to_owned();
             let significant = text.replace(['-', '.'], "").trim_matches('0').len();
             match (text.parse(), text.parse()) {
                 _ if is_declared => Value::String(text.into()),
@@ -222,6 +264,7 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
             Value::String(groups.join("-").into())
         }
         Field::Bytes(bytes) => Value::Bytes(bytes.data().into()),
+        Field::Date(days) if days.checked_abs() == Some(i32::MAX) => infinity(*days < 0),
         Field::Date(days) => Value::Date(Date { days: (*days).into() }),
         Field::TimeMillis(count) => time((*count).into(), 1000),
         Field::TimeMicros(count) => time(*count, 1_000_000),
@@ -239,7 +282,7 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
         }
         Field::MapInternal(map) => {
             let name = |key: &Field| {
-                if let Field::Str(text) = key { text.as_str().into() } else { key.to_string().into() }
+                if let Field::Str(text) = key { text.as_str().into() } else { display(key).into() }
             };
             let members = map
                 .entries()
@@ -248,6 +291,11 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
             Value::Map(Arc::new(members.collect::<Result<_, String>>()?))
         }
     })
+}
+
+/// The library's text of a value. It has none for some, such as a date that is out of range.
+fn display(value: &impl Display) -> String {
+    contain(|| Ok::<_, Infallible>(value.to_string())).unwrap_or_else(|_| "an unreadable value".to_owned())
 }
 
 fn child(schema: &Schema, nth: usize) -> &Schema {

@@ -3,14 +3,14 @@
 use super::{
     Content, Load, Missing, Options,
     cells::{MISSING_MARKS, Notation, Type},
-    header::{Header, Role},
+    header::{Column, Header, Role},
     spaced,
     survey::Inference,
 };
 use crate::{
     cli::files::{
         formula,
-        rows::{CellKind, Row},
+        rows::{Cell, CellKind, Row},
         wrong,
     },
     error::ClusterError,
@@ -83,7 +83,15 @@ impl RecordReader<'_> {
             (_, Some(from), Some(to)) => self.options.edge(load, row.line, [&from, &to], kind, content),
             (Some(key), None, None) => self.options.node(load, row.line, &key, content),
             (None, None, None) if columns.iter().any(|column| column.role == Role::Key) => {
-                Err(wrong("the row has no key: give it one, or remove it"))
+                let is_null = |(column, cell): (&Column, &Cell)| {
+                    column.role == Role::Key && self.options.is_null(cell.text.trim())
+                };
+                Err(wrong(match columns.iter().zip(&row.cells).any(is_null) {
+                    true => {
+                        "the row has no key, because --null names it: leave that mark out, or change the key"
+                    }
+                    false => "the row has no key: give it one, or remove it",
+                }))
             }
             _ if self.options.missing_nodes == Some(Missing::Skip) => {
                 load.skip(row.line, "an end of the edge is blank");

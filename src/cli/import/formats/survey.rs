@@ -50,6 +50,10 @@ pub(super) struct Survey {
 struct Numbers {
     count: u64,
     first_fraction: Option<Example>,
+    /// The first cell with dots or commas between its thousands, and its digits.
+    first_grouped: Option<(Example, String)>,
+    /// The first integer that a float does not hold exactly.
+    first_inexact: Option<Example>,
     /// The first cell that is no number.
     other: Option<Example>,
     /// The first key that would not be printed as it is written, if the column held integers or floats.
@@ -102,6 +106,12 @@ impl Survey {
             let is_fraction = digits.contains(['.', 'e', 'E']);
             if is_fraction {
                 numbers.first_fraction.get_or_insert_with(example);
+            }
+            if text.matches(['.', ',']).count() > digits.matches('.').count() {
+                numbers.first_grouped.get_or_insert_with(|| (example(), digits.clone()));
+            }
+            if digits.parse().is_ok_and(|whole: i128| whole as f64 as i128 != whole) {
+                numbers.first_inexact.get_or_insert_with(example);
             }
             if role == Role::Key {
                 let is_integer = digits == text && text != "-0";
@@ -222,6 +232,15 @@ impl Survey {
                     declare(&Type::Text)
                 ),
             );
+        }
+        if let (Type::Int | Type::Float, Some(((line, text), digits))) = (&holds, &numbers.first_grouped) {
+            let next =
+                format!("--decimal names the decimal sign, and {} keeps the text", declare(&Type::Text));
+            notice(*line, format!("{text:?} in column {name:?} is read as {digits}; {next}"));
+        }
+        if let (Type::Float, Some((line, text))) = (&holds, &numbers.first_inexact) {
+            let next = format!("{} keeps its digits", declare(&Type::Text));
+            notice(*line, format!("{text:?} is rounded, because column {name:?} holds floats; {next}"));
         }
         Inference { holds, ..inference }
     }

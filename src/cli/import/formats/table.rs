@@ -2,10 +2,10 @@
 
 use super::{
     Content, Load, Options,
-    cells::{Notation, Type},
+    cells::{MISSING_MARKS, Notation, Type},
     header::{Header, Role},
     record::RecordReader,
-    survey::{Inference, Survey, decimal_of},
+    survey::{Inference, Survey, decimal_of, shell_word},
 };
 use crate::{
     cli::{
@@ -49,6 +49,12 @@ struct Findings {
     swallowing: Option<u64>,
     /// The first end of an edge like `2.0`, which pandas writes for an integer in a column with gaps.
     float_end: Option<(u64, String)>,
+    /// The first end of an edge that looks like a missing value.
+    missing_end: Option<(u64, String)>,
+    /// The first row with what looks like a backslash escape outside quotes.
+    escape: Option<u64>,
+    /// The last row, if it begins like a row of totals and is read as data.
+    totals: Option<u64>,
 }
 
 /// Returns how many rows there were.
@@ -131,6 +137,7 @@ fn survey(
             Verdict::Data => {}
         }
         findings.rows += 1;
+        findings.totals = is_total(&row.cells[0].text).then_some(row.line);
         for ((survey, column), cell) in findings.surveys.iter_mut().zip(&header.columns).zip(&row.cells) {
             let text = cell.text.trim();
             let is_open = matches!(column.holds, Some(Type::Int | Type::Float))
@@ -146,6 +153,15 @@ fn survey(
                 && text.strip_suffix(".0").is_some_and(|whole| whole.parse::<i64>().is_ok())
             {
                 findings.float_end.get_or_insert_with(|| (row.line, text.to_owned()));
+            }
+            if matches!(column.role, Role::From | Role::To)
+                && MISSING_MARKS.contains(&text)
+                && !options.is_null(text)
+            {
+                findings.missing_end.get_or_insert_with(|| (row.line, text.to_owned()));
+            }
+            if !cell.is_quoted && header.separator.is_some() && has_escape(text) {
+                findings.escape.get_or_insert(row.line);
             }
             if cell.is_quoted
                 && header.separator.is_some_and(|separator| spans_rows(text, separator, header.columns.len()))
@@ -183,6 +199,17 @@ fn report(findings: &Findings, header: &Header, columns: &[Inference], options: 
             ),
         );
     }
+    if let Some((line, end)) = &findings.missing_end {
+        let next = format!("if it marks a missing end, say --null {} --missing-nodes skip", shell_word(end));
+        load.notice(Some(*line), format_args!("{end} is read as the key of a node; {next}"));
+    }
+    if let Some(line) = findings.escape.filter(|_| options.quoting.is_none()) {
+        let next = "if PostgreSQL or MySQL wrote them as escapes, say --quoting escaped";
+        load.notice(Some(line), format_args!("backslashes are kept as they are written; {next}"));
+    }
+    if let Some(line) = findings.totals.filter(|_| !header.is_typed) {
+        load.notice(Some(line), "the last row is read as data; if it holds totals, remove it");
+    }
     if header.line > 0
         && !header.is_typed
         && options.key.is_none()
@@ -204,6 +231,24 @@ fn report(findings: &Findings, header: &Header, columns: &[Inference], options: 
             "a quoted cell has lines that look like rows; if they are, say --quoting none",
         );
     }
+}
+
+fn has_escape(text: &str) -> bool {
+    text.split('\\').skip(1).any(|rest| rest.is_empty() || rest.starts_with(['n', 'r', 't', '"']))
+}
+
+fn is_total(text: &str) -> bool {
+    ["total", "totals", "sum", "grand total"].iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// Whether a row has the header's cells again, as in files that were joined with `cat`.
+fn repeats(row: &Row, header: &[Cell]) -> bool {
+    let is_same = |(cell, name): (&Cell, &Cell)| {
+        // A quote behind a byte order mark does not open a cell.
+        cell.text.strip_prefix('\u{feff}').map_or(cell.text.as_str(), |text| text.trim_matches('"'))
+            == name.text
+    };
+    header.len() > 1 && row.cells.len() == header.len() && row.cells.iter().zip(header).all(is_same)
 }
 
 /// Whether a cell's later lines could be rows. Prose has commas, so there it takes more than one such line.
@@ -240,15 +285,27 @@ fn each_row(source: &mut Source<'_>, header: &Header, take: Take<'_>) -> Result<
         .iter()
         .rposition(|it| !it.name.is_empty() || it.role != Role::Property)
         .map_or(0, |last| last + 1);
-    let (mut rows, mut are_numbered) = (rows.peekable(), None);
+    let (mut rows, mut are_numbered, mut names) = (rows.peekable(), None, Vec::new());
     while let Some(row) = rows.next().transpose()? {
         let first = &row.cells[0].text;
-        let is_sum = || ["total", "totals", "sum", "grand total"].contains(&first.to_lowercase().as_str());
         let verdict = match row.quote_error {
             _ if row.line < header.line => Verdict::Skipped("a row above the header"),
-            Some(error) => Verdict::Bad(wrong(format!("{error}, unless --quoting says backslash or none"))),
-            None if row.line == header.line => continue,
-            None if are_numbered == Some(true) && !header.is_typed && rows.peek().is_none() && is_sum() => {
+            Some(error) => Verdict::Bad(wrong(format!(
+                "{error}; --quoting names the file's style: double, backslash, escaped or none"
+            ))),
+            None if row.line == header.line => {
+                names = row.cells;
+                continue;
+            }
+            None if !header.is_guarded && repeats(&row, &names) => {
+                take(&row, Verdict::Skipped("a repeated header"))?;
+                continue;
+            }
+            None if are_numbered == Some(true)
+                && !header.is_typed
+                && rows.peek().is_none()
+                && is_total(first) =>
+            {
                 Verdict::Skipped("a row of totals")
             }
             None if row.cells.iter().skip(header.columns.len()).any(|cell| !cell.text.is_empty()) => {

@@ -4,13 +4,15 @@ use std::{
     fmt::Display,
     fs::File,
     io::{self, BufReader, Read as _},
+    ops::Range,
 };
 
-use calamine::{DataRef, ExcelDateTime, Reader as _, SheetType, SheetVisible, Xlsx};
+use calamine::{DataRef, ExcelDateTime, ExcelDateTimeType, Reader as _, SheetType, SheetVisible, Xlsx};
 
 use super::{
     Load, Options,
     header::{self, Header},
+    panics::contain,
     table::{self, Source},
 };
 use crate::{
@@ -27,6 +29,11 @@ use crate::{
 pub(super) const MAGIC: &[u8] = b"PK\x03\x04";
 /// Larger floats are not exact as integers.
 const EXACT_MAX: f64 = 9e15;
+/// The serial days of the years 1 to 9999, counted from 1900. The epoch of 1904 is so many days later.
+const DAYS: Range<f64> = -693_593.0..2_958_466.0;
+const DAYS_TO_1904: f64 = 1462.0;
+/// A whole number of the calendar's cycles, in years and in days.
+const CYCLES: (u16, f64) = (2000, 730_485.0);
 
 type Workbook<'f> = Xlsx<BufReader<&'f File>>;
 
@@ -38,7 +45,7 @@ fn damaged(error: impl Display) -> ClusterError {
 
 pub(super) fn read(file: &File, name: &str, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
     check_expansion(file, options)?;
-    let mut workbook = Xlsx::new(BufReader::new(file)).map_err(damaged)?;
+    let mut workbook = contain(|| Xlsx::new(BufReader::new(file))).map_err(damaged)?;
     let sheets = workbook.sheets_metadata().iter().filter(|sheet| sheet.typ == SheetType::WorkSheet);
     let sheets =
         Vec::from_iter(sheets.map(|sheet| (sheet.name.clone(), sheet.visible == SheetVisible::Visible)));
@@ -65,7 +72,7 @@ pub(super) fn read(file: &File, name: &str, options: &Options, load: &mut Load) 
         match (Header::find_in_sheet(&first, options), first.first()) {
             (Some(header), _) => {
                 has_table = true;
-                let merged = workbook.merge_cells_by_sheet_name(sheet).map_err(damaged)?;
+                let merged = contain(|| workbook.merge_cells_by_sheet_name(sheet)).map_err(damaged)?;
                 if let Some(range) = merged.iter().find(|range| range.start.0 < range.end.0) {
                     load.notice(
                         Some(u64::from(range.start.0) + 1),
@@ -107,11 +114,12 @@ fn spool(
     sheet: &str,
     load: &mut Load,
 ) -> Result<Spool<(u64, Vec<Cell>)>, ClusterError> {
-    let (mut reader, mut rows) = (workbook.worksheet_cells_reader(sheet).map_err(damaged)?, Spool::new()?);
-    let mut row = (0, Vec::new());
-    while let Some(found) = reader.next_cell_with_formula().map_err(damaged)? {
+    let is_1904 = workbook.has_1904_epoch();
+    let mut reader = contain(|| workbook.worksheet_cells_reader(sheet)).map_err(damaged)?;
+    let (mut rows, mut row) = (Spool::new()?, (0, Vec::new()));
+    while let Some(found) = contain(|| reader.next_cell_with_formula()).map_err(damaged)? {
         let (line, column) = (u64::from(found.pos.0) + 1, found.pos.1 as usize);
-        let (text, kind) = cell(&found.value);
+        let (text, kind) = cell(&found.value, is_1904);
         if found.formula.is_some() && found.value == DataRef::Empty {
             load.notice_once("formulas without a saved result are left out: open the workbook in a spreadsheet, and save it");
         }
@@ -137,7 +145,7 @@ fn spool(
 }
 
 /// A cell as a CSV file would have it. Of a formula that is its last result.
-fn cell(data: &DataRef<'_>) -> (String, CellKind) {
+fn cell(data: &DataRef<'_>, is_1904: bool) -> (String, CellKind) {
     match data {
         DataRef::Empty => (String::new(), CellKind::Unknown),
         DataRef::Int(number) => (number.to_string(), CellKind::Number),
@@ -147,7 +155,7 @@ fn cell(data: &DataRef<'_>) -> (String, CellKind) {
         DataRef::String(text) => (text.clone(), CellKind::Text),
         DataRef::SharedString(text) => ((*text).to_owned(), CellKind::Text),
         DataRef::Error(error) => (error.to_string(), CellKind::Text),
-        DataRef::DateTime(value) => temporal(value),
+        DataRef::DateTime(value) => temporal(value, is_1904),
         DataRef::DateTimeIso(text) => {
             let kind = match (text.contains('-'), text.contains(':')) {
                 (true, true) => CellKind::DateTime,
@@ -161,14 +169,22 @@ fn cell(data: &DataRef<'_>) -> (String, CellKind) {
 }
 
 /// Excel stores days since its epoch, and a time of day as less than one.
-fn temporal(value: &ExcelDateTime) -> (String, CellKind) {
+fn temporal(value: &ExcelDateTime, is_1904: bool) -> (String, CellKind) {
     if value.is_duration() {
         return (format!("PT{:.3}S", value.as_f64() * 86_400.0), CellKind::Duration);
     }
-    let (year, month, day, hour, minute, second, milli) = value.to_ymd_hms_milli();
+    let days = value.as_f64();
+    if !DAYS.contains(&(days + if is_1904 { DAYS_TO_1904 } else { 0.0 })) {
+        return cell(&DataRef::Float(days), is_1904);
+    }
+    // The library reads no date before the epoch, which LibreOffice and openpyxl write as negative days.
+    let (years, shift) = if days < 0.0 { CYCLES } else { (0, 0.0) };
+    let (year, month, day, hour, minute, second, milli) =
+        ExcelDateTime::new(days + shift, ExcelDateTimeType::DateTime, is_1904).to_ymd_hms_milli();
+    let year = year - years;
     let (date, time) =
         (format!("{year:04}-{month:02}-{day:02}"), format!("{hour:02}:{minute:02}:{second:02}.{milli:03}"));
-    match value.as_f64() {
+    match days {
         days if (0.0..1.0).contains(&days) => (time, CellKind::Time),
         days if days.fract() == 0.0 => (date, CellKind::Date),
         _ => (format!("{date}T{time}"), CellKind::DateTime),

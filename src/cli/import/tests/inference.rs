@@ -13,7 +13,7 @@ fn options(flags: &str) -> Options {
 
 /// `line` is the file's name and the flags. Each of `notices` must be in what the user is told.
 #[track_caller]
-fn check(line: &str, file: impl AsRef<[u8]>, graph: &str, notices: &[&str]) {
+pub(super) fn check(line: &str, file: impl AsRef<[u8]>, graph: &str, notices: &[&str]) {
     let (name, flags) = line.split_once(' ').unwrap_or((line, ""));
     let files = [(name, file.as_ref())];
     assert_eq!(shown(&files, &options(flags)), graph);
@@ -22,7 +22,7 @@ fn check(line: &str, file: impl AsRef<[u8]>, graph: &str, notices: &[&str]) {
 }
 
 #[track_caller]
-fn refused(line: &str, file: impl AsRef<[u8]>, part: &str) {
+pub(super) fn refused(line: &str, file: impl AsRef<[u8]>, part: &str) {
     let (name, flags) = line.split_once(' ').unwrap_or((line, ""));
     let error = loaded(&[(name, file.as_ref())], &options(flags)).err().expect("it is refused").to_string();
     assert!(error.contains(part), "{part:?} is not in {error:?}");
@@ -311,4 +311,72 @@ fn a_workbook_keeps_the_types_of_its_cells() {
     refused("w.xlsx --sheet notes", &file, "--key");
     refused("w.xlsx --sheet x", &file, r#"the sheets are ["notes", "n", "e"]"#);
     refused("w.xlsx --max-unpacked 500", &file, "--max-unpacked");
+}
+
+#[test]
+fn a_workbook_has_dates_before_its_epoch() {
+    let file = workbook(&[("n", "'id 'day\n1 @-18184\n2 @-693593\n3 @2958465")]);
+    let nodes = [("1850-03-18", 1), ("0001-01-01", 2), ("9999-12-31", 3)]
+        .map(|(day, id)| format!(r#"{id} {{"day":"{day}","id":{id}}} date"#));
+    check("w.xlsx", file, &nodes.join(" | "), &[]);
+    // A number stays one where it only has the format of a date.
+    check("w.xlsx", workbook(&[("n", "'id 'day\n1 @20240131")]), r#"1 {"day":20240131,"id":1}"#, &[]);
+}
+
+#[test]
+fn the_escapes_of_postgresql_and_mysql_are_decoded_on_request() {
+    let copy = "id\tt\n1\t\"a\\tb\\nC:\\\\n \n2\t\\N\n";
+    check("t.tsv --quoting escaped", copy, r#"1 {"id":1,"t":"\"a\tb\nC:\\n "} | 2 {"id":2}"#, &[]);
+    let outfile = "\"id\",\"t\"\r\n1,\"a,\\\"\"\"\\\nb\"\r\n2,c\\,d\r\n3,\\Nx";
+    let graph = r#"1 {"id":1,"t":"a,\"\"\nb"} | 2 {"id":2,"t":"c,d"} | 3 {"id":3,"t":"Nx"}"#;
+    check("t.csv --quoting escaped", outfile, graph, &[]);
+    refused("t.csv --quoting escaped", "id,t\n1,\"a\\\nb\"\n2,\"c", "line 4: a quotation mark is not closed");
+    check(
+        "t.tsv",
+        "id\tt\n1\ta\\nb",
+        r#"1 {"id":1,"t":"a\\nb"}"#,
+        &["line 2: backslashes", "--quoting escaped"],
+    );
+}
+
+#[test]
+fn a_number_that_loses_its_grouping_or_its_digits_gets_a_notice() {
+    let notice = r#"line 2: "192.168.100.200" in column "ip" is read as 192168100200"#;
+    check("t.csv", "id;ip\n1;192.168.100.200", r#"1 {"id":1,"ip":192168100200}"#, &[notice, "ip:string"]);
+    let rounded = r#"1 {"id":1,"n":1.5} | 2 {"id":2,"n":9007199254740992.0}"#;
+    check("t.csv", "id,n\n1,1.5\n2,9007199254740993", rounded, &["line 3: \"9007199254740993\" is rounded"]);
+}
+
+#[test]
+fn no_column_is_lost_and_no_header_becomes_data() {
+    check("t.csv", "id,_type,_start\n1,a,2", r#"1 {"_start":2,"_type":"a","id":1}"#, &[]);
+    check("t.csv", ",id\n0,1", r#"1 {"column 1":0,"id":1}"#, &["column 1:int"]);
+    check("t.csv", "id,n\n1,2\nid,n\n\u{feff}id,n\n3,4", r#"1 {"id":1,"n":2} | 3 {"id":3,"n":4}"#, &[]);
+    check("t.csv", "id\na\nTotal", r#"a {"id":"a"} | Total {"id":"Total"}"#, &["line 3: the last row"]);
+    refused("t.tsv", "#id\tname\n1\tAnn", "--key");
+    check("t.tsv --key #id", "#id\tname\n1\tAnn", r##"1 {"#id":1,"name":"Ann"}"##, &[]);
+    let graph = r#"1 {"id":1} | NA {"id":"NA"} | 1-RELATED_TO->NA {}"#;
+    check("t.csv --missing-nodes create", "from,to\n1,NA", graph, &["line 2: NA is read as the key"]);
+    refused("t.csv --null NA", "id,n\nNA,1", "because --null names it");
+}
+
+#[test]
+fn the_python_values_of_networkx_are_read() {
+    let line = r#"a a {'w': np.float64(-5e-01), 's': "it's\xa0", 'at': (1, 2), 'one': (1,), 'is': True}"#;
+    let edge = "{\"at\":[1,2],\"is\":true,\"one\":[1],\"s\":\"it's\u{a0}\",\"w\":-0.5}";
+    check("g.edgelist", line, &format!(r#"a {{"id":"a"}} | a-RELATED_TO->a {edge}"#), &[]);
+    refused("g.edgelist", "a b {'d': datetime.date(2024, 1, 31)}", "line 1: the properties in braces");
+    refused("g.json", r#"{"nodes": [{"id": 1, "x": NaN}]}"#, "JSON has no NaN");
+}
+
+#[test]
+fn a_tar_archive_is_named_and_rejects_overwrite_only_rejects() {
+    refused("t.tar", [&b"t.csv"[..], &[0; 252], b"ustar"].concat(), "tar archive");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("other.csv");
+    let line = format!("t.csv --rejects {}", path.display());
+    (0..2).for_each(|_| check(&line, "id\n1\n2,3", r#"1 {"id":1}"#, &[]));
+    std::fs::write(&path, "id\n7").unwrap();
+    refused(&line, "id\n1", "no file of rejects");
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), "id\n7");
 }

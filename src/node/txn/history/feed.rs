@@ -33,13 +33,13 @@ pub(crate) struct FeedReader {
 }
 
 impl Transactions {
-    /// Where a consumer begins. Without a moment, that is the earliest change which all partitions have.
+    /// Where a consumer begins. Without a point in time, that is the earliest change which all partitions have.
     pub(crate) async fn feed_start(
         self: &Arc<Self>,
         from: Option<PointInTime>,
     ) -> Result<FeedPosition, ClusterError> {
-        if let Some(moment) = from {
-            return Ok(self.locate(moment).await?.0);
+        if let Some(point) = from {
+            return Ok(self.locate(point).await?.0);
         }
         self.await_history().await?;
         let mut reader =

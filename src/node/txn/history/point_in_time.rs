@@ -38,12 +38,12 @@ impl PointInTime {
             let micros = u64::try_from(seconds).unwrap_or(0).saturating_mul(MICROS_PER_SECOND);
             Some(Self::Time(micros.saturating_add(u64::from(nanoseconds / 1000))))
         };
-        let moment = match value {
+        let point = match value {
             Value::Integer(timestamp) => u64::try_from(*timestamp).ok().map(Self::at),
             // JavaScript's numbers are floats.
             Value::Float(timestamp) => timestamp.to_string().parse().ok().map(Self::at),
-            Value::DateTime(moment) => time(moment.seconds, moment.nanoseconds),
-            Value::LocalDateTime(moment) => time(moment.seconds, moment.nanoseconds),
+            Value::DateTime(instant) => time(instant.seconds, instant.nanoseconds),
+            Value::LocalDateTime(instant) => time(instant.seconds, instant.nanoseconds),
             Value::Date(date) => time(date.days.saturating_mul(86_400), 0),
             Value::String(text) => Self::parse_text(text.trim(), cluster)?,
             Value::List(bookmarks) => {
@@ -56,7 +56,7 @@ impl PointInTime {
             }
             _ => None,
         };
-        moment.ok_or_else(|| {
+        point.ok_or_else(|| {
             refusal(format!("{} is no datetime, timestamp, bookmark or cursor", excerpt(&show(value))))
         })
     }
@@ -175,22 +175,19 @@ impl Transactions {
         handle.shared.anchors()
     }
 
-    /// The position of a moment that is not in the future, and a timestamp that was issued for the call.
-    pub(crate) async fn locate(
-        &self,
-        moment: PointInTime,
-    ) -> Result<(FeedPosition, Timestamp), ClusterError> {
+    /// The position of a point in time that is not in the future, and a timestamp that was issued for the call.
+    pub(crate) async fn locate(&self, point: PointInTime) -> Result<(FeedPosition, Timestamp), ClusterError> {
         self.await_history().await?;
         let now = self.allocate_timestamp(self.deadline()).await?;
-        let PointInTime::Time(micros) = moment else {
-            let position = moment.resolve(&TimeAnchors::default())?;
+        let PointInTime::Time(micros) = point else {
+            let position = point.resolve(&TimeAnchors::default())?;
             return if position.timestamp <= now {
                 Ok((position, now))
             } else {
                 Err(self.unreadable(position.timestamp, Unreadable::Future))
             };
         };
-        let position = moment.resolve(&*self.anchors().await)?;
+        let position = point.resolve(&*self.anchors().await)?;
         // This node's clock may be ahead of the oracle's.
         if position.timestamp > now && u128::from(micros) > clock::time_of_day().as_micros() {
             return Err(refusal(format!("{} is in the future", text_of(micros))));
@@ -198,9 +195,9 @@ impl Transactions {
         Ok((position.min(FeedPosition::at(now)), now))
     }
 
-    /// The snapshot of a moment, if it is retained.
-    pub(crate) async fn snapshot_at(&self, moment: PointInTime) -> Result<Timestamp, ClusterError> {
-        let (position, now) = self.locate(moment).await?;
+    /// The snapshot of a point in time, if it is retained.
+    pub(crate) async fn snapshot_at(&self, point: PointInTime) -> Result<Timestamp, ClusterError> {
+        let (position, now) = self.locate(point).await?;
         let snapshot = snapshot_of(position)?;
         self.retention()?
             .check(snapshot, now)

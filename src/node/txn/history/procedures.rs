@@ -83,7 +83,7 @@ impl Transaction {
         Ok(Page { items, resume: None })
     }
 
-    /// A moment, or for null the transaction's snapshot. Nothing later is visible.
+    /// A point in time, or for null the transaction's snapshot. Nothing later is visible.
     async fn end_of_range(&self, value: &Value) -> Result<Timestamp, ClusterError> {
         if *value == Value::Null {
             return Ok(self.timestamp);
@@ -235,9 +235,9 @@ impl Transaction {
                 .await;
         }
         let lasts = micros(duration(&arguments[1])?);
-        let moment = (arguments[2] != Value::Null).then(|| shell.point_in_time(&arguments[2])).transpose()?;
+        let point = (arguments[2] != Value::Null).then(|| shell.point_in_time(&arguments[2])).transpose()?;
         let timestamp = shell
-            .snapshot_at(moment.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
+            .snapshot_at(point.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
             .await?;
         shell
             .change_retention(|retention, now| {

@@ -10,14 +10,14 @@ use crate::{
 };
 
 impl Transactions {
-    /// Begins a read-only transaction at a past moment.
+    /// Begins a read-only transaction at a past point in time.
     pub(crate) async fn begin_past(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        moment: PointInTime,
+        point: PointInTime,
     ) -> Result<Transaction, ClusterError> {
         // Replicas serve a closed snapshot without a leader.
-        if let PointInTime::Position(position) = moment
+        if let PointInTime::Position(position) = point
             && position.is_snapshot()
             && position.timestamp > Timestamp::ZERO
             && self.retention()?.check(position.timestamp, self.safe_timestamp()).is_ok()
@@ -30,7 +30,7 @@ impl Transactions {
                 ..reader
             });
         }
-        Ok(self.reader_at(activity, self.snapshot_at(moment).await?))
+        Ok(self.reader_at(activity, self.snapshot_at(point).await?))
     }
 
     /// A read-only transaction at a timestamp that was issued, or is below one.
@@ -45,8 +45,8 @@ impl Transactions {
 
 impl Transaction {
     /// Has one statement read the past. [`Self::return_to_present`] ends that.
-    pub(crate) async fn begin_historical_read(&mut self, moment: PointInTime) -> Result<(), ClusterError> {
-        let past = Transaction { scope: self.scope, ..self.shell.begin_past(&self.activity, moment).await? };
+    pub(crate) async fn begin_historical_read(&mut self, point: PointInTime) -> Result<(), ClusterError> {
+        let past = Transaction { scope: self.scope, ..self.shell.begin_past(&self.activity, point).await? };
         let present = Box::new(std::mem::replace(self, past));
         self.read_time = ReadTime::Historical(Some(present));
         Ok(())

@@ -10,7 +10,7 @@
 //! | `requests` | retries requests, and resolves the locks that they meet |
 //! | `transport` | batches requests by leader, and serves other nodes' |
 //! | `fan_out` | the compact form of one small read of many partitions |
-//! | `convoy` | lets concurrent fan-outs share frames |
+//! | `batch_gate` | lets concurrent fan-outs share frames |
 //! | `row_cache` | decides which tables are kept in memory |
 //! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
@@ -18,7 +18,7 @@
 //! | `read_set` | records reads, and drives their validation |
 //! | `repeated` | validation below feature level 9 |
 
-pub(super) mod convoy;
+pub(super) mod batch_gate;
 mod expand;
 pub(super) mod fan_out;
 mod lookup;

@@ -48,7 +48,7 @@ const ROWS_IN_PLACE: usize = 128;
 const BYTES_IN_PLACE: usize = 1 << 20;
 /// The rows that a short range scan counts for.
 const RANGE_ROWS: usize = 16;
-/// Nodes from which on a small read joins a convoy.
+/// Nodes from which on a small read waits at the batch gate.
 const WIDE_NODES: usize = 4;
 /// Threads that one request keeps busy.
 const THREADS: usize = 4;
@@ -314,7 +314,7 @@ impl Transactions {
         }
         let is_wide = routes.len() >= bound!(WIDE_NODES, 2)
             && routes.values().flatten().all(AdmittedRead::is_selective);
-        let _passage = if is_wide && attempt == 0 { Some(self.convoy.join().await) } else { None };
+        let _permit = if is_wide && attempt == 0 { Some(self.batch_gate.enter().await) } else { None };
         let asking = routes.into_iter().map(|(peer, visits)| async move {
             let answers = match peer == self.peer() {
                 true => self.read_here(visits, reading, memory).await,

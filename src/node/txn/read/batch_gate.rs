@@ -9,17 +9,17 @@ use tokio::{sync::watch, time::timeout};
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
-pub(crate) struct Convoy {
+pub(crate) struct BatchGate {
     /// The requests in flight. Receivers are told only when there are none left.
     in_flight: watch::Sender<usize>,
 }
 
 /// A request in flight.
 #[derive(Debug)]
-pub(super) struct Passage<'c>(&'c Convoy);
+pub(super) struct Permit<'c>(&'c BatchGate);
 
-impl Convoy {
-    pub(super) async fn join(&self) -> Passage<'_> {
+impl BatchGate {
+    pub(super) async fn enter(&self) -> Permit<'_> {
         let mut in_flight = self.in_flight.subscribe();
         if *in_flight.borrow_and_update() > 0 {
             // A late request leaves alone.
@@ -29,11 +29,11 @@ impl Convoy {
             *count += 1;
             false
         });
-        Passage(self)
+        Permit(self)
     }
 }
 
-impl Drop for Passage<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.0.in_flight.send_if_modified(|count| {
             *count -= 1;
@@ -52,13 +52,13 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_requests_leave_together_and_none_waits_for_a_stuck_one() {
-        let convoy = Convoy::default();
-        let first = convoy.join().now_or_never().expect("a lone request does not wait");
-        let (mut second, mut third) = (pin!(convoy.join()), pin!(convoy.join()));
+        let gate = BatchGate::default();
+        let first = gate.enter().now_or_never().expect("a lone request does not wait");
+        let (mut second, mut third) = (pin!(gate.enter()), pin!(gate.enter()));
         assert!(second.as_mut().now_or_never().is_none() && third.as_mut().now_or_never().is_none());
         drop(first);
         let stuck = [second.now_or_never(), third.now_or_never()];
         assert!(stuck.iter().all(Option::is_some));
-        assert!(timeout(Duration::from_secs(60), convoy.join()).await.is_ok());
+        assert!(timeout(Duration::from_secs(60), gate.enter()).await.is_ok());
     }
 }

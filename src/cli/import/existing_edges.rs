@@ -1,0 +1,230 @@
+//! Finds the cluster's edges that stand for edges of the files under another identity.
+//!
+//! - An edge with a key is updated like a node. The key counts among the edges of one type between two nodes. If several in the files
+//!   or in the cluster share one, an edge is only found by its whole first content, like one without a key.
+//! - An edge is not created beside an equal one that `db.revert` has restored, or that has `1` where the file now has `1.0`.
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    IN_FLIGHT,
+    load::{Ends, Record},
+    notes::{Notes, Subject, subject},
+    spools::{Named, Spools},
+};
+use crate::{
+    cli::{connect::cid, files::spool::Spool, progress::Count},
+    client::{Client, ReadFrom, v1},
+    error::ClusterError,
+    graph::{Block, Cid, EdgeBlock, Generation, Marks, Value, numeric_id},
+    placement::partition_of,
+};
+
+/// Sources whose results are in memory at once.
+const SOURCES_AT_ONCE: usize = 1024;
+
+/// What the cluster has for an edge of the files.
+pub(super) enum Existing {
+    /// The edge with its key.
+    Keyed(Cid),
+    Equal,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+struct Matches {
+    in_files: u32,
+    in_cluster: u32,
+    edge: [u8; 32],
+    /// Whether an edge of the files in this group has a key.
+    has_keys: bool,
+}
+
+/// The subjects under which edges are counted.
+#[derive(Serialize)]
+enum Group<'g> {
+    Source(&'g [u8; 32], &'g str),
+    Pair(&'g [u8; 32], &'g str, &'g [u8; 32]),
+    Key(&'g [u8; 32], &'g str, &'g [u8; 32], &'g str),
+    Identity(&'g [u8; 32]),
+    /// The CID of a first block without its key, and with integers for whole floats.
+    Content(&'g [u8; 32]),
+}
+
+impl Group<'_> {
+    fn subject(&self) -> Subject {
+        subject(&postcard::to_allocvec(self).expect("plain data always encodes"))
+    }
+}
+
+/// The groups of one edge, by which it is compared.
+struct Subjects {
+    key: Option<Subject>,
+    identity: Subject,
+    content: Subject,
+}
+
+impl Subjects {
+    fn of(mut edge: EdgeBlock, marks: &Marks) -> Result<Self, ClusterError> {
+        let (source, target) = (edge.source.digest(), edge.target.digest());
+        let key = user_key(marks).map(|key| Group::Key(source, &edge.label, target, key).subject());
+        let identity = Group::Identity(Cid::of(&edge.encode_with(marks)?).digest()).subject();
+        for value in edge.properties.values_mut() {
+            if let Some(whole) = whole_float(value) {
+                *value = Value::Int(whole);
+            }
+        }
+        let content = Cid::of(&edge.encode_with(&Marks { edge_key: None, ..marks.clone() })?);
+        Ok(Self { key, identity, content: Group::Content(content.digest()).subject() })
+    }
+}
+
+/// Keys with `#` only count equal edges.
+fn user_key(marks: &Marks) -> Option<&str> {
+    marks.edge_key.as_deref().filter(|key| !key.starts_with('#'))
+}
+
+fn whole_float(value: &Value) -> Option<i64> {
+    match value {
+        Value::Float(number) if (*number as i64) as f64 == *number => Some(*number as i64),
+        _ => None,
+    }
+}
+
+fn has_revived_end(edge: &EdgeBlock) -> bool {
+    [edge.source_generation, edge.target_generation] != [Generation::FIRST; 2]
+}
+
+/// The first block of an edge that the cluster may have under another identity.
+fn candidate(record: &Record<Ends>, named: &Notes<Named>) -> Result<Option<EdgeBlock>, ClusterError> {
+    let there =
+        |name: &str| named.get(subject(name.as_bytes())).map(|known| known.and_then(|known| known.there));
+    let Some((from, to)) = there(&record.name.from)?.zip(there(&record.name.to)?) else { return Ok(None) };
+    let edge = EdgeBlock {
+        label: record.name.label.clone(),
+        source: Cid::from_digest(from.0),
+        target: Cid::from_digest(to.0),
+        source_generation: Generation(from.1),
+        target_generation: Generation(to.1),
+        properties: record.properties()?,
+    };
+    let may_exist = user_key(&record.marks).is_some()
+        || has_revived_end(&edge)
+        || edge.properties.values().any(|value| whole_float(value).is_some());
+    Ok(may_exist.then_some(edge))
+}
+
+#[derive(Default)]
+pub(super) struct ExistingEdges(Notes<Matches>);
+
+impl ExistingEdges {
+    /// `None` if the cluster has none.
+    pub(super) async fn find(
+        client: &Client,
+        spools: &mut Spools,
+        partitions: u32,
+    ) -> Result<Option<Self>, ClusterError> {
+        let (mut found, mut sources, mut has_any) = (Self::default(), Spool::new()?, false);
+        let mut progress = Count::new("edges checked");
+        for record in spools.edges.read()? {
+            progress.one_more();
+            let record = record?;
+            let Some(edge) = candidate(&record, &spools.named)? else { continue };
+            let (source, label) = (edge.source.digest(), edge.label.as_str());
+            let has_key = user_key(&record.marks).is_some();
+            if found.count_in_files(Group::Source(source, label).subject(), has_key)? == 1 {
+                sources.push(&(*source, label.to_owned()))?;
+            }
+            found.count_in_files(Group::Pair(source, label, edge.target.digest()).subject(), has_key)?;
+            let Subjects { key, identity, content } = Subjects::of(edge, &record.marks)?;
+            for subject in key.into_iter().chain([identity, content]) {
+                found.count_in_files(subject, has_key)?;
+            }
+        }
+        drop(progress);
+        let (mut sources, mut progress) =
+            (sources.read()?.peekable(), Count::new("nodes searched for edges"));
+        while sources.peek().is_some() {
+            let next = sources.by_ref().take(SOURCES_AT_ONCE).collect::<Result<Vec<_>, _>>()?;
+            progress.add(next.len());
+            let edges = stream::iter(next)
+                .map(|(source, label)| found.edges_of(client, Cid::from_digest(source), label, partitions));
+            for (subject, edge) in edges.buffer_unordered(IN_FLIGHT).try_concat().await? {
+                if let Some(before) = found.0.get(subject)? {
+                    has_any = true;
+                    let in_cluster = before.in_cluster + 1;
+                    found.0.set(subject, Matches { in_cluster, edge: *edge.digest(), ..before })?;
+                }
+            }
+        }
+        Ok(has_any.then_some(found))
+    }
+
+    fn count_in_files(&mut self, subject: Subject, has_key: bool) -> Result<u32, ClusterError> {
+        let before = self.0.get(subject)?.unwrap_or_default();
+        let in_files = before.in_files.saturating_add(1);
+        self.0
+            .set(subject, Matches { in_files, has_keys: before.has_keys || has_key, ..before })
+            .map(|()| in_files)
+    }
+
+    /// The edges from a source to those targets that the files connect it with, each with the groups in which it counts.
+    async fn edges_of(
+        &self,
+        client: &Client,
+        source: Cid,
+        label: String,
+        partitions: u32,
+    ) -> Result<Vec<(Subject, Cid)>, ClusterError> {
+        let from =
+            ReadFrom { partition: Some(partition_of(&source.to_bytes(), partitions)), ..ReadFrom::default() };
+        let mut edges = Vec::new();
+        for neighbor in
+            client.neighbors(&source.to_string(), v1::Direction::Out, &label, from.clone()).await?
+        {
+            let (target, id) = (cid(&neighbor.node)?, cid(&neighbor.edge)?);
+            let Some(pair) = self.0.get(Group::Pair(source.digest(), &label, target.digest()).subject())?
+            else {
+                continue;
+            };
+            let identity = Group::Identity(id.digest()).subject();
+            let is_exact = self.0.get(identity)?.is_some();
+            if is_exact && !pair.has_keys {
+                edges.push((identity, id));
+                continue;
+            }
+            // Only an edge's first block has its key.
+            let Some(first) = client.block(&neighbor.edge, from.clone()).await? else { continue };
+            let Ok((Block::Edge(edge), marks)) = Block::decode_with_marks(&first) else { continue };
+            let is_restored = numeric_id::in_block(&first).is_some() && has_revived_end(&edge);
+            let Subjects { key, content, .. } = Subjects::of(edge, &marks)?;
+            let equal = (key.is_none() || is_restored).then_some(content);
+            edges.extend(
+                key.into_iter().chain(if is_exact { Some(identity) } else { equal }).map(|it| (it, id)),
+            );
+        }
+        Ok(edges)
+    }
+
+    /// Each equal edge of the cluster is given out once.
+    pub(super) fn take(
+        &mut self,
+        record: &Record<Ends>,
+        named: &Notes<Named>,
+    ) -> Result<Option<Existing>, ClusterError> {
+        let Some(edge) = candidate(record, named)? else { return Ok(None) };
+        let is_revived = has_revived_end(&edge);
+        let Subjects { key, identity, content } = Subjects::of(edge, &record.marks)?;
+        let matches = |subject| self.0.get(subject).map(Option::unwrap_or_default);
+        if let Some(keyed) = key.map(matches).transpose()?.filter(|keyed| keyed.in_cluster > 0) {
+            let is_unique = keyed.in_files == 1 && keyed.in_cluster == 1;
+            return Ok(is_unique.then_some(Existing::Keyed(Cid::from_digest(keyed.edge))));
+        }
+        let equal = matches(content)?;
+        if equal.in_cluster == 0 || matches(identity)?.in_cluster > 0 || (key.is_some() && !is_revived) {
+            return Ok(None);
+        }
+        self.0.set(content, Matches { in_cluster: equal.in_cluster - 1, ..equal })?;
+        Ok(Some(Existing::Equal))
+    }
+}

@@ -1,0 +1,36 @@
+//! Parquet files that pyarrow, fastparquet and `DuckDB` have written.
+
+use super::inference::{check, refused};
+
+#[test]
+fn types_that_parquet_lacks_are_read_or_named() {
+    for file in [
+        &include_bytes!("parquet/timedelta-pyarrow.parquet")[..],
+        include_bytes!("parquet/timedelta-fastparquet.parquet"),
+    ] {
+        check("t", file, r#"1 {"id":1,"took":"PT49H"} duration"#, &[]);
+    }
+    check(
+        "t",
+        include_bytes!("parquet/infinity.parquet"),
+        r#"1 {"a":"infinity","b":"-infinity","id":1}"#,
+        &[],
+    );
+    refused("t", include_bytes!("parquet/interval.parquet"), "column \"took\" holds intervals");
+}
+
+#[test]
+fn a_colon_in_a_name_declares_nothing() {
+    check("t", include_bytes!("parquet/colons.parquet"), r#"a {"dc:title":"x","start:date":"y"} L"#, &[]);
+}
+
+#[test]
+fn damage_is_refused() {
+    let mut file = include_bytes!("parquet/checksums.parquet").to_vec();
+    check("t", &file, r#"1 {"id":1,"name":"Alice"}"#, &[]);
+    refused("t", &file[..file.len() - 9], "cut off");
+    let name = file.windows(5).position(|bytes| bytes == b"Alice").unwrap();
+    file[name] ^= 1;
+    refused("t", &file, "checksum");
+    refused("t", include_bytes!("parquet/library-panics.parquet"), "it is damaged");
+}
