@@ -176,3 +176,14 @@ async fn an_import_warns_of_nodes_without_keys_and_of_a_dump_that_is_cut_off() {
     }
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_imports_of_a_cluster_can_be_told_apart_in_its_history() {
+    let cluster = start().await;
+    for file in ["id\n1", "id\n2"] {
+        with_file(&cluster, "import", "n.csv", file).await.success();
+    }
+    let changes = "CALL db.changes() YIELD timestamp, time RETURN count(DISTINCT timestamp), count(time)";
+    assert_eq!(rows(&cluster, changes).await, json!([[2, 2]]));
+    cluster.finish();
+}

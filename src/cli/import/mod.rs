@@ -26,11 +26,11 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, process::ExitCode};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 pub(super) use self::{
     args::ImportArgs, formats::cargo_metadata::to_lines as lines_of_cargo_metadata, load::identity_of_node,
@@ -53,10 +53,12 @@ use crate::{
     client::{Client, no_marks},
     error::ClusterError,
     graph::{Change, Cid},
+    query::Map,
 };
 
 /// Reads of single entities at a time.
 const IN_FLIGHT: usize = 64;
+const ORACLE_WAIT: Duration = Duration::from_secs(5);
 pub(super) const GO_ON: &str = "what is written stays, and the same command resumes behind it";
 
 pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
@@ -184,6 +186,9 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     if load.has_marks && !cluster.takes_marks {
         return Err(no_marks());
     }
+    if cluster.takes_marks && !options.dry_run {
+        start_oracle(client).await;
+    }
     let began = Instant::now();
     let has_matches = matching::find(client, load, cluster.partitions).await?;
     // Otherwise every name is that of a new node.
@@ -257,6 +262,12 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         |(id, count): (String, u64)| count.saturating_sub(fsyncs_before.get(&id).copied().unwrap_or(0));
     let fsyncs = fsyncs(client).await?.into_iter().map(during).sum();
     Ok(Report { nodes, edges, acknowledged, seconds, fsyncs })
+}
+
+/// Until a cluster has issued a timestamp, its single writes all have timestamp 0, and history cannot tell imports apart.
+async fn start_oracle(client: &Client) {
+    // Release 0.2 has neither the procedure nor history, and writes need no oracle: so no failure matters.
+    let _ = timeout(ORACLE_WAIT, client.cypher("CALL db.timestamp()", &Map::new())).await;
 }
 
 async fn fsyncs(client: &Client) -> Result<BTreeMap<String, u64>, ClusterError> {

@@ -137,11 +137,10 @@ async fn parameters(session: &mut Session, text: &str, terms: BeginOptions) -> R
             let (terms, statement) =
                 (BeginOptions { only_reads: true, ..terms }, format!("RETURN\n{text}\nAS parameters"));
             let started = session.run_alone(terms, Map::new(), RESULT, &statement, Map::new()).await;
-            started.map_err(|error| Error {
-                message: format!("In the parameters: {}", error.message),
-                ..error
-            })?;
-            let (batch, end) = session.next(RESULT, ROWS).await?;
+            let place =
+                |error: Error| Error { message: format!("In the parameters: {}", error.message), ..error };
+            started.map_err(place)?;
+            let (batch, end) = session.next(RESULT, ROWS).await.map_err(place)?;
             if end.is_none() {
                 session.close(RESULT).await?;
             }
@@ -158,7 +157,7 @@ async fn parameters(session: &mut Session, text: &str, terms: BeginOptions) -> R
     }
 }
 
-/// Where the page has set the terms, the advice for drivers does not help.
+/// The advice for drivers does not help where the console has set the options. The console matches "The statement writes".
 fn explain(error: &Error, limit: Duration) -> String {
     match error.code {
         "Neo.ClientError.Statement.AccessMode" => {
