@@ -4,6 +4,8 @@
 //!   or in the cluster share one, an edge is only found by its whole first content, like one without a key.
 //! - An edge is not created beside an equal one that `db.revert` has restored, or that has `1` where the file now has `1.0`.
 
+use std::collections::BTreeMap;
+
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,7 @@ use crate::{
 
 /// Sources whose results are in memory at once.
 const SOURCES_AT_ONCE: usize = 1024;
+const SAMPLE_MAX: usize = 512;
 
 /// What the cluster has for an edge of the files.
 pub(super) enum Existing {
@@ -95,53 +98,141 @@ fn has_revived_end(edge: &EdgeBlock) -> bool {
     [edge.source_generation, edge.target_generation] != [Generation::FIRST; 2]
 }
 
-/// The first block of an edge that the cluster may have under another identity.
-fn candidate(record: &Record<Ends>, named: &Notes<Named>) -> Result<Option<EdgeBlock>, ClusterError> {
-    let there =
-        |name: &str| named.get(subject(name.as_bytes())).map(|known| known.and_then(|known| known.there));
-    let Some((from, to)) = there(&record.name.from)?.zip(there(&record.name.to)?) else { return Ok(None) };
-    let edge = EdgeBlock {
-        label: record.name.label.clone(),
-        source: Cid::from_digest(from.0),
-        target: Cid::from_digest(to.0),
-        source_generation: Generation(from.1),
-        target_generation: Generation(to.1),
-        properties: record.properties()?,
-    };
-    let may_exist = user_key(&record.marks).is_some()
-        || has_revived_end(&edge)
-        || edge.properties.values().any(|value| whole_float(value).is_some());
-    Ok(may_exist.then_some(edge))
+/// Why the cluster may have an edge under another identity.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Key,
+    RevivedEnd,
+    WholeFloat,
 }
+
+#[derive(Clone)]
+struct Candidate {
+    reason: Reason,
+    edge: EdgeBlock,
+    marks: Marks,
+}
+
+impl Candidate {
+    fn of(record: &Record<Ends>, named: &Notes<Named>) -> Result<Option<Self>, ClusterError> {
+        let there =
+            |name: &str| named.get(subject(name.as_bytes())).map(|known| known.and_then(|known| known.there));
+        let Some((from, to)) = there(&record.name.from)?.zip(there(&record.name.to)?) else {
+            return Ok(None);
+        };
+        let edge = EdgeBlock {
+            label: record.name.label.clone(),
+            source: Cid::from_digest(from.0),
+            target: Cid::from_digest(to.0),
+            source_generation: Generation(from.1),
+            target_generation: Generation(to.1),
+            properties: record.properties()?,
+        };
+        let reason = match user_key(&record.marks) {
+            Some(_) => Reason::Key,
+            None if has_revived_end(&edge) => Reason::RevivedEnd,
+            None if edge.properties.values().any(|value| whole_float(value).is_some()) => Reason::WholeFloat,
+            None => return Ok(None),
+        };
+        Ok(Some(Self { reason, edge, marks: record.marks.clone() }))
+    }
+}
+
+/// Evenly spaced candidates.
+#[derive(Default)]
+struct Sample {
+    candidates: Vec<Candidate>,
+    offered: u64,
+    /// The logarithm of their spacing.
+    halvings: u32,
+}
+
+impl Sample {
+    fn offer(&mut self, candidate: Candidate) {
+        if self.offered.trailing_zeros() >= self.halvings {
+            if self.candidates.len() == SAMPLE_MAX {
+                self.candidates = std::mem::take(&mut self.candidates).into_iter().step_by(2).collect();
+                self.halvings += 1;
+            }
+            self.candidates.push(candidate);
+        }
+        self.offered += 1;
+    }
+}
+
+type Candidates<'c> = &'c mut (dyn Iterator<Item = Result<Candidate, ClusterError>> + Send);
 
 #[derive(Default)]
 pub(super) struct ExistingEdges(Notes<Matches>);
 
 impl ExistingEdges {
     /// `None` if the cluster has none.
+    ///
+    /// Comparing all edges would double the time of an import. Those without a key are compared only if a sample finds an equal one.
     pub(super) async fn find(
         client: &Client,
         spools: &mut Spools,
         partitions: u32,
     ) -> Result<Option<Self>, ClusterError> {
-        let (mut found, mut sources, mut has_any) = (Self::default(), Spool::new()?, false);
-        let mut progress = Count::new("edges checked");
+        let (mut samples, mut progress) = (BTreeMap::<_, Sample>::new(), Count::new("edges sampled"));
         for record in spools.edges.read()? {
             progress.one_more();
-            let record = record?;
-            let Some(edge) = candidate(&record, &spools.named)? else { continue };
-            let (source, label) = (edge.source.digest(), edge.label.as_str());
-            let has_key = user_key(&record.marks).is_some();
+            if let Some(candidate) = Candidate::of(&record?, &spools.named)? {
+                samples.entry(candidate.reason).or_default().offer(candidate);
+            }
+        }
+        let mut reasons = Vec::new();
+        for (reason, Sample { candidates, .. }) in samples {
+            if reason == Reason::Key || Self::has_equal(client, candidates, partitions).await? {
+                reasons.push(reason);
+            }
+        }
+        if reasons.is_empty() {
+            return Ok(None);
+        }
+        let mut candidates = spools.edges.read()?.filter_map(|record| {
+            let candidate = record.and_then(|record| Candidate::of(&record, &spools.named));
+            candidate.map(|candidate| candidate.filter(|it| reasons.contains(&it.reason))).transpose()
+        });
+        Self::compare(client, &mut candidates, partitions).await
+    }
+
+    async fn has_equal(
+        client: &Client,
+        sample: Vec<Candidate>,
+        partitions: u32,
+    ) -> Result<bool, ClusterError> {
+        let Some(mut found) = Self::compare(client, &mut sample.iter().cloned().map(Ok), partitions).await?
+        else {
+            return Ok(false);
+        };
+        sample
+            .into_iter()
+            .try_fold(false, |has_any, candidate| Ok(has_any || found.take_for(candidate)?.is_some()))
+    }
+
+    async fn compare(
+        client: &Client,
+        candidates: Candidates<'_>,
+        partitions: u32,
+    ) -> Result<Option<Self>, ClusterError> {
+        let (mut found, mut sources, mut has_any) = (Self::default(), Spool::new()?, false);
+        let mut progress = Count::new("edges to compare");
+        for candidate in candidates {
+            progress.one_more();
+            let Candidate { reason, edge, marks } = candidate?;
+            let (source, label, has_key) = (edge.source.digest(), edge.label.as_str(), reason == Reason::Key);
             if found.count_in_files(Group::Source(source, label).subject(), has_key)? == 1 {
                 sources.push(&(*source, label.to_owned()))?;
             }
             found.count_in_files(Group::Pair(source, label, edge.target.digest()).subject(), has_key)?;
-            let Subjects { key, identity, content } = Subjects::of(edge, &record.marks)?;
-            for subject in key.into_iter().chain([identity, content]) {
+            let compares_content = !has_key || has_revived_end(&edge);
+            let Subjects { key, identity, content } = Subjects::of(edge, &marks)?;
+            for subject in key.into_iter().chain([identity, content].into_iter().filter(|_| compares_content))
+            {
                 found.count_in_files(subject, has_key)?;
             }
         }
-        drop(progress);
         let (mut sources, mut progress) =
             (sources.read()?.peekable(), Count::new("nodes searched for edges"));
         while sources.peek().is_some() {
@@ -212,9 +303,15 @@ impl ExistingEdges {
         record: &Record<Ends>,
         named: &Notes<Named>,
     ) -> Result<Option<Existing>, ClusterError> {
-        let Some(edge) = candidate(record, named)? else { return Ok(None) };
+        Candidate::of(record, named)?.map_or(Ok(None), |candidate| self.take_for(candidate))
+    }
+
+    fn take_for(
+        &mut self,
+        Candidate { edge, marks, .. }: Candidate,
+    ) -> Result<Option<Existing>, ClusterError> {
         let is_revived = has_revived_end(&edge);
-        let Subjects { key, identity, content } = Subjects::of(edge, &record.marks)?;
+        let Subjects { key, identity, content } = Subjects::of(edge, &marks)?;
         let matches = |subject| self.0.get(subject).map(Option::unwrap_or_default);
         if let Some(keyed) = key.map(matches).transpose()?.filter(|keyed| keyed.in_cluster > 0) {
             let is_unique = keyed.in_files == 1 && keyed.in_cluster == 1;
@@ -226,5 +323,28 @@ impl ExistingEdges {
         }
         self.0.set(content, Matches { in_cluster: equal.in_cluster - 1, ..equal })?;
         Ok(Some(Existing::Equal))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_spans_the_files_evenly() {
+        let (mut sample, node) = (Sample::default(), Cid::of(b""));
+        for number in 0..3000 {
+            let edge = EdgeBlock {
+                label: number.to_string(),
+                source: node,
+                target: node,
+                source_generation: Generation::FIRST,
+                target_generation: Generation::FIRST,
+                properties: BTreeMap::new(),
+            };
+            sample.offer(Candidate { reason: Reason::Key, edge, marks: Marks::default() });
+        }
+        let kept = Vec::from_iter(sample.candidates.iter().map(|it| it.edge.label.parse::<usize>().unwrap()));
+        assert_eq!(kept, Vec::from_iter((0..3000).step_by(8)));
     }
 }
