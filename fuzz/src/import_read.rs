@@ -3,7 +3,7 @@
 //! The first byte of an input picks the file extension, the second the flags. The rest is up to three files, separated by
 //! [`FILE_SEPARATOR`]. Whether a guess about a file is right is not checked; what is accepted must not depend on the
 //! encoding, and must survive `export` and `import`. After a first byte of [`GENERATED`] the rest describes a graph instead,
-//! which is written in a foreign format and must be read back exactly. After [`BINARY`] it is one file, such as Parquet or gzip,
+//! which is written in a foreign format and must be read back exactly. After [`BINARY`] it is one file, such as gzip,
 //! and after [`WORKSHEET`] the XML of a workbook's sheet.
 
 mod generated;

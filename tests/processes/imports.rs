@@ -148,6 +148,16 @@ async fn a_repeated_import_adds_no_edge_after_a_revert_or_when_a_column_becomes_
     let grown = "a,b,1\na,b,1\nc,d,2\na,b,1\nc,d,2.5\nc,d,2";
     assert_eq!([import(grown).await, import(grown).await], [[3, 3], [0, 6]]);
     assert_eq!(rows(&cluster, "MATCH ()-[r]->() RETURN count(r), sum(r.w)").await, json!([[6, 9.5]]));
+
+    // An edge of the cluster stands for one edge of the files, and for a keyed one only if a revert has lost its key.
+    let edge = |from: &str, rest: &str| {
+        format!(r#"{{"edge":"R","from":"{from}","to":"b","properties":{{"w":{rest}}}"#)
+    };
+    let both = format!("{}\n{}", edge("c", "1}"), edge("c", "1.0}"));
+    for edges in [edge("c", "1}"), both, edge("a", "1}"), edge("a", r#"1},"key":"k""#)] {
+        let report = with_file(&cluster, "import --output=json", "e.jsonl", &edges).await.success().json();
+        assert_eq!(report["created"], 1, "{edges}");
+    }
     cluster.finish();
 }
 

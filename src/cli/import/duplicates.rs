@@ -57,7 +57,7 @@ pub(super) async fn warn(
                 let file = load.files.position(*place).0;
                 load.tell(format!(
                     "{file}: the cluster has a :{label} whose {column:?} is {key}, but not with that key, so a second one is \
-                     created; to update nodes that Cypher or a dump has created, use MERGE with `query --param rows=@FILE`"
+                     created; name its --space, or if Cypher or a dump has created it, use MERGE with `query --param rows=@FILE`"
                 ));
                 return Ok(());
             }

@@ -50,8 +50,9 @@ enum Group<'g> {
     Pair(&'g [u8; 32], &'g str, &'g [u8; 32]),
     Key(&'g [u8; 32], &'g str, &'g [u8; 32], &'g str),
     Identity(&'g [u8; 32]),
-    /// The CID of a first block without its key, and with integers for whole floats.
-    Content(&'g [u8; 32]),
+    /// These two go by the CID of a first block without its key, and with integers for whole floats.
+    Restored(&'g [u8; 32]),
+    Unkeyed(&'g [u8; 32]),
 }
 
 impl Group<'_> {
@@ -64,7 +65,8 @@ impl Group<'_> {
 struct Subjects {
     key: Option<Subject>,
     identity: Subject,
-    content: Subject,
+    restored: Subject,
+    unkeyed: Subject,
 }
 
 impl Subjects {
@@ -78,7 +80,9 @@ impl Subjects {
             }
         }
         let content = Cid::of(&edge.encode_with(&Marks { edge_key: None, ..marks.clone() })?);
-        Ok(Self { key, identity, content: Group::Content(content.digest()).subject() })
+        let (restored, unkeyed) =
+            (Group::Restored(content.digest()).subject(), Group::Unkeyed(content.digest()).subject());
+        Ok(Self { key, identity, restored, unkeyed })
     }
 }
 
@@ -104,6 +108,8 @@ enum Reason {
     Key,
     RevivedEnd,
     WholeFloat,
+    /// It has none. If the cluster has this very edge, that stands for no other.
+    None,
 }
 
 #[derive(Clone)]
@@ -132,7 +138,7 @@ impl Candidate {
             Some(_) => Reason::Key,
             None if has_revived_end(&edge) => Reason::RevivedEnd,
             None if edge.properties.values().any(|value| whole_float(value).is_some()) => Reason::WholeFloat,
-            None => return Ok(None),
+            None => Reason::None,
         };
         Ok(Some(Self { reason, edge, marks: record.marks.clone() }))
     }
@@ -177,7 +183,9 @@ impl ExistingEdges {
         let (mut samples, mut progress) = (BTreeMap::<_, Sample>::new(), Count::new("edges sampled"));
         for record in spools.edges.read()? {
             progress.one_more();
-            if let Some(candidate) = Candidate::of(&record?, &spools.named)? {
+            if let Some(candidate) =
+                Candidate::of(&record?, &spools.named)?.filter(|it| it.reason != Reason::None)
+            {
                 samples.entry(candidate.reason).or_default().offer(candidate);
             }
         }
@@ -190,9 +198,13 @@ impl ExistingEdges {
         if reasons.is_empty() {
             return Ok(None);
         }
+        let enable = |candidate: Candidate| match reasons.contains(&candidate.reason) {
+            true => Some(candidate),
+            false => (reasons != [Reason::Key]).then_some(Candidate { reason: Reason::None, ..candidate }),
+        };
         let mut candidates = spools.edges.read()?.filter_map(|record| {
             let candidate = record.and_then(|record| Candidate::of(&record, &spools.named));
-            candidate.map(|candidate| candidate.filter(|it| reasons.contains(&it.reason))).transpose()
+            candidate.map(|candidate| candidate.and_then(enable)).transpose()
         });
         Self::compare(client, &mut candidates, partitions).await
     }
@@ -221,15 +233,23 @@ impl ExistingEdges {
         for candidate in candidates {
             progress.one_more();
             let Candidate { reason, edge, marks } = candidate?;
+            if reason == Reason::None {
+                found.count_in_files(Subjects::of(edge, &marks)?.identity, false)?;
+                continue;
+            }
             let (source, label, has_key) = (edge.source.digest(), edge.label.as_str(), reason == Reason::Key);
             if found.count_in_files(Group::Source(source, label).subject(), has_key)? == 1 {
                 sources.push(&(*source, label.to_owned()))?;
             }
             found.count_in_files(Group::Pair(source, label, edge.target.digest()).subject(), has_key)?;
-            let compares_content = !has_key || has_revived_end(&edge);
-            let Subjects { key, identity, content } = Subjects::of(edge, &marks)?;
-            for subject in key.into_iter().chain([identity, content].into_iter().filter(|_| compares_content))
-            {
+            let is_revived = has_revived_end(&edge);
+            let Subjects { key, identity, restored, unkeyed } = Subjects::of(edge, &marks)?;
+            let by_content = [
+                (!has_key || is_revived).then_some(identity),
+                is_revived.then_some(restored),
+                (!has_key).then_some(unkeyed),
+            ];
+            for subject in by_content.into_iter().chain([key]).flatten() {
                 found.count_in_files(subject, has_key)?;
             }
         }
@@ -288,8 +308,8 @@ impl ExistingEdges {
             let Some(first) = client.block(&neighbor.edge, from.clone()).await? else { continue };
             let Ok((Block::Edge(edge), marks)) = Block::decode_with_marks(&first) else { continue };
             let is_restored = numeric_id::in_block(&first).is_some() && has_revived_end(&edge);
-            let Subjects { key, content, .. } = Subjects::of(edge, &marks)?;
-            let equal = (key.is_none() || is_restored).then_some(content);
+            let Subjects { key, restored, unkeyed, .. } = Subjects::of(edge, &marks)?;
+            let equal = if is_restored { Some(restored) } else { key.is_none().then_some(unkeyed) };
             edges.extend(
                 key.into_iter().chain(if is_exact { Some(identity) } else { equal }).map(|it| (it, id)),
             );
@@ -303,26 +323,32 @@ impl ExistingEdges {
         record: &Record<Ends>,
         named: &Notes<Named>,
     ) -> Result<Option<Existing>, ClusterError> {
-        Candidate::of(record, named)?.map_or(Ok(None), |candidate| self.take_for(candidate))
+        Candidate::of(record, named)?
+            .filter(|candidate| candidate.reason != Reason::None)
+            .map_or(Ok(None), |candidate| self.take_for(candidate))
     }
 
     fn take_for(
         &mut self,
         Candidate { edge, marks, .. }: Candidate,
     ) -> Result<Option<Existing>, ClusterError> {
-        let is_revived = has_revived_end(&edge);
-        let Subjects { key, identity, content } = Subjects::of(edge, &marks)?;
+        let Subjects { key, identity, restored, unkeyed } = Subjects::of(edge, &marks)?;
         let matches = |subject| self.0.get(subject).map(Option::unwrap_or_default);
         if let Some(keyed) = key.map(matches).transpose()?.filter(|keyed| keyed.in_cluster > 0) {
             let is_unique = keyed.in_files == 1 && keyed.in_cluster == 1;
             return Ok(is_unique.then_some(Existing::Keyed(Cid::from_digest(keyed.edge))));
         }
-        let equal = matches(content)?;
-        if equal.in_cluster == 0 || matches(identity)?.in_cluster > 0 || (key.is_some() && !is_revived) {
+        if matches(identity)?.in_cluster > 0 {
             return Ok(None);
         }
-        self.0.set(content, Matches { in_cluster: equal.in_cluster - 1, ..equal })?;
-        Ok(Some(Existing::Equal))
+        // Only a revert loses an edge's key.
+        for group in [Some(restored), key.is_none().then_some(unkeyed)].into_iter().flatten() {
+            if let Some(equal) = self.0.get(group)?.filter(|equal| equal.in_cluster > 0) {
+                self.0.set(group, Matches { in_cluster: equal.in_cluster - 1, ..equal })?;
+                return Ok(Some(Existing::Equal));
+            }
+        }
+        Ok(None)
     }
 }
 

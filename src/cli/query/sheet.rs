@@ -40,13 +40,7 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         parse(quoting)
     });
     let records = records.map_err(|error| error.what())?;
-    // A header may begin with `#` too, so a comment is known by the blank behind it.
-    let is_comment = |record: &Row| !record.cells[0].is_quoted && record.cells[0].text.starts_with("# ");
-    let names_columns = |record: &Row| record.cells.iter().all(|cell| cell.text.parse::<f64>().is_err());
-    let first = records.iter().take(SAMPLE).position(|record| width(record) > 1);
-    let behind_comments =
-        records.iter().take(SAMPLE).position(|record| width(record) > 1 && !is_comment(record));
-    let titles = behind_comments.filter(|at| names_columns(&records[*at])).or(first);
+    let titles = header_position(&records);
     let titles = titles.filter(|titles| *titles == 0 || is_table(&records)).unwrap_or(0);
     let (header, records) =
         records[titles..].split_first().ok_or("it is empty: its first line must name the columns")?;
@@ -80,6 +74,21 @@ pub(super) fn read(text: &str) -> Result<Sheet, String> {
         notices.push(format!("line {line} is the first that is too short: {cells} cells separated by {separator:?}, and the header has {}", width(header)));
     }
     Ok(Sheet { rows: records.iter().map(row).collect::<Result<_, _>>()?, notices })
+}
+
+/// The first row of several cells. A header may begin with `#` too, so such a row is a comment only above a row that is wider, or
+/// that has words above numbers.
+fn header_position(records: &[Row]) -> Option<usize> {
+    let mut wide = records.iter().enumerate().take(SAMPLE).filter(|(_, record)| width(record) > 1).peekable();
+    let (first, first_record) = *wide.peek()?;
+    let is_comment = |record: &Row| !record.cells[0].is_quoted && record.cells[0].text.starts_with("# ");
+    let has_number =
+        |record: &Row| record.cells.iter().any(|cell| cell.text.replace(',', ".").parse::<f64>().is_ok());
+    let is_header = |(at, record): &(usize, &Row)| {
+        let heads_numbers = records.get(at + 1).is_some_and(has_number);
+        !has_number(record) && (width(record) > width(first_record) || heads_numbers)
+    };
+    Some(wide.find(|(_, record)| !is_comment(record)).filter(is_header).map_or(first, |(at, _)| at))
 }
 
 /// Cells up to the last one that is not blank.
@@ -129,6 +138,7 @@ mod tests {
         ] {
             assert_eq!(read(text).unwrap().rows, rows, "{text:?}");
         }
+        assert_eq!(read("# name,city\nAnn,Oslo\nBo,Rome").unwrap().rows.len(), 2);
         assert_eq!(read("name\nAnn\na;b").unwrap().rows, [row(&[("name", "Ann")]), row(&[("name", "a;b")])]);
     }
 

@@ -66,11 +66,13 @@ pub(super) fn is_one(head: &str, ending: &str) -> bool {
 }
 
 /// Whether the first line is the header of a table of nodes behind a `#`, as NumPy and Unix tools write it.
+/// Pairs of integers are edges all the same.
 fn has_commented_key(head: &str) -> bool {
     let Some(line) = head.lines().next().and_then(|line| line.strip_prefix('#')) else { return false };
     let names = split(line, separator(head)).0;
     names.first().is_some_and(|first| ["id", "key"].iter().any(|key| key.eq_ignore_ascii_case(first)))
         && first_lines(head).all(|words| words.len() == names.len())
+        && !first_lines(head).all(|words| is_numbered(&words))
 }
 
 /// Whether `--columns` describes an edge list.

@@ -251,14 +251,13 @@ fn object(
     }
     match (shape, position) {
         (Some(Shape::Edge { from, to, kind }), _) => {
-            let mut take = |place: usize| key(fields.remove(&names[place]).as_ref(), &names[place]);
-            let (from, to) = (take(from)?, take(to)?);
-            if [&from, &to]
-                .iter()
-                .any(|end| end.strip_suffix(".0").is_some_and(|it| it.parse::<i64>().is_ok()))
-            {
+            let is_whole_float =
+                |end: &Json| end.is_f64() && end.as_f64().is_some_and(|end| end.fract() == 0.0);
+            if [from, to].iter().any(|place| fields.get(&names[*place]).is_some_and(is_whole_float)) {
                 load.notice_once("keys are compared as they are written, so an end like 2.0 does not name 2");
             }
+            let mut take = |place: usize| key(fields.remove(&names[place]).as_ref(), &names[place]);
+            let (from, to) = (take(from)?, take(to)?);
             let is_type = |kind: &usize| {
                 options.type_column.is_some() || !fields[&names[*kind]].as_str().is_some_and(is_direction)
             };

@@ -10,6 +10,7 @@ mod header;
 pub(super) mod json;
 mod panics;
 mod parquet;
+mod parquet_pages;
 mod python;
 mod record;
 mod survey;

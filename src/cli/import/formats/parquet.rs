@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, convert::Infallible, fmt::Display, fs::File, it
 
 use parquet::{
     basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical},
-    file::reader::{FileReader as _, SerializedFileReader},
+    file::{
+        metadata::ParquetMetaData,
+        reader::{FileReader as _, SerializedFileReader},
+    },
     record::{self, Field},
     schema::types::Type as Schema,
 };
@@ -15,6 +18,7 @@ use super::{
     cells::{Notation, Type},
     header::{self, Header, Role},
     panics::contain,
+    parquet_pages,
     record::RecordReader,
     survey::{Inference, shell_word},
 };
@@ -50,15 +54,9 @@ fn damaged(error: impl Display) -> ClusterError {
 
 pub(super) fn read(file: File, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
     load.counts("row");
-    let packed = file.metadata().map_err(unreadable)?.len();
+    let raw = file.try_clone().map_err(unreadable)?;
     let file = contain(|| SerializedFileReader::new(file)).map_err(damaged)?;
-    // Run-length encoding holds any number of values in a few bytes, so each value counts as a byte at least.
-    let sizes = file.metadata().row_groups().iter().flat_map(|group| {
-        let chunks = group.columns().iter();
-        chunks.map(|chunk| chunk.uncompressed_size().max(chunk.num_values()).max(group.num_rows()))
-    });
-    let unpacked = sizes.fold(0_u64, |sum, size| sum.saturating_add(size.unsigned_abs()));
-    options.expansion_limit().check(packed, unpacked)?;
+    check_expansion(&raw, file.metadata(), options)?;
 
     let schemas = file.metadata().file_metadata().schema().get_fields();
     let mut entries = file.metadata().file_metadata().key_value_metadata().into_iter().flatten();
@@ -120,6 +118,22 @@ pub(super) fn read(file: File, options: &Options, load: &mut Load) -> Result<(),
         let taken = convert(&row, index, schemas, &units, &header, options)
             .and_then(|(cells, content)| reader.take(&Row::new(number, cells), content, load));
         taken.or_else(|error| load.reject(number, error, || Ok(display(&row))))?;
+    }
+    Ok(())
+}
+
+fn check_expansion(file: &File, metadata: &ParquetMetaData, options: &Options) -> Result<(), ClusterError> {
+    let (packed, mut unpacked) = (file.metadata().map_err(unreadable)?.len(), 0_u64);
+    for group in metadata.row_groups() {
+        let mut values = group.num_rows().unsigned_abs();
+        for chunk in group.columns() {
+            let range = contain(|| Ok::<_, Infallible>(chunk.byte_range())).map_err(damaged)?;
+            let extent = parquet_pages::measure(file, range);
+            (unpacked, values) = (unpacked.saturating_add(extent.bytes), values.max(extent.values));
+        }
+        // Run-length encoding holds any number of values in a few bytes, so those of the longest column count as a byte each.
+        unpacked = unpacked.saturating_add(values);
+        options.expansion_limit().check(packed, unpacked)?;
     }
     Ok(())
 }

@@ -23,9 +23,9 @@ pub(super) fn to_json(literal: &str) -> Option<String> {
                 let rest =
                     std::iter::from_fn(|| chars.next_if(|it| it.is_alphanumeric() || "._+-".contains(*it)));
                 match String::from_iter([next].into_iter().chain(rest)).as_str() {
-                    "True" | "np.True_" => json += "true",
-                    "False" | "np.False_" => json += "false",
-                    "None" | "nan" => json += "null",
+                    "True" | "true" | "np.True_" => json += "true",
+                    "False" | "false" | "np.False_" => json += "false",
+                    "None" | "null" | "nan" => json += "null",
                     word if word.starts_with("np.") && chars.next_if_eq(&'(').is_some() => closers.push(""),
                     word if word.parse().is_ok_and(f64::is_finite) => json += word,
                     _ => return None,

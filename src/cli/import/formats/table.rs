@@ -1,7 +1,7 @@
 //! CSV files and sheets: a node or an edge a row. A table is read twice, first to check every guess against all its rows.
 
 use super::{
-    Content, Load, Options,
+    Content, Load, Missing, Options,
     cells::{MISSING_MARKS, Notation, Type},
     header::{Header, Role},
     record::RecordReader,
@@ -97,7 +97,7 @@ pub(super) fn read(
     let notation = Notation { decimal, date_order: options.date_order };
     let reader = RecordReader { header: &header, columns, notation, options };
     let text = if let Source::Text(text, _) = source { Some(text) } else { None };
-    each_row(&mut source, &header, &mut |row, verdict| {
+    each_row(&mut source, &header, options, &mut |row, verdict| {
         let taken = match verdict {
             Verdict::Skipped(why) => {
                 load.skip(row.line, why);
@@ -122,7 +122,7 @@ fn survey(
 ) -> Result<Findings, ClusterError> {
     let mut findings =
         Findings { surveys: vec![Survey::default(); header.columns.len()], ..Findings::default() };
-    each_row(source, header, &mut |row, verdict| {
+    each_row(source, header, options, &mut |row, verdict| {
         load.surveyed.one_more();
         match verdict {
             Verdict::Skipped(_) => return Ok(()),
@@ -137,7 +137,8 @@ fn survey(
             Verdict::Data => {}
         }
         findings.rows += 1;
-        findings.totals = is_total(&row.cells[0].text).then_some(row.line);
+        let first = &row.cells[0].text;
+        findings.totals = (is_total(first) && !first.eq_ignore_ascii_case("sum")).then_some(row.line);
         for ((survey, column), cell) in findings.surveys.iter_mut().zip(&header.columns).zip(&row.cells) {
             let text = cell.text.trim();
             let is_open = matches!(column.holds, Some(Type::Int | Type::Float))
@@ -199,7 +200,9 @@ fn report(findings: &Findings, header: &Header, columns: &[Inference], options: 
             ),
         );
     }
-    if let Some((line, end)) = &findings.missing_end {
+    if let Some((line, end)) = &findings.missing_end
+        && options.missing_nodes == Some(Missing::Create)
+    {
         let next = format!("if it marks a missing end, say --null {} --missing-nodes skip", shell_word(end));
         load.notice(Some(*line), format_args!("{end} is read as the key of a node; {next}"));
     }
@@ -234,7 +237,9 @@ fn report(findings: &Findings, header: &Header, columns: &[Inference], options: 
 }
 
 fn has_escape(text: &str) -> bool {
-    text.split('\\').skip(1).any(|rest| rest.is_empty() || rest.starts_with(['n', 'r', 't', '"']))
+    let is_windows_path = text.contains(":\\") && !text.contains(":\\\\");
+    !is_windows_path
+        && text.split('\\').skip(1).any(|rest| rest.is_empty() || rest.starts_with(['n', 'r', 't', '"']))
 }
 
 fn is_total(text: &str) -> bool {
@@ -270,7 +275,12 @@ fn cell_count(cells: usize, header: &Header) -> String {
 
 type Take<'t> = &'t mut dyn FnMut(&Row, Verdict) -> Result<(), ClusterError>;
 
-fn each_row(source: &mut Source<'_>, header: &Header, take: Take<'_>) -> Result<(), ClusterError> {
+fn each_row(
+    source: &mut Source<'_>,
+    header: &Header,
+    options: &Options,
+    take: Take<'_>,
+) -> Result<(), ClusterError> {
     let rows: Box<dyn Iterator<Item = Result<Row, ClusterError>>> = match source {
         Source::Text(text, quoting) => {
             let mut rows = Rows::with_quoting(text.reader()?, header.separator.unwrap_or(b','), *quoting);
@@ -297,8 +307,8 @@ fn each_row(source: &mut Source<'_>, header: &Header, take: Take<'_>) -> Result<
                 names = row.cells;
                 continue;
             }
-            None if !header.is_guarded && repeats(&row, &names) => {
-                take(&row, Verdict::Skipped("a repeated header"))?;
+            None if !header.is_guarded && options.columns.is_empty() && repeats(&row, &names) => {
+                take(&row, Verdict::Skipped("a repeated header, which --columns would make data"))?;
                 continue;
             }
             None if are_numbered == Some(true)

@@ -353,6 +353,8 @@ fn no_column_is_lost_and_no_header_becomes_data() {
     check("t.csv", ",id\n0,1", r#"1 {"column 1":0,"id":1}"#, &["column 1:int"]);
     check("t.csv", "id,n\n1,2\nid,n\n\u{feff}id,n\n3,4", r#"1 {"id":1,"n":2} | 3 {"id":3,"n":4}"#, &[]);
     check("t.csv", "id\na\nTotal", r#"a {"id":"a"} | Total {"id":"Total"}"#, &["line 3: the last row"]);
+    check("t.csv --columns id,n", "id,n\nid,n", r#"id {"id":"id","n":"n"}"#, &[]);
+    check("t.tsv", "# id\tparent\n1\t1", r#"1 {"id":1} | 1-RELATED_TO->1 {}"#, &[]);
     refused("t.tsv", "#id\tname\n1\tAnn", "--key");
     check("t.tsv --key #id", "#id\tname\n1\tAnn", r##"1 {"#id":1,"name":"Ann"}"##, &[]);
     let graph = r#"1 {"id":1} | NA {"id":"NA"} | 1-RELATED_TO->NA {}"#;
@@ -362,8 +364,8 @@ fn no_column_is_lost_and_no_header_becomes_data() {
 
 #[test]
 fn the_python_values_of_networkx_are_read() {
-    let line = r#"a a {'w': np.float64(-5e-01), 's': "it's\xa0", 'at': (1, 2), 'one': (1,), 'is': True}"#;
-    let edge = "{\"at\":[1,2],\"is\":true,\"one\":[1],\"s\":\"it's\u{a0}\",\"w\":-0.5}";
+    let line = r#"a a {'w': np.float64(-5e-01), 's': "it's\xa0", 'at': (1, 2), 'one': (1,), 'is': True, 'no': false}"#;
+    let edge = "{\"at\":[1,2],\"is\":true,\"no\":false,\"one\":[1],\"s\":\"it's\u{a0}\",\"w\":-0.5}";
     check("g.edgelist", line, &format!(r#"a {{"id":"a"}} | a-RELATED_TO->a {edge}"#), &[]);
     refused("g.edgelist", "a b {'d': datetime.date(2024, 1, 31)}", "line 1: the properties in braces");
     refused("g.json", r#"{"nodes": [{"id": 1, "x": NaN}]}"#, "JSON has no NaN");
@@ -379,4 +381,10 @@ fn a_tar_archive_is_named_and_rejects_overwrite_only_rejects() {
     std::fs::write(&path, "id\n7").unwrap();
     refused(&line, "id\n1", "no file of rejects");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "id\n7");
+}
+
+#[test]
+fn a_clean_table_is_only_described() {
+    let files = [("n.csv", &b"id,path\nNA,C:\\temp\\report\nsum,x"[..]), ("e.csv", b"from,to\nsum,NA")];
+    assert_eq!(loaded(&files, &Options::default()).unwrap().notices.len(), 2);
 }

@@ -34,3 +34,12 @@ fn damage_is_refused() {
     refused("t", &file, "checksum");
     refused("t", include_bytes!("parquet/library-panics.parquet"), "it is damaged");
 }
+
+#[test]
+fn a_page_that_declares_more_than_the_footer_counts_against_the_limit() {
+    let file = include_bytes!("parquet/checksums.parquet");
+    // The first page's type, and then its unpacked size: a gigabyte.
+    assert_eq!(file[4..7], [0x15, 6, 0x15]);
+    refused("t", [&file[..7], b"\xfe\xff\xff\xff\x07", &file[8..]].concat(), "--max-unpacked");
+    refused("t --max-unpacked 20", file, "--max-unpacked");
+}
