@@ -248,7 +248,11 @@ runChecks({
     await drawn(1, 0);
     await eventually(async () => assert.equal((await captions()).length, 1));
     const parse = (text) => new DOMParser().parseFromString(text, "image/svg+xml").documentElement.textContent;
-    assert.equal(await page.evaluate(parse, await download("SVG")), "a\uFFFD\uFFFD\uFFFD😀");
+    const svg = await download("SVG");
+    // The console's content security policy forbids DOMParser.
+    const blank = await page.context().browser().newPage();
+    assert.equal(await blank.evaluate(parse, svg), "a\uFFFD\uFFFD\uFFFD😀");
+    await blank.close();
   },
 
   async "users' text stays text, in the page and in downloads"(page) {
