@@ -43,14 +43,14 @@ struct Matches {
     has_keys: bool,
 }
 
-/// The subjects under which edges are counted.
+/// The hash keys by which the edges of the files are joined with those of the cluster.
 #[derive(Serialize)]
 enum Group<'g> {
     Source(&'g [u8; 32], &'g str),
     Pair(&'g [u8; 32], &'g str, &'g [u8; 32]),
     Key(&'g [u8; 32], &'g str, &'g [u8; 32], &'g str),
     Identity(&'g [u8; 32]),
-    /// These two go by the CID of a first block without its key, and with integers for whole floats.
+    /// This and `Unkeyed` hold a content hash that ignores the edge key, and treats `1.0` as `1`.
     Restored(&'g [u8; 32]),
     Unkeyed(&'g [u8; 32]),
 }
@@ -61,7 +61,7 @@ impl Group<'_> {
     }
 }
 
-/// The groups of one edge, by which it is compared.
+/// The join keys of one edge.
 struct Subjects {
     key: Option<Subject>,
     identity: Subject,
@@ -108,7 +108,7 @@ enum Reason {
     Key,
     RevivedEnd,
     WholeFloat,
-    /// It has none. If the cluster has this very edge, that stands for no other.
+    /// Only its identity is recorded, so that its copy in the cluster is not matched with another edge.
     None,
 }
 
@@ -149,7 +149,7 @@ impl Candidate {
 struct Sample {
     candidates: Vec<Candidate>,
     offered: u64,
-    /// The logarithm of their spacing.
+    /// The sampling stride is two to this power.
     halvings: u32,
 }
 
@@ -317,7 +317,7 @@ impl ExistingEdges {
         Ok(edges)
     }
 
-    /// Each equal edge of the cluster is given out once.
+    /// An equal edge of the cluster matches one edge of the files, so that parallel edges keep their number.
     pub(super) fn take(
         &mut self,
         record: &Record<Ends>,

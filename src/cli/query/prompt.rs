@@ -80,7 +80,7 @@ pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), Clu
                         words.learn(entry.as_deref().filter(|entry| !entry.starts_with(':')).unwrap_or_default());
                         continue;
                     }
-                    // The advice of that code is about the command line.
+                    // A usage error's advice names `--help`, which the prompt does not have.
                     Err(error) if error.code() == ErrorCode::Usage => output::visible(&format!("error[{}]: {}", error.code(), error.what())),
                     Err(error) => output::visible(&error.report()),
                 },

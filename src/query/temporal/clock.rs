@@ -21,13 +21,13 @@ pub(super) fn split(local: LocalDateTime) -> (Date, i64) {
     (date, of_day(seconds * NANOSECONDS_OF_SECOND + i64::from(local.nanoseconds)))
 }
 
-/// The instant so many nanoseconds, of less than a day, after midnight.
+/// The local date-time so many nanoseconds, of less than a day, after midnight.
 pub(super) fn join(date: Date, nanoseconds: i64) -> Result<LocalDateTime, Problem> {
     let seconds = date.days.checked_mul(SECONDS_OF_DAY).ok_or_else(out_of_range)?;
     after(LocalDateTime { seconds, nanoseconds: 0 }, 0, nanoseconds)
 }
 
-/// The instant so much later, or earlier where the numbers are negative.
+/// The local date-time so much later, or earlier where the numbers are negative.
 pub(super) fn after(local: LocalDateTime, seconds: i64, nanoseconds: i64) -> Result<LocalDateTime, Problem> {
     let nanoseconds = nanoseconds.checked_add(i64::from(local.nanoseconds)).ok_or_else(out_of_range)?;
     let seconds = local
@@ -40,7 +40,7 @@ pub(super) fn after(local: LocalDateTime, seconds: i64, nanoseconds: i64) -> Res
     Ok(LocalDateTime { seconds, nanoseconds: nanoseconds.rem_euclid(NANOSECONDS_OF_SECOND) as u32 })
 }
 
-/// What is wrong with an instant that no value can hold.
+/// The error for a date-time that is out of range.
 pub(super) fn out_of_range() -> Problem {
     Problem::Argument(format!(
         "the result is out of range: years are from {} to {}",
