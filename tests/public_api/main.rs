@@ -19,7 +19,11 @@ use modules::Crate;
 const CRATES: [(&str, &str); 3] =
     [("kotoba_db_cluster", "."), ("kotoba_db_cluster_proto", "proto"), ("kotoba_sim", "sim")];
 const GOLDEN: &str = "tests/golden/public-api.txt";
-const BASELINES: [&str; 2] = ["tests/golden/public-api-0.1.txt", "tests/golden/public-api-0.2.txt"];
+const BASELINES: [&str; 3] = [
+    "tests/golden/public-api-0.1.txt",
+    "tests/golden/public-api-0.2.txt",
+    "tests/golden/public-api-4e3137c6.txt",
+];
 
 #[test]
 fn the_public_api_is_compatible_with_every_baseline_and_matches_its_listing() {
