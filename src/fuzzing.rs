@@ -1,24 +1,20 @@
 //! Private decoders, opened to the fuzz targets in `fuzz/`. Hidden, and no part of the library's promise.
 
 use bytes::Bytes;
-use kotoba_db_cluster_proto::v1;
-
 #[cfg(all(feature = "node", not(madsim)))]
-pub use crate::cli::fuzzing::{FileEntity, csv_rows, export, import};
+pub use kotoba_cli::fuzzing::{FileEntity, csv_rows, export, import};
+use kotoba_consensus::{
+    multiraft::GroupMessage,
+    raft::{Body, BootEpoch, GroupId, Message, ReplicaId},
+};
+use kotoba_db_cluster_proto::v1;
+use kotoba_rpc::wire::consensus::{self as wire, GroupMembers, InboundPayload, WireEntry};
 #[cfg(feature = "node")]
-pub use crate::node::txn::fuzzing::{
+pub use kotoba_session::fuzzing::{
     DecodedMessage, decode_call, decode_errand, decode_fragment_rows, decode_listings, decode_read_response,
     decode_terminations, decode_values, encode_values, recode_read_requests,
 };
-use crate::{
-    multiraft::GroupMessage,
-    raft::{Body, BootEpoch, GroupId, Message, ReplicaId},
-    storage::wal::EntryKind,
-    wire::{
-        consensus as wire,
-        consensus::{GroupMembers, InboundPayload, WireEntry},
-    },
-};
+use kotoba_storage::wal::EntryKind;
 
 /// A message of a peer as the core is given it, and the bytes it is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +43,7 @@ pub struct PeerFrame {
 /// What an item of a snapshot of this version adds to its digest.
 #[must_use]
 pub fn snapshot_item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
-    crate::graph::snapshot::item_sum(version, key, value)
+    kotoba_graph::snapshot::item_sum(version, key, value)
 }
 
 /// What a frame says, and how much of it was dropped.

@@ -4,109 +4,99 @@
 //! - [`raft`], [`multiraft`] and [`storage::wal`]: the consensus core and the log under it. Without default features the crate
 //!   is these and `host`, free of I/O and of the standard library; the feature `disk` adds real files.
 //! - `KotobaCluster` and `client` (default features): a node of the database, and its clients.
-// The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
-#![cfg_attr(madsim, allow(clippy::disallowed_methods))]
+//!
+//! This crate only re-exports the internal crates under `src/`. Its paths are the stable ones: do not depend on those crates.
 #![cfg_attr(not(feature = "std"), no_std)]
 #![forbid(unsafe_code)]
 
-extern crate alloc;
-#[cfg(all(test, not(feature = "std")))]
-extern crate std;
-
-/// Whether a known bug is to be made here, to see that the tests find it (see `docs/testing.md`).
-#[cfg(not(kotoba_mutants))]
-macro_rules! mutant {
-    ($id:ident) => {
-        false
-    };
-}
-#[cfg(kotoba_mutants)]
-macro_rules! mutant {
-    ($id:ident) => {
-        $crate::mutants::is_active($crate::mutants::Mutant::$id)
-    };
-}
-
-/// An internal bound that a simulation may shrink (see `bounds.rs`).
-#[cfg(not(all(feature = "model", feature = "graph")))]
-#[allow(unused_macros, reason = "some sets of features have no such bound")]
-macro_rules! bound {
-    ($name:expr $(, $least:expr)?) => {
-        $name
-    };
-}
-#[cfg(all(feature = "model", feature = "graph"))]
-macro_rules! bound {
-    ($name:expr) => {
-        bound!($name, 1)
-    };
-    ($name:expr, $least:expr) => {
-        $crate::bounds::value(const { $crate::bounds::hash(stringify!($name)) }, $name, $least)
-    };
-}
-
-#[cfg(feature = "node")]
-pub mod api;
-#[cfg(feature = "query")]
-pub mod bolt;
-#[cfg(all(feature = "model", feature = "graph"))]
-#[doc(hidden)]
-pub mod bounds;
-#[cfg(all(feature = "node", not(madsim)))]
-pub mod cli;
-#[cfg(feature = "node")]
-pub mod client;
-#[cfg(feature = "node")]
-pub mod error;
-#[cfg(all(feature = "node", not(madsim)))]
-mod files;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-#[cfg(feature = "graph")]
-pub mod graph;
-#[cfg(any(feature = "graph", feature = "query"))]
-mod hashed;
-pub mod host;
-mod level;
-pub mod limits;
-pub mod multiraft;
-#[cfg(kotoba_mutants)]
-pub mod mutants;
-#[cfg(feature = "node")]
-mod net;
-#[cfg(feature = "node")]
-mod node;
-pub mod placement;
-#[cfg(feature = "query")]
-pub mod query;
-pub mod raft;
-#[cfg(all(feature = "disk", not(madsim)))]
-mod runtime;
-#[cfg(all(feature = "disk", madsim))]
-pub mod runtime;
-#[cfg(feature = "node")]
-mod search;
-pub mod storage;
-// Public for the simulator. Its interface may still change.
-#[doc(hidden)]
-pub mod txn;
-#[cfg(feature = "node")]
-mod types;
-/// Who looks on while a simulated node works.
+/// Observes the replicas of a simulated node.
 #[cfg(madsim)]
 pub mod watcher {
-    pub use crate::node::driver::watcher::{Moment, Watcher, install};
+    pub use kotoba_node::driver::watcher::{Moment, Watcher, install};
 }
 /// Failpoints and trace events of a simulated node's transactions.
 #[cfg(madsim)]
 pub mod probe {
-    pub use crate::node::probe::{Event, Failpoint, Probe, Step, install};
+    pub use kotoba_node::probe::{Event, Failpoint, Probe, Step, install};
 }
-#[cfg(feature = "wire")]
-mod wire;
 
-pub use self::level::{FeatureLevel, UnknownLevel};
+#[cfg(all(feature = "model", feature = "graph"))]
+#[doc(hidden)]
+pub use kotoba_base::bounds;
+#[cfg(kotoba_mutants)]
+#[doc(inline)]
+pub use kotoba_base::mutants;
+#[doc(inline)]
+pub use kotoba_base::{
+    level::{FeatureLevel, UnknownLevel},
+    limits,
+};
+#[cfg(feature = "query")]
+#[doc(inline)]
+pub use kotoba_bolt as bolt;
+#[cfg(all(feature = "node", not(madsim)))]
+#[doc(inline)]
+pub use kotoba_cli as cli;
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use kotoba_client as client;
+/// The Raft core.
+///
+/// Three replicas in one loop:
+///
+/// ```
+#[doc = include_str!("../examples/embed.rs")]
+/// ```
+///
+#[doc(inline)]
+pub use kotoba_consensus::raft;
+#[doc(inline)]
+pub use kotoba_consensus::{multiraft, placement};
+#[cfg(feature = "graph")]
+#[doc(inline)]
+pub use kotoba_graph as graph;
+/// Replication of a state machine of your own.
+///
+/// Three members in one process:
+///
+/// ```
+#[doc = include_str!("../examples/counter.rs")]
+/// ```
+///
+#[doc(inline)]
+pub use kotoba_host as host;
+#[cfg(feature = "query")]
+#[doc(inline)]
+pub use kotoba_query as query;
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use kotoba_rpc::{
+    error,
+    net::secret::ClusterSecret,
+    types::{
+        AllowedHost, Answer, Bookmark, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency,
+        Direction, DistributedQuery, Entity, EntityKind, Freshness, FullCopy, HealthProblem, LinkFault,
+        LogEntry, LogTuning, MembershipConfig, Neighbor, NetworkTuning, NodeId, NodeInfo, NodeRole,
+        PartitionId, Query, QueryOptions, QueryResult, RaftTuning, ReadLevel, ReadOptions, ReadPlace,
+        Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken, Sickness, Staleness,
+        StoreTuning, Table, TlsConfig, Tuning, Version,
+    },
+};
+#[cfg(all(feature = "node", madsim))]
+#[doc(inline)]
+pub use kotoba_runtime as runtime;
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use kotoba_server::api;
+#[doc(inline)]
+pub use kotoba_storage as storage;
+// Public for the simulator. Its interface may still change.
+#[doc(hidden)]
+pub use kotoba_txn as txn;
+
 #[cfg(feature = "node")]
 pub use self::{
     api::{
@@ -115,16 +105,6 @@ pub use self::{
     },
     error::{ClusterError, ErrorCode},
     graph::{Cid, Operation, OperationDetails, Properties, Value},
-    net::secret::ClusterSecret,
     placement::manager::{DistributionStats, KeyRange, PartitionManager, RebalancePlan},
     raft::ReadMode,
-    types::{
-        AllowedHost, Answer, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency,
-        Direction, DistributedQuery, Entity, EntityKind, FullCopy, LogEntry, LogTuning, MembershipConfig,
-        Neighbor, NetworkTuning, NodeId, NodeInfo, NodeRole, PartitionId, Query, QueryResult, RaftTuning,
-        ReadOptions, ReadPlace, Receipt, ReplicationConfig, ReplicationHealth, ResourceLimits, SessionToken,
-        Staleness, StoreTuning, Table, TlsConfig, Tuning, Version,
-    },
 };
-#[cfg(feature = "node")]
-pub use crate::types::{Bookmark, Freshness, HealthProblem, LinkFault, QueryOptions, ReadLevel, Sickness};

@@ -1,55 +1,37 @@
-//! The layers of `src/`: a module uses only what its row of the table in `ARCHITECTURE.md` allows.
+//! The layers of `src/`: a crate or module uses only what its row in `ARCHITECTURE.md` allows.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
-const TABLE: &str = include_str!("../ARCHITECTURE.md");
-/// They see everything: the crate's front, the program, and its back door for the fuzz targets.
-const FREE: [&str; 6] = ["lib.rs", "main.rs", "allocator.rs", "fuzzing.rs", "mutants.rs", "mutants/table.rs"];
+const PAGE: &str = include_str!("../ARCHITECTURE.md");
 
-/// A row of the table. `node/driver` is a part of `node`, and may use whatever that may.
-#[derive(Debug)]
-struct Layer {
-    name: String,
-    uses: BTreeSet<String>,
-}
-
-/// The rows, the lowest layer first.
-fn layers() -> Vec<Layer> {
-    let rows = TABLE.lines().skip_while(|line| !line.starts_with("| module |")).skip(2);
-    let mut layers: Vec<Layer> = Vec::new();
+/// The table that begins with `heading`. A row may use the rows that its last cell names; a crate also all that those may use.
+fn table(heading: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let rows = PAGE.lines().skip_while(|line| !line.starts_with(heading)).skip(2);
+    let mut table = BTreeMap::<String, BTreeSet<String>>::new();
     for row in rows.take_while(|line| line.starts_with('|')) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let name = cells[1].trim_matches('`').to_owned();
-        let family = name.rsplit_once('/').map_or("", |(family, _)| family).to_owned();
-        let full = |part: &str| {
-            let part = part.trim().trim_matches('`');
-            if family.is_empty() { part.to_owned() } else { format!("{family}/{part}") }
-        };
-        let above = layers.iter().map(|layer| &layer.name).filter(|layer| layer.starts_with(&family));
-        let mut uses: BTreeSet<String> = match cells[3].strip_prefix("all above") {
-            Some(rest) => {
-                let but: Vec<String> = rest.trim_start_matches(" but").split(',').map(full).collect();
-                above.filter(|layer| !but.contains(layer)).cloned().collect()
+        let name = cells[1].trim_matches('`');
+        let parent = &name[..name.find('/').map_or(0, |at| at + 1)];
+        let mut allowed = BTreeSet::from([name.to_owned()]);
+        for used in cells[3].split(", ").filter(|used| *used != "–") {
+            let used = format!("{parent}{used}");
+            let below =
+                table.get(&used).unwrap_or_else(|| panic!("`{name}` uses {used}, which has no row above"));
+            if parent.is_empty() {
+                allowed.extend(below.clone());
             }
-            None if cells[3] == "–" => BTreeSet::new(),
-            None => cells[3].split(',').map(full).collect(),
-        };
-        for used in &uses {
-            assert!(
-                layers.iter().any(|layer| layer.name == *used),
-                "`{name}` uses {used}, which has no row above"
-            );
+            allowed.insert(used);
         }
-        if let Some(whole) = layers.iter().find(|layer| layer.name == family) {
-            uses.extend(whole.uses.iter().cloned());
-        }
-        uses.insert(name.clone());
-        layers.push(Layer { name, uses });
+        table.insert(name.to_owned(), allowed);
     }
-    assert!(layers.len() > 10, "the table was not found");
-    layers
+    assert!(table.len() > 10, "the table was not found");
+    table
 }
 
 /// Notes the paths of one file that leave its module, from the crate's root.
@@ -73,7 +55,7 @@ impl Paths {
                     }
                 }
                 TokenTree::Ident(word) if word == "pub" => {
-                    // `pub(in crate::node)` says who may look in.
+                    // `pub(in crate::driver)` says who may look in.
                     at += usize::from(matches!(tokens.get(at), Some(TokenTree::Group(_))));
                 }
                 TokenTree::Ident(word) if word == "mod" => {
@@ -173,46 +155,44 @@ fn files(directory: &Path, module: &[String], into: &mut Vec<(String, Vec<String
 }
 
 #[test]
-fn a_module_uses_only_what_lies_below_it() {
-    let layers = layers();
-    let layer_of = |path: &[String]| {
-        let path = path.join("/");
-        let holds = |layer: &&Layer| {
-            path.strip_prefix(&layer.name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        layers.iter().filter(holds).max_by_key(|layer| layer.name.len())
-    };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut all = Vec::new();
-    files(&root, &[], &mut all);
-    let mut wrong = Vec::new();
-    for (file, module) in all {
-        let file = Path::new(&file).strip_prefix(&root).expect("inside").display().to_string();
-        if FREE.contains(&file.as_str()) {
-            continue;
+fn a_crate_depends_only_on_what_lies_below_it() {
+    let mut crates = table("| crate |");
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("the sources") {
+        let entry = entry.expect("readable");
+        let Ok(manifest) = fs::read_to_string(entry.path().join("Cargo.toml")) else { continue };
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let allowed =
+            crates.remove(&name).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for `{name}`"));
+        for used in manifest.lines().filter_map(|line| line.strip_prefix("kotoba-")?.split([' ', '.']).next())
+        {
+            let used = if used == "db-cluster-proto" { "rpc" } else { used };
+            assert!(allowed.contains(used), "by ARCHITECTURE.md, `{name}` may not use `{used}`");
         }
-        let Some(layer) = layer_of(&module) else {
-            wrong.push(format!("{file}: no row of the table is for it"));
-            continue;
-        };
-        let text = fs::read_to_string(root.join(&file)).expect("readable source");
-        let mut paths = Paths { found: BTreeSet::new() };
-        paths.read(text.parse().expect("the crate compiles"), &module);
-        for path in paths.found {
-            // `crate` alone, or a macro.
-            if path.len() < 2 {
+    }
+    assert!(crates.is_empty(), "these crates do not exist: {:?}", crates.keys());
+}
+
+#[test]
+fn a_module_uses_only_what_lies_below_it() {
+    let modules = table("| module |");
+    let mut wrong = Vec::new();
+    for krate in BTreeSet::from_iter(modules.keys().filter_map(|name| name.split('/').next())) {
+        let mut all = Vec::new();
+        files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(krate).join("src"), &[], &mut all);
+        for (file, module) in all.into_iter().filter(|(_, module)| module != &["lib"]) {
+            let Some(allowed) = modules.get(&format!("{krate}/{}", module[0])) else {
+                wrong.push(format!("{file}: no row of the table is for it"));
                 continue;
-            }
-            let used = layer_of(&path).map_or("the crate's root", |used| used.name.as_str());
-            if !layer.uses.contains(used) {
-                wrong.push(format!("{file}: `{}` may not use `{used}`: {}", layer.name, path.join("::")));
+            };
+            let text = fs::read_to_string(&file).expect("readable source");
+            let mut paths = Paths { found: BTreeSet::new() };
+            paths.read(text.parse().expect("the crate compiles"), &module);
+            for path in paths.found.iter().filter(|path| !path.is_empty()) {
+                if !allowed.contains(&format!("{krate}/{}", path[0])) {
+                    wrong.push(format!("{file} may not use {}", path.join("::")));
+                }
             }
         }
     }
-    assert!(
-        wrong.is_empty(),
-        "{} paths are against the table in ARCHITECTURE.md:\n{}",
-        wrong.len(),
-        wrong.join("\n")
-    );
+    assert!(wrong.is_empty(), "against the table in ARCHITECTURE.md:\n{}", wrong.join("\n"));
 }

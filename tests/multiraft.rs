@@ -1,8 +1,5 @@
 //! Several groups on several nodes: their heartbeats travel together, and keep every leader in office.
 
-#[path = "raft/mutant.rs"]
-mod mutant;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -174,7 +171,6 @@ fn has_entries(message: &Message) -> bool {
 
 #[test]
 fn leaders_of_many_groups_stay_while_nothing_happens() {
-    mutant::put_in();
     let mut network = Network::new(Timing::default());
     network.run(10 * SECOND);
     let first = network.won.clone();
@@ -205,7 +201,6 @@ fn at_rest() -> Network {
 
 #[test]
 fn groups_at_rest_say_next_to_nothing_and_keep_their_leaders() {
-    mutant::put_in();
     let mut network = at_rest();
     let (first, beats, pulses) = (network.won.clone(), network.beats, network.pulses);
     network.run(60 * SECOND);
@@ -226,7 +221,6 @@ fn groups_at_rest_say_next_to_nothing_and_keep_their_leaders() {
 
 #[test]
 fn nodes_that_follow_the_same_leader_say_nothing_to_each_other() {
-    mutant::put_in();
     let mut network = at_rest();
     // Only one group is left, so only one leader.
     for node in &mut network.nodes {
@@ -243,7 +237,6 @@ fn nodes_that_follow_the_same_leader_say_nothing_to_each_other() {
 
 #[test]
 fn a_node_that_is_silent_is_missed_by_groups_at_rest() {
-    mutant::put_in();
     let mut network = at_rest();
     let leads = |network: &Network, at: usize| {
         let led = |(_, replica): &(GroupId, &Replica)| replica.role().role == RoleKind::Leader;
@@ -260,7 +253,6 @@ fn a_node_that_is_silent_is_missed_by_groups_at_rest() {
 
 #[test]
 fn a_replica_that_was_gone_finds_the_leader_of_a_group_at_rest() {
-    mutant::put_in();
     let mut network = at_rest();
     let follows = |replica: &Replica| replica.role().role == RoleKind::Follower;
     let at = (0..3).find(|&at| network.nodes[at].replica(GroupId(0)).is_some_and(follows));
@@ -283,7 +275,6 @@ fn leads(network: &Network, group: GroupId) -> Option<usize> {
 
 #[test]
 fn a_silent_leader_whose_node_is_known_no_more_is_missed() {
-    mutant::put_in();
     let mut network = at_rest();
     let group = GroupId(0);
     let dead = leads(&network, group).expect("there is a leader");
@@ -300,7 +291,6 @@ fn a_silent_leader_whose_node_is_known_no_more_is_missed() {
 
 #[test]
 fn a_silent_leader_that_is_gone_from_a_living_node_is_missed_by_who_wants_to_read() {
-    mutant::put_in();
     let mut network = at_rest();
     let group = GroupId(0);
     let at = leads(&network, group).expect("there is a leader");
@@ -324,7 +314,6 @@ fn elections_after_pause(hibernation: Option<Duration>, nanos: u64, excuses: boo
 
 #[test]
 fn a_pause_of_all_nodes_costs_no_leader() {
-    mutant::put_in();
     assert!(elections_after_pause(None, SECOND, false) > 0, "it does without the excuse");
     for hibernation in [None, Some(REST)] {
         for tenths in [1, 2, 3, 4, 5, 6, 10, 30, 600] {
@@ -336,7 +325,6 @@ fn a_pause_of_all_nodes_costs_no_leader() {
 
 #[test]
 fn nodes_that_are_late_again_and_again_replace_a_dead_leader() {
-    mutant::put_in();
     let mut network = Network { excuses: true, ..Network::new(Timing::default()) };
     network.run(10 * SECOND);
     let dead = leads(&network, GroupId(0)).expect("it has a leader");

@@ -1,7 +1,5 @@
 //! Whatever a remote says, and whatever an embedder reports late or twice, no replica panics.
 
-#[path = "raft/mutant.rs"]
-mod mutant;
 #[allow(dead_code, reason = "each test uses a part of it")]
 #[path = "raft/shell.rs"]
 mod shell;
@@ -300,7 +298,6 @@ fn victim(role: RoleKind) -> Victim {
 
 /// The same where some of the three are witnesses.
 fn victim_of(role: RoleKind, witnesses: &[ReplicaId]) -> Victim {
-    mutant::put_in();
     let mut voters = Configuration::of_voters((1..=3).map(ReplicaId)).expect("voters make a group");
     voters.witnesses = witnesses.to_vec();
     voters.lone_copy = !witnesses.is_empty();

@@ -42,7 +42,7 @@ static SETUP: Once = Once::new();
 /// # Panics
 /// Where a check fails.
 pub fn run(bytes: &[u8]) -> Situations {
-    SETUP.call_once(set_up);
+    SETUP.call_once(runner::silence_panics);
     let outcome = fuzzed::run(bytes);
     if let Some(violation) = outcome.violation {
         panic!(
@@ -56,13 +56,4 @@ pub fn run(bytes: &[u8]) -> Situations {
         situations.reach_if(known && outcome.situations.of(situation) > 0, situation.name());
     }
     situations
-}
-
-fn set_up() {
-    runner::silence_panics();
-    #[cfg(kotoba_mutants)]
-    if let Ok(id) = std::env::var("KOTOBA_MUTANT") {
-        let mutant = kotoba_db_cluster::mutants::Mutant::by_id(&id).expect("a bug of that name");
-        kotoba_db_cluster::mutants::activate(Some(mutant));
-    }
 }

@@ -8,18 +8,18 @@ from pathlib import Path
 
 # Each stands for its file and its directory.
 MODULES = [
-    "src/txn",
-    "src/graph/guard",
-    "src/graph/index",
-    "src/graph/mvcc",
-    "src/graph/changes",
-    "src/graph/conflict",
-    "src/graph/read_set",
-    "src/graph/validation",
-    "src/graph/transaction",
-    "src/graph/watch",
-    "src/node/driver/read_admission",
-    "src/node/txn",
+    "src/txn/src",
+    "src/graph/src/guard",
+    "src/graph/src/index",
+    "src/graph/src/mvcc",
+    "src/graph/src/changes",
+    "src/graph/src/conflict",
+    "src/graph/src/read_set",
+    "src/graph/src/validation",
+    "src/graph/src/transaction",
+    "src/graph/src/watch",
+    "src/node/src/driver/read_admission",
+    "src/session/src",
 ]
 
 Line = tuple[Path, int]
@@ -74,7 +74,7 @@ def main(uncovered: Path, traces: list[Path]) -> None:
     text = {file: file.read_text().split("\n") for file in sources().values()}
     uncovered.write_text("".join(f"{file}:{number}: {text[file][number - 1]}\n" for file, number in sorted(lines - covered)))
     if "madsim" not in engines:
-        print("src/node is not counted: only madsim compiles it", file=sys.stderr)
+        print("src/node and src/session are not counted: only madsim compiles them", file=sys.stderr)
     print(f"the {len(lines - covered)} uncovered lines are in {uncovered}", file=sys.stderr)
 
 

@@ -39,8 +39,8 @@ async function open(origin, options = {}) {
   await eventually(() => page.request.get(`${origin}/livez`));
   if (process.env.FROM_DISK) {
     const file = (route) => route.request().url().split("/").pop();
-    await page.route(/\.(js|css)$/, (route) => route.fulfill({ path: `src/node/service/http/page/${file(route)}` }));
-    await page.route(/\/$/, (route) => route.fulfill({ path: "src/node/service/http/page/index.html" }));
+    await page.route(/\.(js|css)$/, (route) => route.fulfill({ path: `src/server/src/service/http/page/${file(route)}` }));
+    await page.route(/\/$/, (route) => route.fulfill({ path: "src/server/src/service/http/page/index.html" }));
   }
   await page.goto(origin);
 }

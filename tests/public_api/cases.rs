@@ -94,3 +94,24 @@ fn compatible_changes_are_allowed() {
         assert_eq!(breaks_after(old, new), "", "{old} -> {new}");
     }
 }
+
+#[test]
+fn internal_crates_are_checked_through_their_re_exports() {
+    let manifest = format!("demo-inner = {{ path = \"src/inner\" }}\n{MANIFEST}");
+    let breaks = |manifest: &str, inner: &str| {
+        let read = |path: &Path| {
+            let text = match path.to_str()? {
+                "Cargo.toml" => manifest,
+                "src/lib.rs" => "pub use demo_inner::*;",
+                _ => inner,
+            };
+            Some(text.to_owned())
+        };
+        compatibility::breaks(&listing::text(&load(SOURCE)), &[Crate::load("demo", Path::new(""), &read)])
+            .join("\n")
+    };
+    assert_eq!(breaks(&manifest, &SOURCE.replace("use log::", "use crate::log::")), "");
+    assert!(breaks(&manifest, &SOURCE.replace("first: u64", "first: u32")).contains("field first"));
+    let optional = manifest.replace("std = []", "std = [\"dep:demo-inner\"]");
+    assert!(breaks(&optional, SOURCE).contains("missing with no-default-features"));
+}

@@ -11,7 +11,7 @@ const ALL: &str = "all-features";
 /// A set of builds, each named by its single feature, [`NONE`] or [`ALL`].
 pub(crate) type Builds = BTreeSet<String>;
 
-/// The features that each build enables, transitively.
+/// The features and optional dependencies (`dep:NAME`) that each build enables, transitively.
 pub(crate) struct Features(BTreeMap<String, BTreeSet<String>>);
 
 impl Features {
@@ -26,19 +26,19 @@ impl Features {
             .filter_map(|entry| entry.split_once('='))
             .map(|(name, list)| (name.trim(), list))
             .collect();
-        let all = direct.keys().map(ToString::to_string).collect();
-        let mut builds = BTreeMap::from([(NONE.to_owned(), BTreeSet::new()), (ALL.to_owned(), all)]);
+        let mut builds = BTreeMap::from([(NONE.to_owned(), BTreeSet::new())]);
         for &name in direct.keys() {
             let enabled = builds.entry(name.to_owned()).or_default();
             let mut pending = vec![name];
             while let Some(feature) = pending.pop() {
-                if let Some(list) = direct.get(feature)
-                    && enabled.insert(feature.to_owned())
+                if enabled.insert(feature.to_owned())
+                    && let Some(list) = direct.get(feature)
                 {
                     pending.extend(list.split('"').skip(1).step_by(2));
                 }
             }
         }
+        builds.insert(ALL.to_owned(), builds.values().flatten().cloned().collect());
         Self(builds)
     }
 
@@ -46,10 +46,20 @@ impl Features {
         self.0.keys().cloned().collect()
     }
 
+    /// The builds that have this dependency: all, unless it is optional.
+    pub(crate) fn builds_with(&self, dependency: &str) -> Builds {
+        let name = format!("dep:{dependency}");
+        let mut builds = self.builds();
+        builds.retain(|build| self.0[build].contains(&name) || !self.0[ALL].contains(&name));
+        builds
+    }
+
     /// Each feature, paired with each feature that it enables.
     pub(crate) fn implications(&self) -> impl Iterator<Item = (&String, &String)> {
         let features = self.0.iter().filter(|(name, _)| *name != ALL);
-        features.flat_map(|(name, enabled)| enabled.iter().map(move |other| (name, other)))
+        features
+            .flat_map(|(name, enabled)| enabled.iter().map(move |other| (name, other)))
+            .filter(|(_, other)| self.0.contains_key(*other))
     }
 
     /// The subset of `builds` in which all `cfg` attributes hold.

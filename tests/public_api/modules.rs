@@ -1,4 +1,6 @@
 //! A crate's module tree, read from its source, and name resolution in it.
+//!
+//! The internal crates under its `src/` are a part of the tree. Their features mean the same as the outer crate's of that name.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -23,6 +25,8 @@ pub(crate) struct Crate {
     /// Each `impl` block with its module.
     pub(crate) impls: Vec<(Id, ItemImpl)>,
     macros: BTreeMap<Ident, TokenStream>,
+    /// The root module of each crate, which is its own parent.
+    roots: BTreeMap<String, Id>,
 }
 
 pub(crate) struct Definition {
@@ -79,21 +83,42 @@ pub(crate) fn is_hidden(attributes: &[Attribute]) -> bool {
 
 impl Crate {
     pub(crate) fn load(name: &str, directory: &Path, read: Read<'_>) -> Self {
-        let features = Features::parse(&read(&directory.join("Cargo.toml")).expect("a manifest"));
-        let root = Definition {
-            name: name.to_owned(),
-            parent: ROOT,
+        let manifest = read(&directory.join("Cargo.toml")).expect("a manifest");
+        let mut krate = Self {
+            features: Features::parse(&manifest),
+            definitions: Vec::new(),
+            impls: Vec::new(),
+            macros: BTreeMap::new(),
+            roots: BTreeMap::new(),
+        };
+        krate.add_root(name, directory, read);
+        for (dependency, source) in manifest.lines().filter_map(|line| line.split_once(" = {")) {
+            if let Some(path) = source.split('"').find(|text| text.starts_with("src/")) {
+                krate.add_root(dependency, &directory.join(path), read);
+            }
+        }
+        krate
+    }
+
+    fn add_root(&mut self, dependency: &str, directory: &Path, read: Read<'_>) {
+        let (id, name) = (self.definitions.len(), dependency.replace('-', "_"));
+        self.roots.insert(name.clone(), id);
+        self.definitions.push(Definition {
+            name,
+            parent: id,
             item: syn::parse_quote!(
                 mod root;
             ),
-            builds: features.builds(),
+            builds: self.features.builds_with(dependency),
             access: Access::Public,
             bindings: Vec::new(),
-        };
-        let mut krate =
-            Self { features, definitions: vec![root], impls: Vec::new(), macros: BTreeMap::new() };
-        krate.add_file(ROOT, &directory.join("src/lib.rs"), &directory.join("src"), read);
-        krate
+        });
+        self.add_file(id, &directory.join("src/lib.rs"), &directory.join("src"), read);
+    }
+
+    fn root_of(&self, id: Id) -> Id {
+        let parent = self.definitions[id].parent;
+        if parent == id { id } else { self.root_of(parent) }
     }
 
     pub(crate) fn is_module(&self, id: Id) -> bool {
@@ -136,7 +161,8 @@ impl Crate {
             targets.collect()
         };
         let heads = match first.as_str() {
-            "crate" => vec![Target::Local(ROOT)],
+            "crate" => vec![Target::Local(self.root_of(module))],
+            name if self.roots.contains_key(name) => vec![Target::Local(self.roots[name])],
             "self" => vec![Target::Local(module)],
             "super" => vec![Target::Local(self.definitions[module].parent)],
             name => Some(bound(name, &[]))
@@ -221,7 +247,8 @@ impl Crate {
         }
         let name = &call.mac.path.segments[0].ident;
         if let Some(defined) = call.ident {
-            assert!(!has(&call.attrs, "macro_export"), "{defined}!: exported macros are not implemented");
+            let is_exported = has(&call.attrs, "macro_export") && self.root_of(module) == ROOT;
+            assert!(!is_exported, "{defined}!: exported macros are not implemented");
             self.macros.insert(defined, call.mac.tokens);
         } else if name == "include" {
             let file =

@@ -6,7 +6,7 @@
 //! | module | role |
 //! |---|---|
 //! | `workload` | generates transactions, single operations and constraints |
-//! | `node` | drives proposals, reads, commits and lock cleanup, like `src/node/txn` |
+//! | `node` | drives proposals, reads, commits and lock cleanup, like `src/session` |
 //! | `cluster` | logs, replicas and the timestamp oracle |
 //! | `faults` | leader changes, outages, restarts and duplicates |
 //! | `checker` | replays the `history` serially on a reference graph |

@@ -1,4 +1,4 @@
-//! The asynchronous drivers of the production state machines. They follow `src/node/txn`, which only the whole-program
+//! The asynchronous drivers of the production state machines. They follow `src/session`, which only the whole-program
 //! simulator runs.
 
 mod admission;

@@ -1,0 +1,112 @@
+//! The feature level: which formats a cluster may use.
+//!
+//! Nodes of different versions serve one cluster while it is upgraded. So what a new version writes differently has to
+//! wait until every member can read it: each node says which level it can do, the meta group commits the one that all can
+//! ([`placement::MetaGroup`](kotoba_consensus::placement::MetaGroup)), and each partition's log says from which entry on it holds
+//! there (`graph::level`). A level never goes down.
+
+use serde::{Deserialize, Serialize};
+
+/// A feature level that this program can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "u32", into = "u32")]
+pub struct FeatureLevel(u32);
+
+/// A number of no feature level that this program can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnknownLevel(pub u32);
+
+impl FeatureLevel {
+    /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
+    pub const FIRST: Self = Self(1);
+    /// The highest one that this program can do.
+    pub const CURRENT: Self = Self::CHANGE_ROWS;
+    /// Snapshots and digests describe contents, not rows.
+    #[doc(hidden)]
+    pub const CONTENTS: Self = Self(2);
+    /// Transactions, and with them labels.
+    #[doc(hidden)]
+    pub const TRANSACTIONS: Self = Self(3);
+    /// Constraints, users, gossip, and single operations that have labels and say what they did.
+    #[doc(hidden)]
+    pub const CATALOGUE: Self = Self(4);
+    /// Members that vote and hold no data.
+    #[doc(hidden)]
+    pub const TIE_BREAKERS: Self = Self(5);
+    /// Single writes wait for a node that a transaction is creating.
+    #[doc(hidden)]
+    pub const NEW_NODES: Self = Self(6);
+    /// Health reports, relayed links and absent members.
+    #[doc(hidden)]
+    pub const AVAILABILITY: Self = Self(7);
+    /// Large transactions lock in chunks, renew their locks, and resolve their intents in pages.
+    #[doc(hidden)]
+    pub const STAGED_COMMITS: Self = Self(8);
+    /// Change rows, validation by conflict keys, and timestamps that follow the time.
+    #[doc(hidden)]
+    pub const CHANGE_ROWS: Self = Self(9);
+    /// Users that are no admins.
+    #[doc(hidden)]
+    pub const ROLES: Self = Self(9);
+    /// `CREATE` allocates numeric ids, and partitions look them up.
+    #[doc(hidden)]
+    pub const NUMERIC_IDS: Self = Self::CHANGE_ROWS;
+    /// The highest one of release 0.2, whose `backup` does not state what it reads.
+    #[doc(hidden)]
+    pub const RELEASE_0_2: Self = Self::NEW_NODES;
+
+    /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading
+    /// them, and change rows begin anew.
+    #[doc(hidden)]
+    pub fn partition_format(self) -> Self {
+        self.min(Self::NEW_NODES)
+    }
+
+    /// Its number, from 1.
+    #[must_use]
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+
+    /// The highest level that both this program and a node can do that says `number`. One that says nothing, 0, can do
+    /// the first.
+    #[must_use]
+    pub fn common(number: u32) -> Self {
+        Self(number).clamp(Self::FIRST, Self::CURRENT)
+    }
+}
+
+impl Default for FeatureLevel {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl TryFrom<u32> for FeatureLevel {
+    type Error = UnknownLevel;
+
+    fn try_from(number: u32) -> Result<Self, UnknownLevel> {
+        let level = Self(number);
+        if (Self::FIRST..=Self::CURRENT).contains(&level) { Ok(level) } else { Err(UnknownLevel(number)) }
+    }
+}
+
+impl From<FeatureLevel> for u32 {
+    fn from(level: FeatureLevel) -> Self {
+        level.0
+    }
+}
+
+impl core::fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl core::fmt::Display for UnknownLevel {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "this program can do feature levels 1 to {}, not {}", FeatureLevel::CURRENT, self.0)
+    }
+}
+
+impl core::error::Error for UnknownLevel {}

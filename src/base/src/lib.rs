@@ -1,0 +1,64 @@
+//! What every crate shares: limits, feature levels, hash tables without a seed, and the hooks through which a simulation
+//! plants bugs and shrinks bounds. It must depend on no other crate of the workspace, and do no I/O in a production build.
+#![cfg_attr(not(feature = "std"), no_std)]
+#![forbid(unsafe_code)]
+
+#[cfg(all(any(test, kotoba_mutants), not(feature = "std")))]
+extern crate std;
+
+#[cfg(all(feature = "model", feature = "std"))]
+#[doc(hidden)]
+pub mod bounds;
+#[cfg(feature = "std")]
+pub mod hashed;
+pub mod level;
+pub mod limits;
+#[cfg(kotoba_mutants)]
+pub mod mutants;
+
+/// The last arm of a `match` that lists every variant of another internal crate's `#[non_exhaustive]` enum.
+///
+/// Put `#[deny(clippy::wildcard_enum_match_arm)]` on the function. Clippy then refuses a variant without an arm, as the
+/// compiler does within one crate.
+#[cold]
+#[track_caller]
+pub const fn unknown_variant() -> ! {
+    panic!("a variant has no arm")
+}
+
+/// Whether a known bug is to be made here, to see that the tests find it (see `docs/testing.md`).
+#[cfg(not(kotoba_mutants))]
+#[macro_export]
+macro_rules! mutant {
+    ($id:ident) => {
+        false
+    };
+}
+/// Whether this planted bug is active.
+#[cfg(kotoba_mutants)]
+#[macro_export]
+macro_rules! mutant {
+    ($id:ident) => {
+        $crate::mutants::is_active($crate::mutants::Mutant::$id)
+    };
+}
+
+/// An internal bound that a simulation may shrink (see `bounds.rs`).
+#[cfg(not(all(feature = "model", feature = "std")))]
+#[macro_export]
+macro_rules! bound {
+    ($name:expr $(, $least:expr)?) => {
+        $name
+    };
+}
+/// The value of an internal bound in this simulation.
+#[cfg(all(feature = "model", feature = "std"))]
+#[macro_export]
+macro_rules! bound {
+    ($name:expr) => {
+        $crate::bound!($name, 1)
+    };
+    ($name:expr, $least:expr) => {
+        $crate::bounds::value(const { $crate::bounds::hash(stringify!($name)) }, $name, $least)
+    };
+}

@@ -1,0 +1,412 @@
+//! One connection, from its first byte to its last.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use kotoba_query::{Failure, Map, NumericIds, Value};
+
+use super::{
+    answer::Success,
+    chunks::{Chunker, Dechunker, Received},
+    greeting::{Greeting, ProtocolError},
+    limits::Limits,
+    message::{Hello, Message},
+    metadata::{Entries, entries},
+    pack::{Dialect, Packer},
+    request::{Client, Request},
+    state::{Asked, State, Step},
+    tag,
+    unpack::{Unpacker, invalid},
+    version::Version,
+    waiting::Waiting,
+};
+
+/// What a connection is to know from the start.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The server's name and version. Java's driver refuses one that does not begin with `Neo4j/`.
+    pub server: Arc<str>,
+    /// Tells the connection apart from others in logs, the client's too.
+    pub connection_id: Arc<str>,
+    /// After how much silence the client is to give the connection up, in whole seconds. [`Connection::keep_alive`] has to
+    /// come more often while a request takes its time.
+    pub silence_max: Option<Duration>,
+    /// Appends to a text what `elementId()` tells of a node's or relationship's name.
+    pub element_id: fn(&[u8; 32], &mut String),
+    /// What the client may make the connection hold.
+    pub limits: Limits,
+}
+
+/// The server's side of one connection. See the head of [this module](super).
+#[derive(Debug)]
+pub struct Connection {
+    settings: Settings,
+    routed_silence_max: Option<Duration>,
+    state: State,
+    /// How values look, once the version is agreed on.
+    dialect: Option<Dialect>,
+    client: Client,
+    routing_context: Arc<Map>,
+    /// It has proved once who it is.
+    is_known: bool,
+    dechunker: Dechunker,
+    waiting: Waiting,
+    /// What the embedder was asked, and has not answered.
+    asked: Option<Asked>,
+    output: Chunker,
+    /// Memory for names of elements.
+    text: String,
+}
+
+impl Connection {
+    /// A connection that a client has just opened.
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            routed_silence_max: settings.silence_max,
+            settings,
+            state: State::Greeting(Greeting::default()),
+            dialect: None,
+            client: Client::default(),
+            routing_context: Arc::default(),
+            is_known: false,
+            dechunker: Dechunker::default(),
+            waiting: Waiting::default(),
+            asked: None,
+            output: Chunker::default(),
+            text: String::new(),
+        }
+    }
+
+    /// Sets another [`Settings::silence_max`] for a client that [is routed](Client::is_routed).
+    #[doc(hidden)]
+    pub fn set_routed_silence_max(&mut self, silence_max: Duration) {
+        self.routed_silence_max = Some(silence_max);
+    }
+
+    /// Takes what the client has sent. After an error the connection [is closed](Self::is_closed).
+    pub fn receive(&mut self, mut bytes: &[u8]) -> Result<(), ProtocolError> {
+        if let State::Greeting(greeting) = &mut self.state {
+            match greeting.next(&mut bytes) {
+                Ok(None) => return Ok(()),
+                Ok(Some(version)) => {
+                    self.output.put_raw(&[0, 0, version.minor, version.major]);
+                    self.dialect = Some(Dialect::of(version));
+                    self.state = State::New;
+                }
+                Err(error) => {
+                    self.output.put_raw(error.answer());
+                    self.state = State::Closed;
+                    return Err(error);
+                }
+            }
+        }
+        if !self.is_closed() {
+            let message_bytes_max = self.message_bytes_max();
+            while let Some(received) = self.dechunker.next(&mut bytes, message_bytes_max) {
+                self.waiting.push(received);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether to read on from the client. Without room wait until requests are answered; what it sends then waits on its own
+    /// side.
+    pub fn has_room(&self) -> bool {
+        self.waiting.has_room(self.settings.limits.waiting_max, self.message_bytes_max())
+    }
+
+    /// Bytes of complete messages that [`Connection::poll_request`] has yet to decode.
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting.bytes()
+    }
+
+    /// The same, with the message that is still arriving.
+    pub fn input_bytes(&self) -> usize {
+        self.waiting.bytes() + self.dechunker.len()
+    }
+
+    /// Skips the message that is still arriving, if there is one. In its turn it is answered with this failure.
+    pub fn refuse_message(&mut self, failure: Failure) {
+        if self.dechunker.len() > 0 {
+            self.dechunker.skip();
+            self.waiting.push(Received::Refused(failure));
+        }
+    }
+
+    /// The next request, once the last one is answered. Only [`Request::Reset`] comes before that, and then the last one must
+    /// not be answered any more.
+    pub fn poll_request(&mut self) -> Option<Request> {
+        if self.waiting.has_urgent_reset() && self.state.is_logged_on() && self.asked != Some(Asked::Reset) {
+            return Some(self.interrupt());
+        }
+        while self.asked.is_none() && !self.is_closed() {
+            let received = self.waiting.pop()?;
+            match self.take(received) {
+                Ok(None) => {}
+                Ok(request) => return request,
+                Err(failure) => {
+                    self.state.fail();
+                    self.write_failure(failure.code, &failure.message);
+                }
+            }
+        }
+        None
+    }
+
+    /// Sends a row of the result that the client pulls.
+    ///
+    /// # Panics
+    ///
+    /// If the last request was not [`Request::Pull`].
+    pub fn record(&mut self, values: &[Value]) {
+        self.record_with_ids(values, &NumericIds::default());
+    }
+
+    /// The same, where the graph assigns numeric ids of its own.
+    #[doc(hidden)]
+    pub fn record_with_ids(&mut self, values: &[Value], ids: &NumericIds) {
+        assert!(matches!(self.asked, Some(Asked::Pull(_))), "a row that nobody has asked for");
+        self.write(tag::RECORD, |packer| {
+            let Packer { dialect, element_id, .. } = *packer;
+            Packer { output: packer.output, dialect, element_id, ids, text: packer.text }.values(values);
+        });
+    }
+
+    /// Answers the last request: it worked.
+    ///
+    /// # Panics
+    ///
+    /// If there is none, or this is the answer to another kind of request.
+    pub fn success(&mut self, success: Success<'_>) {
+        let asked = self.asked.take().expect("there is a request to be answered");
+        let is_hello = matches!(self.state, State::New);
+        self.state.succeed(asked, &success);
+        self.is_known = true;
+        if is_hello {
+            return self.welcome();
+        }
+        let is_one_of_many = matches!(self.state, State::Transaction(_));
+        self.write_success(|metadata| match success {
+            Success::Done => {}
+            Success::Route(table) => metadata.routing_table(table),
+            Success::Open { columns, took } => {
+                metadata.texts("fields", columns);
+                metadata.milliseconds("t_first", took);
+                if let Asked::Run(result) = asked
+                    && is_one_of_many
+                {
+                    metadata.count("qid", result.0);
+                }
+            }
+            Success::More => metadata.boolean("has_more", true),
+            Success::End { summary, took, database, bookmark, notifications } => {
+                metadata.summary(summary);
+                metadata.milliseconds("t_last", took);
+                metadata.text("db", database);
+                metadata.optional_text("bookmark", bookmark);
+                metadata.notifications(notifications);
+            }
+            Success::Committed { bookmark } => metadata.optional_text("bookmark", bookmark),
+        });
+    }
+
+    /// Answers the last request: it did not work. Clients decide by the code whether to try again. A transaction that was open
+    /// is over. If the client was to log on, or to be reset, the connection [is closed](Self::is_closed).
+    ///
+    /// # Panics
+    ///
+    /// If there is no request.
+    pub fn failure(&mut self, code: &'static str, message: &str) {
+        let asked = self.asked.take().expect("there is a request to be answered");
+        if let Asked::Reset = asked {
+            self.state = State::Closed;
+        } else {
+            self.state.fail();
+        }
+        self.write_failure(code, message);
+    }
+
+    /// Ends the connection at any moment, and tells the client why if it speaks Bolt. What it has asked must not be answered
+    /// any more.
+    pub fn dismiss(&mut self, code: &'static str, message: &str) {
+        if self.dialect.is_some() && !self.is_closed() {
+            self.write_failure(code, message);
+        }
+        (self.state, self.asked) = (State::Closed, None);
+    }
+
+    /// Tells the client that the server is still there.
+    pub fn keep_alive(&mut self) {
+        if !matches!(self.state, State::Greeting(_) | State::Closed) {
+            self.output.put_raw(&[0, 0]);
+        }
+    }
+
+    /// Bytes that wait to be sent. Rows may come while there are few.
+    pub fn output_bytes(&self) -> usize {
+        self.output.len()
+    }
+
+    /// Takes what is to be sent.
+    pub fn take_output(&mut self) -> Bytes {
+        // Most connections are idle most of the time, and hold no memory then.
+        if self.asked.is_some() { self.output.take() } else { self.output.take_all() }
+    }
+
+    /// Whether to close the connection, as soon as all output is sent.
+    pub fn is_closed(&self) -> bool {
+        matches!(self.state, State::Closed)
+    }
+
+    /// Whether the client has logged on, and not off again.
+    pub fn is_logged_on(&self) -> bool {
+        self.state.is_logged_on()
+    }
+
+    /// Whether the client has begun a message and not ended it.
+    pub fn is_within_message(&self) -> bool {
+        self.dechunker.is_within_message()
+    }
+
+    /// The parameters of a routed client's URL, as in `neo4j://host?zone=west`.
+    #[must_use]
+    pub const fn routing_context(&self) -> &Arc<Map> {
+        &self.routing_context
+    }
+
+    /// What the client says of itself, once it has.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Which version both sides speak, once that is agreed on.
+    pub fn version(&self) -> Option<Version> {
+        self.dialect.map(|dialect| dialect.version)
+    }
+
+    fn dialect(&self) -> Dialect {
+        self.dialect.expect("there are no messages before the version is agreed on")
+    }
+
+    fn message_bytes_max(&self) -> usize {
+        let limits = &self.settings.limits;
+        if self.is_known { limits.message_bytes_max } else { limits.stranger_bytes_max }
+    }
+
+    /// Ignores all that a client no longer wants to know.
+    fn interrupt(&mut self) -> Request {
+        if self.asked.replace(Asked::Reset).is_some() {
+            self.write_ignored();
+        }
+        while let Some(received) = self.waiting.pop() {
+            if !self.waiting.has_urgent_reset() {
+                break;
+            }
+            if received.tag() == Some(tag::RESET) {
+                // Another one follows, and does the work. Clients take no other answer than this.
+                self.write_success(|_| {});
+            } else {
+                self.write_ignored();
+            }
+        }
+        Request::Reset
+    }
+
+    /// Looks into the next message. `None`: it is answered already.
+    fn take(&mut self, received: Received) -> Result<Option<Request>, Failure> {
+        if matches!(self.state, State::Failed) && !matches!(received.tag(), Some(tag::GOODBYE | tag::RESET)) {
+            self.write_ignored();
+            return Ok(None);
+        }
+        if let Received::Refused(failure) = received {
+            return Err(failure);
+        }
+        let Received::Whole(message) = received else {
+            let most = self.message_bytes_max();
+            return Err(invalid(format!(
+                "A message is longer than {most} bytes: send fewer rows at a time."
+            )));
+        };
+        let mut limits = self.settings.limits;
+        if !self.is_known {
+            limits.value_bytes_max = limits.value_bytes_max.min(4 * limits.stranger_bytes_max);
+        }
+        let dialect = self.dialect();
+        let unpacker = Unpacker::new(&message, dialect, &limits);
+        let message = Message::read(unpacker, dialect.version, &self.client.notifications)?;
+        match self.state.take(message, limits.results_max)? {
+            Step::Ask(asked, request) => {
+                self.asked = Some(asked);
+                return Ok(Some(request));
+            }
+            Step::Meet(hello) => return Ok(self.meet(hello)),
+            Step::Agree => self.write_success(|_| {}),
+            Step::Close => {}
+        }
+        Ok(None)
+    }
+
+    fn meet(&mut self, hello: Hello) -> Option<Request> {
+        (self.client, self.routing_context) = (hello.client, Arc::new(hello.routing_context));
+        if hello.wants_utc {
+            self.dialect = Some(Dialect { has_utc: true, ..self.dialect() });
+        }
+        if let Some(credentials) = hello.credentials {
+            self.asked = Some(Asked::LogOn);
+            return Some(Request::LogOn(credentials));
+        }
+        self.state = State::LoggedOff;
+        self.welcome();
+        None
+    }
+
+    /// Answers HELLO.
+    fn welcome(&mut self) {
+        let Settings { server, connection_id, silence_max, .. } = self.settings.clone();
+        let silence_max = if self.client.is_routed { self.routed_silence_max } else { silence_max };
+        let has_utc_patch = self.dialect() != Dialect::of(self.dialect().version);
+        self.write_success(|metadata| {
+            metadata.text("server", &server);
+            metadata.text("connection_id", &connection_id);
+            metadata.map("hints", |hints| {
+                if let Some(silence_max) = silence_max {
+                    hints.count("connection.recv_timeout_seconds", silence_max.as_secs().max(1));
+                }
+            });
+            if has_utc_patch {
+                metadata.texts("patch_bolt", &["utc".into()]);
+            }
+        });
+    }
+
+    fn write_success(&mut self, metadata: impl FnOnce(&mut Entries<'_>)) {
+        self.write(tag::SUCCESS, |packer| entries(packer.output, metadata));
+    }
+
+    /// From Bolt 5.7 on the names are others.
+    fn write_failure(&mut self, code: &'static str, message: &str) {
+        self.write(tag::FAILURE, |packer| {
+            entries(packer.output, |metadata| {
+                metadata.text("code", code);
+                metadata.text("message", message);
+            });
+        });
+    }
+
+    fn write_ignored(&mut self) {
+        self.output.begin_message();
+        self.output.structure(tag::IGNORED, 0);
+        self.output.end_message();
+    }
+
+    /// Writes a message of one field.
+    fn write(&mut self, tag: u8, field: impl FnOnce(&mut Packer<'_>)) {
+        let dialect = self.dialect();
+        let element_id = self.settings.element_id;
+        let Self { output, text, .. } = self;
+        output.begin_message();
+        output.structure(tag, 1);
+        field(&mut Packer { output, dialect, element_id, ids: &NumericIds::default(), text });
+        self.output.end_message();
+    }
+}

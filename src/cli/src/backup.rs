@@ -1,0 +1,187 @@
+//! `backup`: the state of every partition as files, taken while the cluster serves.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kotoba_client::{Client, routes::address_of, v1};
+use kotoba_consensus::placement::{PartitionId, Register, Registers};
+use kotoba_node::backup::{
+    MANIFEST, Manifest, SavedPartition, Unfinished, check_retained, file_name, inspect, unwritable,
+    write_anchors,
+};
+use kotoba_query::Value;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::tasks;
+use kotoba_txn::Timestamp;
+use serde_json::json;
+use tokio::{
+    fs::File,
+    io::AsyncWriteExt as _,
+    time::{Instant, sleep, timeout},
+};
+use tonic::Streaming;
+
+use super::{args::BackupArgs, connect::connect, history, output, progress::Progress};
+
+/// Partitions saved at the same time.
+const TOGETHER: usize = 64;
+/// How often the nodes that hold a partition are asked for it, all of them together.
+const ATTEMPTS: usize = 6;
+const PAUSE: Duration = Duration::from_millis(500);
+/// A node that sends nothing for so long is given up for another one.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
+    let client = connect(args.connect).await?;
+    let began = Instant::now();
+    let cluster = client.refresh().await?;
+    let unfinished = Unfinished::begin(&args.directory)?;
+    let as_of = match args.as_of {
+        Some(when) => {
+            let snapshot = history::call(
+                &client,
+                "AS OF $when CALL db.timestamp()",
+                [("when", Value::String(when.into()))],
+            )
+            .await?;
+            snapshot["timestamp"].as_u64().map(Timestamp)
+        }
+        None => None,
+    };
+    let (dir, mut begun) = (unfinished.path(), client.begin_backup().await?);
+    let mut saved = save_all(&client, cluster.partition_count, dir).await?;
+    if begun.number == 0 {
+        begun = client.begin_backup().await?;
+        if begun.number > 0 {
+            output::message("the cluster's first transaction has come between: the backup begins again");
+            saved = save_all(&client, cluster.partition_count, dir).await?;
+        }
+    }
+    let number = Some(begun.number).filter(|number| *number > 0);
+    let registers = if begun.registers.is_empty() {
+        Some(Registers::default())
+    } else {
+        Registers::decode(&begun.registers)
+    };
+    let later = || {
+        ClusterError::new(ErrorCode::ProtocolVersion, "the cluster runs a later version than this program")
+    };
+    let registers = registers.ok_or_else(later)?;
+
+    let count = saved.len();
+    let bytes: u64 = saved.iter().map(|partition| partition.bytes).sum();
+    let manifest =
+        Manifest::new(cluster.cluster_id, cluster.replication_factor, saved).with(number, &registers);
+    let manifest = as_of.into_iter().try_fold(manifest, Manifest::rewound)?;
+    if let Some(timestamp) = manifest.timestamp() {
+        // Without a retention, nothing was collected while the files were written.
+        if !registers.get(Register::Retention).is_empty() {
+            let (dir, mut partitions) = (dir.to_owned(), (0..cluster.partition_count).map(PartitionId));
+            let checking = tasks::blocking(move || {
+                partitions.try_for_each(|partition| check_retained(&dir, partition, timestamp))
+            });
+            checking.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
+        }
+        match client.anchors().await {
+            Ok(anchors) => write_anchors(dir, &anchors)?,
+            Err(error) => output::message(&format!(
+                "`restore --as-of` will take no times for this backup: {}",
+                error.what()
+            )),
+        }
+    }
+    manifest.write(dir)?;
+    let number = manifest.timestamp().map(|timestamp| timestamp.0);
+    unfinished.finish(None, MANIFEST)?;
+
+    let seconds = began.elapsed().as_secs_f64();
+    let summary = json!({ "partitions": count, "bytes": bytes, "seconds": seconds, "number": number });
+    output::print(args.output.output, &summary, || {
+        format!("{count} partitions, {bytes} bytes in {}, read back and verified", args.directory.display())
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn save_all(client: &Client, partitions: u32, dir: &Path) -> Result<Vec<SavedPartition>, ClusterError> {
+    let progress = &Progress::new("backup", u64::from(partitions));
+    let saving = (0..partitions).map(PartitionId).map(|partition| async move {
+        let saved = save(client, partition, dir).await?;
+        progress.one_more();
+        Ok::<_, ClusterError>(saved)
+    });
+    stream::iter(saving).buffered(TOGETHER).try_collect().await
+}
+
+/// Saves one partition, from whichever node that holds it has it to give.
+async fn save(client: &Client, partition: PartitionId, dir: &Path) -> Result<SavedPartition, ClusterError> {
+    let mut last = None;
+    for attempt in 0..ATTEMPTS {
+        if attempt > 0 {
+            sleep(PAUSE).await;
+        }
+        // Members may have changed since.
+        let cluster = client.refresh().await?;
+        let holders = holders_of(&cluster, partition);
+        // Each node gives some of them.
+        let Some(address) = holders.get((partition.0 as usize + attempt) % holders.len().max(1)) else {
+            continue;
+        };
+        match fetch(client, address, partition, dir).await {
+            Ok(saved) => return Ok(saved),
+            // No other node would help.
+            Err(error) if error.code() == ErrorCode::File => return Err(error),
+            Err(error) => last = Some(error),
+        }
+    }
+    Err(last.unwrap_or_else(|| {
+        let what = format!("no node is known that holds partition {}", partition.0);
+        ClusterError::new(ErrorCode::Unavailable, what)
+    }))
+}
+
+/// Addresses of the nodes with a copy of the partition.
+fn holders_of(cluster: &v1::ClusterConfig, partition: PartitionId) -> Vec<String> {
+    let addresses: BTreeMap<&str, String> =
+        cluster.nodes.iter().filter_map(|node| Some((node.id.as_str(), address_of(node)?))).collect();
+    let replicas = cluster.partitions.iter().find(|replicas| replicas.partition == partition.0);
+    let nodes = replicas.iter().flat_map(|replicas| &replicas.nodes);
+    nodes.filter_map(|node| addresses.get(node.as_str()).cloned()).collect()
+}
+
+async fn fetch(
+    client: &Client,
+    address: &str,
+    partition: PartitionId,
+    dir: &Path,
+) -> Result<SavedPartition, ClusterError> {
+    let mut parts = client.backup_partition(address, partition).await?;
+    let path = dir.join(file_name(partition));
+    let failed = |error: std::io::Error| unwritable(&path, &error);
+    let mut file = File::create(&path).await.map_err(failed)?;
+    while let Some(part) = next(&mut parts, address).await? {
+        file.write_all(&part.data).await.map_err(failed)?;
+    }
+    file.flush().await.map_err(failed)?;
+    file.sync_all().await.map_err(failed)?;
+    let dir = PathBuf::from(dir);
+    let read_back = tasks::blocking(move || inspect(&dir, partition)).await;
+    read_back.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?
+}
+
+async fn next(
+    parts: &mut Streaming<v1::BackupPart>,
+    address: &str,
+) -> Result<Option<v1::BackupPart>, ClusterError> {
+    let broken = |why: &str| {
+        ClusterError::new(ErrorCode::Unavailable, format!("the node at {address} stopped sending: {why}"))
+    };
+    match timeout(SILENCE_MAX, parts.message()).await {
+        Ok(part) => part.map_err(|status| broken(status.message())),
+        Err(_) => Err(broken("no data for too long")),
+    }
+}

@@ -1,0 +1,296 @@
+//! `export`: the whole graph in a form that `import` reads, or as tables for analytics.
+#![expect(clippy::disallowed_types, reason = "names are only looked up")]
+
+mod cypher;
+#[cfg(feature = "fuzzing")]
+pub(super) mod fuzzing;
+mod parquet;
+mod scan;
+mod table;
+
+use std::{
+    collections::{HashSet, VecDeque},
+    io::{self, BufWriter, Write},
+    mem::take,
+    process::ExitCode,
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kotoba_base::{
+    hashed,
+    limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
+};
+use kotoba_client::{Client, ReadFrom, v1};
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::{Block, Kind, Marks, Properties, json::properties_to_text};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::{convert::properties_from_wire, entities::marks_from_wire},
+};
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::{args::ExportArgs, connect::connect, output, progress::Count};
+
+/// As many as an answer may hold.
+const PAGE: u32 = ANSWER_ENTITIES_MAX as u32;
+/// Partitions that are read ahead of the one that is written down.
+const AHEAD: usize = 3;
+const BLOCKS_IN_FLIGHT: usize = 32;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Format {
+    /// A node or an edge a line, as JSON.
+    #[default]
+    Graph,
+    /// One table with the typed header of Neo4j's import.
+    Csv,
+    /// JSON lines as APOC writes them.
+    Apoc,
+    /// One snapshot as a Cypher script, with constraints and indexes.
+    Cypher,
+    /// One snapshot as Parquet files in --directory, one for each label and type.
+    Parquet,
+}
+
+pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
+    if args.directory.is_some() && args.format != Format::Parquet {
+        let what = "--directory is for --format parquet: other formats go to standard output";
+        return Err(ClusterError::new(ErrorCode::Usage, what));
+    }
+    let client = connect(args.connect).await?;
+    if args.format == Format::Cypher {
+        return cypher::run(&client).await.map(|()| ExitCode::SUCCESS);
+    }
+    cypher::warn_of_schema(&client).await;
+    if let Some(directory) = &args.directory {
+        return parquet::run(&client, directory).await.map(|()| ExitCode::SUCCESS);
+    }
+    let from = args.consistency.read_from();
+    let partitions = client.partitions().await?;
+    let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
+    // Edges name their ends by keys, and an end may live in any partition: nodes first.
+    let mut names = Names::default();
+    let mut table = (args.format == Format::Csv).then(table::Table::new).transpose()?;
+    let mut progress = Count::new("nodes and edges read");
+    for kind in [Kind::Node, Kind::Edge] {
+        let mut scans = (0..partitions).map(|partition| {
+            Scan { client: client.clone(), partition: PartitionId(partition), kind, from: from.clone() }
+                .begin()
+        });
+        let mut ahead: VecDeque<Pages> = scans.by_ref().take(AHEAD).collect();
+        while let Some(mut pages) = ahead.pop_front() {
+            ahead.extend(scans.next());
+            while let Some(page) = pages.recv().await {
+                let page = page?;
+                progress.add(page.len());
+                for line in page {
+                    match (&mut table, args.format) {
+                        (Some(table), _) => table.add(line, &mut names)?,
+                        (None, Format::Apoc) => output::whole(line.write_apoc(&mut names, &mut out))?,
+                        (None, _) => output::whole(line.write(&mut names, &mut out))?,
+                    }
+                }
+            }
+        }
+    }
+    table.map_or(Ok(()), |table| table.write(&mut out))?;
+    output::whole(out.flush())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+type Pages = mpsc::Receiver<Result<Vec<Line>, ClusterError>>;
+
+/// One partition, page by page.
+struct Scan {
+    client: Client,
+    partition: PartitionId,
+    kind: Kind,
+    from: ReadFrom,
+}
+
+impl Scan {
+    async fn page(&self, at: Bytes) -> Result<v1::ScanResponse, ClusterError> {
+        let mut page = self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await?;
+        // Only an edge's first block has its key.
+        let changed = page
+            .entities
+            .iter()
+            .filter(|entity| entity.kind == Kind::Edge.name() && entity.version != entity.cid);
+        let key_of = |cid: String| async move {
+            let first = self
+                .client
+                .block(&cid, ReadFrom { partition: Some(self.partition), ..self.from.clone() })
+                .await?;
+            Ok::<_, ClusterError>((
+                cid,
+                first.and_then(|block| Block::decode_with_marks(&block).ok()?.1.edge_key),
+            ))
+        };
+        let mut keys = stream::iter(Vec::from_iter(changed.map(|edge| edge.cid.clone())))
+            .map(key_of)
+            .buffer_unordered(BLOCKS_IN_FLIGHT);
+        while let Some((cid, key)) = keys.try_next().await? {
+            if let Some(key) = key {
+                page.marks.entry(cid).or_default().edge_key = key;
+            }
+        }
+        Ok(page)
+    }
+
+    /// Reads on while what was read is written down.
+    fn begin(self) -> Pages {
+        let (pages, read) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let mut resume = Some(Bytes::new());
+            while let Some(at) = resume.take() {
+                let page = self.page(at).await;
+                let page = page.and_then(|mut page| {
+                    resume = (!page.done).then_some(page.resume);
+                    page.entities
+                        .into_iter()
+                        .map(|entity| Line::of(page.marks.remove(&entity.cid), entity))
+                        .collect()
+                });
+                // Nobody waits for more once an export has failed.
+                if pages.send(page).await.is_err() {
+                    return;
+                }
+            }
+        });
+        read
+    }
+}
+
+/// What the lines call the nodes: by their keys, or their CIDs where they have none. A name that another node
+/// has already taken gets the CID behind it, so that every name in the file means one node.
+#[derive(Debug, Default)]
+struct Names {
+    taken: HashSet<String>,
+    /// Of nodes that are not called by their CIDs.
+    by_cid: hashed::HashMap<String, String>,
+}
+
+impl Names {
+    fn call(&mut self, cid: String, key: String) -> String {
+        let mut name = if key.is_empty() { cid.clone() } else { key };
+        while !self.taken.insert(name.clone()) {
+            // The whole must still be a key.
+            let room = LABEL_BYTES_MAX.saturating_sub(cid.len() + 1);
+            name.truncate(name.floor_char_boundary(room));
+            name = format!("{name}#{cid}");
+        }
+        if name != cid {
+            self.by_cid.insert(cid, name.clone());
+        }
+        name
+    }
+
+    fn of<'a>(&'a self, cid: &'a String) -> &'a String {
+        self.by_cid.get(cid).unwrap_or(cid)
+    }
+}
+
+/// An entity whose line is written when its names are known.
+struct Line {
+    entity: v1::Entity,
+    properties: Properties,
+    marks: Marks,
+}
+
+impl Line {
+    fn of(marks: Option<v1::Marks>, mut entity: v1::Entity) -> Result<Self, ClusterError> {
+        let properties = properties_from_wire(take(&mut entity.properties))?;
+        Ok(Self { entity, properties, marks: marks.map(marks_from_wire).unwrap_or_default() })
+    }
+
+    /// The properties as JSON, and behind them the members for its marks.
+    fn content(&self) -> String {
+        let (mut text, Marks { labels, types, edge_key }) =
+            (properties_to_text(&self.properties), &self.marks);
+        text.extend((!labels.is_empty()).then(|| format!(",\"labels\":{}", json!(labels))));
+        text.extend((!types.is_empty()).then(|| format!(",\"types\":{}", json!(types))));
+        text.extend(edge_key.as_ref().map(|key| format!(",\"key\":{}", json!(key))));
+        text
+    }
+
+    fn write_apoc(self, names: &mut Names, out: &mut impl Write) -> io::Result<()> {
+        let (properties, entity) = (self.content(), self.entity);
+        if entity.kind == Kind::Node.name() {
+            let id = json!(names.call(entity.cid, entity.key));
+            return writeln!(out, r#"{{"type":"node","id":{id},"properties":{properties}}}"#);
+        }
+        let [start, end] = [&entity.source, &entity.target].map(|end| json!({ "id": names.of(end) }));
+        let (id, label) = (json!(entity.cid), json!(entity.label));
+        writeln!(
+            out,
+            r#"{{"type":"relationship","id":{id},"label":{label},"properties":{properties},"start":{start},"end":{end}}}"#
+        )
+    }
+
+    /// Writes it down. Notes the names of nodes.
+    fn write(self, names: &mut Names, out: &mut impl Write) -> io::Result<()> {
+        let (properties, entity) = (self.content(), self.entity);
+        let mut member = |before: &str, text: &str| {
+            out.write_all(before.as_bytes())?;
+            serde_json::to_writer(&mut *out, text).map_err(io::Error::from)
+        };
+        if entity.kind == Kind::Node.name() {
+            member("{\"node\":", &names.call(entity.cid, entity.key))?;
+            return writeln!(out, ",\"properties\":{properties}}}");
+        }
+        member("{\"edge\":", &entity.label)?;
+        member(",\"from\":", names.of(&entity.source))?;
+        member(&[",\"properties\":", &properties, ",\"to\":"].concat(), names.of(&entity.target))?;
+        out.write_all(b"}\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edges_name_their_ends_by_keys_where_there_are_any() {
+        let mut keys = Names::default();
+        let node = |cid: &str, key: &str| v1::Entity {
+            cid: cid.into(),
+            kind: "node".into(),
+            key: key.into(),
+            ..Default::default()
+        };
+        let mut line_of = |entity| {
+            let mut line = Vec::new();
+            Line::of(None, entity).unwrap().write(&mut keys, &mut line).unwrap();
+            String::from_utf8(line).unwrap()
+        };
+        assert_eq!(line_of(node("b1", "one")), "{\"node\":\"one\",\"properties\":{}}\n");
+        assert_eq!(line_of(node("b2", "")), "{\"node\":\"b2\",\"properties\":{}}\n");
+        let edge = v1::Entity {
+            kind: "edge".into(),
+            label: "l".into(),
+            source: "b1".into(),
+            target: "b2".into(),
+            ..Default::default()
+        };
+        assert_eq!(line_of(edge), "{\"edge\":\"l\",\"from\":\"one\",\"properties\":{},\"to\":\"b2\"}\n");
+    }
+
+    #[test]
+    fn every_name_means_one_node() {
+        let mut names = Names::default();
+        let mut call = |cid: &str, key: &str| names.call(cid.into(), key.into());
+        assert_eq!(call("b1", "k"), "k");
+        assert_eq!(call("b2", "k"), "k#b2");
+        assert_eq!(call("b3", "b4"), "b4", "a key that is another node's CID");
+        assert_eq!(call("b4", ""), "b4#b4");
+        assert_eq!(call("b5", "k#b2"), "k#b2#b5");
+        let long = "é".repeat(LABEL_BYTES_MAX / 2);
+        assert_eq!(call("b6", &long), long);
+        let shortened = call("b7", &long);
+        assert!(shortened.len() <= LABEL_BYTES_MAX && shortened.ends_with("é#b7"), "{shortened}");
+        let of = |cid: &str| names.of(&cid.to_owned()).clone();
+        assert_eq!((of("b2").as_str(), of("b4").as_str(), of("b3").as_str()), ("k#b2", "b4#b4", "b4"));
+    }
+}

@@ -1,0 +1,54 @@
+//! Texts in CSV files that no spreadsheet runs as formulas.
+//!
+//! A spreadsheet that divides cells at semicolons or tabs does not heed the quotes of a file with commas: for it a cell also begins
+//! behind those, and behind the end of a line.
+
+const DIVIDERS: [char; 4] = [';', '\t', '\r', '\n'];
+
+fn is_formula(text: &str) -> bool {
+    text.trim_start().starts_with(['=', '+', '-', '@'])
+}
+
+/// The same with any number of guards before it: so a text that looks guarded gets one more.
+fn needs_guard(part: &str) -> bool {
+    is_formula(part.trim_start_matches(['\'', '"']))
+}
+
+/// Puts `'` before whatever could be a formula.
+pub(crate) fn guard(text: &str) -> String {
+    let mut guarded = String::with_capacity(text.len() + 1);
+    if is_formula(text) || text.starts_with(['\t', '\r', '\'']) {
+        guarded.push('\'');
+    }
+    for (nth, part) in text.split_inclusive(DIVIDERS).enumerate() {
+        if nth > 0 && needs_guard(part) {
+            guarded.push('\'');
+        }
+        guarded.push_str(part);
+    }
+    guarded
+}
+
+/// Takes them away again.
+pub(crate) fn unguard(text: &str) -> String {
+    let parts = text.split_inclusive(DIVIDERS).enumerate();
+    parts
+        .map(|(nth, part)| part.strip_prefix('\'').filter(|_| nth == 0 || needs_guard(part)).unwrap_or(part))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn no_part_is_a_formula_and_the_text_comes_back(text in "[a=+@;' \t\n\"-]{0,8}") {
+            let guarded = guard(&text);
+            prop_assert!(!guarded.split(DIVIDERS).any(is_formula), "{guarded:?}");
+            prop_assert_eq!(unguard(&guarded), text);
+        }
+    }
+}

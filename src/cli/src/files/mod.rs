@@ -1,0 +1,19 @@
+//! Files as people save them, and temporary ones that keep the memory flat.
+
+pub(super) mod dialect;
+pub(super) mod formula;
+pub(super) mod input;
+pub(super) mod spool;
+pub(super) mod text;
+
+use std::fmt::Display;
+
+pub(super) use kotoba_files::{at, rows, unreadable, wrong};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+
+pub(super) fn no_room(error: impl Display) -> ClusterError {
+    ClusterError::new(
+        ErrorCode::File,
+        format!("a temporary file failed (TMPDIR says where they are): {error}"),
+    )
+}

@@ -1,0 +1,137 @@
+//! A file as UTF-8 that can be read several times, whatever it was saved as.
+
+use std::{
+    fs::File,
+    io::{self, BufRead as _, BufReader, Read, Seek as _, Write},
+    ops::Range,
+    os::unix::fs::FileExt as _,
+    path::Path,
+};
+
+use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
+use kotoba_base::limits::IMPORT_LINE_BYTES_MAX;
+use kotoba_files::{
+    encoding::{Decoder, HEAD_BYTES, check_is_text, detect, has_only_returns, is_western},
+    gzip::ExpansionLimit,
+    read_error, too_long,
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+
+use super::{at, input, no_room, unreadable};
+use crate::output;
+
+#[derive(Debug)]
+pub(crate) struct Text(File);
+
+impl Text {
+    /// `-` is standard input.
+    pub(crate) fn open(path: &Path, encoding: Option<&str>) -> Result<Self, ClusterError> {
+        Self::decoded(input::open(path, ExpansionLimit::default())?, path, encoding)
+    }
+
+    /// The text of a file that [`input::open`] has opened.
+    pub(crate) fn decoded(file: File, path: &Path, encoding: Option<&str>) -> Result<Self, ClusterError> {
+        let saved = Self(file);
+        let head = saved.first_bytes()?;
+        check_is_text(&head)?;
+        let unknown = |name| ClusterError::new(ErrorCode::Usage, format!("there is no encoding {name:?}"));
+        let named = encoding
+            .map(|name| Encoding::for_label(name.as_bytes()).ok_or_else(|| unknown(name)))
+            .transpose()?;
+        let encoding = match detect(&head, named) {
+            Some(encoding) => encoding,
+            None => match saved.decode(&head, UTF_8, &mut io::sink()) {
+                Ok(()) if has_only_returns(&head, UTF_8) => UTF_8,
+                Ok(()) => return Ok(saved),
+                Err(error) if !is_western(saved.reader()?)? => return Err(error),
+                Err(_) => {
+                    output::message(&format!(
+                        "{} is read as windows-1252; --encoding names another one",
+                        path.display()
+                    ));
+                    WINDOWS_1252
+                }
+            },
+        };
+        let mut file = tempfile::tempfile().map_err(no_room)?;
+        saved.decode(&head, encoding, &mut file)?;
+        Ok(Self(file))
+    }
+
+    pub(crate) fn of(from: &mut dyn Read) -> Result<Self, ClusterError> {
+        input::copy(from).map(Self)
+    }
+
+    /// A part of the text, without its line end. It does not disturb a reader.
+    pub(crate) fn slice(&self, span: Range<u64>) -> Result<String, ClusterError> {
+        let mut bytes = vec![0; (span.end - span.start) as usize];
+        self.0.read_exact_at(&mut bytes, span.start).map_err(unreadable)?;
+        Ok(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())
+    }
+
+    /// Reads from the beginning. One reader at a time: they share the file's position.
+    pub(crate) fn reader(&self) -> Result<BufReader<&File>, ClusterError> {
+        (&self.0).rewind().map_err(unreadable)?;
+        Ok(BufReader::with_capacity(1 << 16, &self.0))
+    }
+
+    /// How it begins.
+    pub(crate) fn head(&self) -> Result<String, ClusterError> {
+        Ok(String::from_utf8_lossy(&self.first_bytes()?).into_owned())
+    }
+
+    /// Shows the lines that are not blank, with their numbers.
+    pub(crate) fn lines(
+        &self,
+        line: &mut dyn FnMut(u64, &str) -> Result<(), ClusterError>,
+    ) -> Result<(), ClusterError> {
+        let (mut reader, mut text) = (self.reader()?, String::new());
+        for number in 1.. {
+            text.clear();
+            match (&mut reader).take(IMPORT_LINE_BYTES_MAX).read_line(&mut text).map_err(unreadable)? as u64 {
+                0 => break,
+                IMPORT_LINE_BYTES_MAX => return Err(at(format_args!("line {number}"))(too_long())),
+                _ if text.trim().is_empty() => {}
+                _ => line(number, text.trim_end())?,
+            }
+        }
+        Ok(())
+    }
+
+    fn first_bytes(&self) -> Result<Vec<u8>, ClusterError> {
+        let mut head = Vec::new();
+        self.reader()?.take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
+        Ok(head)
+    }
+
+    fn decode(
+        &self,
+        head: &[u8],
+        encoding: &'static Encoding,
+        to: &mut dyn Write,
+    ) -> Result<(), ClusterError> {
+        let mut decoder =
+            Decoder::new(self.reader()?, head, encoding, "name its encoding, like --encoding windows-1251");
+        loop {
+            let text = decoder.fill_buf().map_err(read_error)?;
+            let length = text.len();
+            if length == 0 {
+                return Ok(());
+            }
+            to.write_all(text).map_err(no_room)?;
+            decoder.consume(length);
+        }
+    }
+}
+
+/// What messages call a file.
+pub(crate) fn name_of(path: &Path) -> String {
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
+}
+
+/// All of a file.
+pub(crate) fn read(path: &Path, encoding: Option<&str>) -> Result<String, ClusterError> {
+    let text =
+        Text::open(path, encoding).and_then(|text| io::read_to_string(text.reader()?).map_err(unreadable));
+    text.map_err(at(name_of(path)))
+}

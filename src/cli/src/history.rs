@@ -1,0 +1,229 @@
+//! `changes`, `erase` and `retention`.
+
+use std::{
+    fmt::Write as _,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
+
+use clap::Args;
+use kotoba_client::{Client, Records};
+use kotoba_graph::Cid;
+use kotoba_query::{self as query, Map, Value};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::{errors, json::to_json},
+};
+use serde_json::Value as Json;
+
+use super::{
+    args::{ConnectArgs, OutputArgs},
+    connect::connect,
+    output,
+    serve::stop_signal,
+};
+
+/// The exit status while a node's files still hold erased data.
+const PENDING: u8 = 3;
+const REPORT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Args)]
+pub(super) struct ChangesArgs {
+    /// A cursor, a timestamp, a bookmark or a time such as 2026-12-01T09:00Z [default: the earliest retained change].
+    #[arg(long, value_name = "WHEN")]
+    from: Option<String>,
+    /// Goes on with new changes until it is stopped.
+    #[arg(long)]
+    follow: bool,
+    /// Keeps the cursor in this file. If the file exists, the feed goes on from there instead of --from.
+    #[arg(long, value_name = "FILE")]
+    cursor_file: Option<PathBuf>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct EraseArgs {
+    /// The CIDs (element ids) of nodes and edges. Each command rewrites all tables, so name many at once.
+    #[arg(value_name = "CID", required = true)]
+    cids: Vec<Cid>,
+    /// Keeps the current versions, and all relationships.
+    #[arg(long)]
+    history_only: bool,
+    /// How long to wait for the nodes to rewrite their files. They go on afterwards.
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = humantime::parse_duration)]
+    wait: Duration,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RetentionArgs {
+    /// How long history is kept from now on, such as 30d, or `forever`. Older history is deleted for good.
+    #[arg(value_name = "TIME")]
+    period: Option<String>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError> {
+    let saved = args.cursor_file.as_deref().map(read_cursor).transpose()?.flatten();
+    let mut changes = connect(args.connect).await?.changes(saved.or(args.from).as_deref(), args.follow);
+    let printing = async {
+        loop {
+            let page = match changes.next().await {
+                Ok(Some(page)) => page,
+                Ok(None) => return Ok(ExitCode::SUCCESS),
+                Err(error) if args.follow && errors::is_passing(&error) => {
+                    output::message(&format!("the feed waits: {}", error.what()));
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            let lines = page.into_iter().map(|change| to_json(&Value::Map(Arc::new(change))));
+            let text = lines.fold(String::new(), |mut text, line| {
+                writeln!(text, "{line}").expect("a string has room");
+                text
+            });
+            // The cursor must not pass changes that nobody has read.
+            if let Err(error) = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
+                return output::whole(Err(error)).map(|()| ExitCode::SUCCESS);
+            }
+            args.cursor_file.iter().try_for_each(|path| write_cursor(path, changes.cursor()))?;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop_signal()? => Ok(ExitCode::SUCCESS),
+        ended = printing => ended,
+    }
+}
+
+fn read_cursor(path: &Path) -> Result<Option<String>, ClusterError> {
+    match std::fs::read_to_string(path) {
+        Ok(text) => {
+            Ok(Some(text.trim_start_matches('\u{feff}').trim().to_owned())
+                .filter(|cursor| !cursor.is_empty()))
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => {
+            Err(ClusterError::new(ErrorCode::File, format!("cannot read {}: {error}", path.display())))
+        }
+    }
+}
+
+/// A crash leaves the old cursor or the new one.
+fn write_cursor(path: &Path, cursor: &str) -> Result<(), ClusterError> {
+    let unfinished = path.with_added_extension("new");
+    let write = || {
+        let mut file = std::fs::File::create(&unfinished)?;
+        writeln!(file, "{cursor}")?;
+        file.sync_data()?;
+        std::fs::rename(&unfinished, path)
+    };
+    write().map_err(|error| {
+        ClusterError::new(ErrorCode::File, format!("cannot write {}: {error}", path.display()))
+    })
+}
+
+pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
+    let cids =
+        Value::List(Arc::new(args.cids.iter().map(|cid| Value::String(cid.to_string().into())).collect()));
+    let parameters =
+        [("cids", cids), ("historyOnly", Value::Boolean(args.history_only)), ("wait", duration(args.wait))];
+    let client = connect(args.connect).await?;
+    let reporting = async {
+        for reports in 1.. {
+            tokio::time::sleep(REPORT).await;
+            output::message(&format!(
+                "erasing: the nodes rewrite their files ({} s)",
+                (REPORT * reports).as_secs()
+            ));
+        }
+        std::future::pending().await
+    };
+    let result = tokio::select! {
+        biased;
+        result = call(&client, "CALL db.erase($cids, {historyOnly: $historyOnly, wait: $wait})", parameters) => result?,
+        never = reporting => never,
+    };
+    let names = |column: &str| {
+        Vec::from_iter(result[column].as_array().into_iter().flatten().filter_map(Json::as_str))
+    };
+    let (unknown, pending) = (names("unknown"), names("pending"));
+    output::print(args.output.output, &result, || {
+        let what = if args.history_only { "the history of " } else { "" };
+        format!("erased {what}{} nodes and {} relationships", result["nodes"], result["relationships"])
+    })?;
+    if !pending.is_empty() {
+        output::message(&format!(
+            "still in the files of {}: each removes it when it can, and `status` tells",
+            pending.join(", ")
+        ));
+    }
+    if !unknown.is_empty() {
+        return Err(ClusterError::NotFound(format!("no node or edge has the CID {}", unknown.join(", "))));
+    }
+    Ok(if pending.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(PENDING) })
+}
+
+pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterError> {
+    let parse = |text: &str| match text {
+        "forever" => Ok(Value::Null),
+        text => humantime::parse_duration(text).map(duration).map_err(|error| {
+            ClusterError::new(
+                ErrorCode::Usage,
+                format!("{text:?} is no time such as 30d, and not `forever`: {error}"),
+            )
+        }),
+    };
+    let (period, client) = (args.period.as_deref().map(parse).transpose()?, connect(args.connect).await?);
+    let result = match period {
+        Some(period) => call(&client, "CALL db.retention.set($period)", [("period", period)]).await?,
+        None => call(&client, "CALL db.retention()", []).await?,
+    };
+    output::print(args.output.output, &result, || {
+        let mut text = format!("retention: {}", result["period"].as_str().unwrap_or("forever"));
+        let mut add = |line: String| text.extend(["\n", &line]);
+        if result["horizon"] != 0 {
+            add(format!(
+                "history begins at timestamp {}, {}",
+                result["horizon"],
+                result["time"].as_str().unwrap_or("of unknown time")
+            ));
+        }
+        for hold in result["holds"].as_array().into_iter().flatten() {
+            add(format!(
+                "hold {} keeps timestamp {} until {}",
+                hold["name"],
+                hold["timestamp"],
+                hold["expires"].as_str().unwrap_or("?")
+            ));
+        }
+        text
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn duration(duration: Duration) -> Value {
+    let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
+    Value::Duration(query::Duration { months: 0, days: 0, seconds, nanoseconds: duration.subsec_nanos() })
+}
+
+/// The only row of a statement, as an object.
+pub(super) async fn call<const N: usize>(
+    client: &Client,
+    statement: &str,
+    parameters: [(&str, Value); N],
+) -> Result<Json, ClusterError> {
+    let parameters = Map::from_iter(parameters.map(|(name, value)| (name.into(), value)));
+    let Records { columns, rows, .. } = client.cypher(statement, &parameters).await?;
+    Ok(columns.iter().map(ToString::to_string).zip(rows.iter().flatten().map(to_json)).collect())
+}

@@ -1,0 +1,190 @@
+//! Excel workbooks (xlsx): each visible sheet with a header is a table.
+
+use std::{
+    fmt::Display,
+    fs::File,
+    io::{self, BufReader, Read as _},
+    ops::Range,
+};
+
+use calamine::{DataRef, ExcelDateTime, ExcelDateTimeType, Reader as _, SheetType, SheetVisible, Xlsx};
+use kotoba_base::limits::CSV_COLUMNS_MAX;
+use kotoba_rpc::error::ClusterError;
+
+use super::{
+    Load, Options,
+    header::{self, Header},
+    panics::contain,
+    table::{self, Source},
+};
+use crate::files::{
+    at,
+    rows::{Cell, CellKind, Row},
+    spool::Spool,
+    unreadable, wrong,
+};
+
+pub(super) const MAGIC: &[u8] = b"PK\x03\x04";
+/// Larger floats are not exact as integers.
+const EXACT_MAX: f64 = 9e15;
+/// The serial days of the years 1 to 9999, counted from 1900. The epoch of 1904 is so many days later.
+const DAYS: Range<f64> = -693_593.0..2_958_466.0;
+const DAYS_TO_1904: f64 = 1462.0;
+/// A whole number of the calendar's cycles, in years and in days.
+const CYCLES: (u16, f64) = (2000, 730_485.0);
+
+type Workbook<'f> = Xlsx<BufReader<&'f File>>;
+
+fn damaged(error: impl Display) -> ClusterError {
+    wrong(format!(
+        "this ZIP archive is no xlsx workbook that can be read ({error}): unpack it, or save each sheet as CSV"
+    ))
+}
+
+pub(super) fn read(file: &File, name: &str, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
+    check_expansion(file, options)?;
+    let mut workbook = contain(|| Xlsx::new(BufReader::new(file))).map_err(damaged)?;
+    let sheets = workbook.sheets_metadata().iter().filter(|sheet| sheet.typ == SheetType::WorkSheet);
+    let sheets =
+        Vec::from_iter(sheets.map(|sheet| (sheet.name.clone(), sheet.visible == SheetVisible::Visible)));
+    let names = Vec::from_iter(sheets.iter().map(|(sheet, _)| sheet));
+    if let Some(wanted) = options.sheet.as_ref().filter(|wanted| !names.contains(wanted)) {
+        return Err(wrong(format!("--sheet names {wanted:?}, and the sheets are {names:?}")));
+    }
+    let (mut has_table, mut refusal) = (false, None);
+    for (sheet, is_visible) in &sheets {
+        if options.sheet.as_ref().is_some_and(|wanted| wanted != sheet) {
+            continue;
+        }
+        load.begin(format!("{name}: sheet {sheet:?}"));
+        load.counts("row");
+        if !is_visible && options.sheet.is_none() {
+            load.notice(None, "left out because it is hidden; --sheet reads it");
+            continue;
+        }
+        let within = || at(format!("sheet {sheet:?}"));
+        let mut rows = spool(&mut workbook, sheet, load).map_err(within())?;
+        let first =
+            rows.read()?.take(header::SAMPLE_ROWS).map(|row| row.map(|(line, cells)| Row::new(line, cells)));
+        let first = first.collect::<Result<Vec<_>, _>>()?;
+        match (Header::find_in_sheet(&first, options), first.first()) {
+            (Some(header), _) => {
+                has_table = true;
+                let merged = contain(|| workbook.merge_cells_by_sheet_name(sheet)).map_err(damaged)?;
+                if let Some(range) = merged.iter().find(|range| range.start.0 < range.end.0) {
+                    load.notice(
+                        Some(u64::from(range.start.0) + 1),
+                        "a merged cell counts only in its first row: unmerge and fill it for the others",
+                    );
+                }
+                header
+                    .and_then(|header| table::read(Source::Sheet(&mut rows), header, options, load))
+                    .map_err(within())?;
+            }
+            (None, Some(row)) => {
+                let cells = Vec::from_iter(row.cells.iter().map(|cell| cell.text.as_str()));
+                refusal.get_or_insert_with(|| within()(header::missing(&cells.join(", "))));
+                load.notice(None, "left out because no header names a key or the ends of edges");
+            }
+            (None, None) => {}
+        }
+    }
+    refusal.filter(|_| !has_table).map_or(Ok(()), Err)
+}
+
+/// Unpacks all parts once, because the sizes that an archive declares may be false.
+fn check_expansion(file: &File, options: &Options) -> Result<(), ClusterError> {
+    let (packed, limit) = (file.metadata().map_err(unreadable)?.len(), options.expansion_limit());
+    let (mut archive, mut unpacked) = (zip::ZipArchive::new(BufReader::new(file)).map_err(damaged)?, 0_u64);
+    for index in 0..archive.len() {
+        let part = archive.by_index(index).map_err(damaged)?;
+        limit.check(packed, unpacked.saturating_add(part.size()))?;
+        let room = (limit.for_size(packed) - unpacked).saturating_add(1);
+        unpacked += io::copy(&mut part.take(room), &mut io::sink()).map_err(damaged)?;
+        limit.check(packed, unpacked)?;
+    }
+    Ok(())
+}
+
+/// The rows that are not blank.
+fn spool(
+    workbook: &mut Workbook<'_>,
+    sheet: &str,
+    load: &mut Load,
+) -> Result<Spool<(u64, Vec<Cell>)>, ClusterError> {
+    let is_1904 = workbook.has_1904_epoch();
+    let mut reader = contain(|| workbook.worksheet_cells_reader(sheet)).map_err(damaged)?;
+    let (mut rows, mut row) = (Spool::new()?, (0, Vec::new()));
+    while let Some(found) = contain(|| reader.next_cell_with_formula()).map_err(damaged)? {
+        let (line, column) = (u64::from(found.pos.0) + 1, found.pos.1 as usize);
+        let (text, kind) = cell(&found.value, is_1904);
+        if found.formula.is_some() && found.value == DataRef::Empty {
+            load.notice_once("formulas without a saved result are left out: open the workbook in a spreadsheet, and save it");
+        }
+        if text.trim().is_empty() {
+            continue;
+        }
+        if column >= CSV_COLUMNS_MAX {
+            return Err(wrong(format!("row {line}: more than {CSV_COLUMNS_MAX} cells")));
+        }
+        if line != row.0 && !row.1.is_empty() {
+            rows.push(&row)?;
+            row.1.clear();
+            load.surveyed.one_more();
+        }
+        row.0 = line;
+        row.1.resize(row.1.len().max(column + 1), Cell::default());
+        row.1[column] = Cell { text, kind, ..Cell::default() };
+    }
+    if !row.1.is_empty() {
+        rows.push(&row)?;
+    }
+    Ok(rows)
+}
+
+/// A cell as a CSV file would have it. Of a formula that is its last result.
+fn cell(data: &DataRef<'_>, is_1904: bool) -> (String, CellKind) {
+    match data {
+        DataRef::Empty => (String::new(), CellKind::Unknown),
+        DataRef::Int(number) => (number.to_string(), CellKind::Number),
+        DataRef::Float(number) if number.abs() < EXACT_MAX => (number.to_string(), CellKind::Number),
+        DataRef::Float(number) => (format!("{number:e}").replace('e', "e+"), CellKind::Number),
+        DataRef::Bool(truth) => (truth.to_string(), CellKind::Boolean),
+        DataRef::String(text) => (text.clone(), CellKind::Text),
+        DataRef::SharedString(text) => ((*text).to_owned(), CellKind::Text),
+        DataRef::Error(error) => (error.to_string(), CellKind::Text),
+        DataRef::DateTime(value) => temporal(value, is_1904),
+        DataRef::DateTimeIso(text) => {
+            let kind = match (text.contains('-'), text.contains(':')) {
+                (true, true) => CellKind::DateTime,
+                (true, false) => CellKind::Date,
+                (false, _) => CellKind::Time,
+            };
+            (text.trim_end_matches('Z').to_owned(), kind)
+        }
+        DataRef::DurationIso(text) => (text.clone(), CellKind::Duration),
+    }
+}
+
+/// Excel stores days since its epoch, and a time of day as less than one.
+fn temporal(value: &ExcelDateTime, is_1904: bool) -> (String, CellKind) {
+    if value.is_duration() {
+        return (format!("PT{:.3}S", value.as_f64() * 86_400.0), CellKind::Duration);
+    }
+    let days = value.as_f64();
+    if !DAYS.contains(&(days + if is_1904 { DAYS_TO_1904 } else { 0.0 })) {
+        return cell(&DataRef::Float(days), is_1904);
+    }
+    // The library reads no date before the epoch, which LibreOffice and openpyxl write as negative days.
+    let (years, shift) = if days < 0.0 { CYCLES } else { (0, 0.0) };
+    let (year, month, day, hour, minute, second, milli) =
+        ExcelDateTime::new(days + shift, ExcelDateTimeType::DateTime, is_1904).to_ymd_hms_milli();
+    let year = year - years;
+    let (date, time) =
+        (format!("{year:04}-{month:02}-{day:02}"), format!("{hour:02}:{minute:02}:{second:02}.{milli:03}"));
+    match days {
+        days if (0.0..1.0).contains(&days) => (time, CellKind::Time),
+        days if days.fract() == 0.0 => (date, CellKind::Date),
+        _ => (format!("{date}T{time}"), CellKind::DateTime),
+    }
+}

@@ -1,0 +1,29 @@
+//! Equal edges are told apart by their count, which is the same when the files come again.
+
+use kotoba_rpc::error::ClusterError;
+
+use super::notes::{Notes, Subject, subject};
+
+/// How often each edge came.
+#[derive(Default)]
+pub(super) struct ParallelEdges(Notes<u64>);
+
+impl ParallelEdges {
+    /// The key for the next edge that has this content, and this key in its file.
+    pub(super) fn distinguish(
+        &mut self,
+        content: Subject,
+        mut key: Option<String>,
+    ) -> Result<Option<String>, ClusterError> {
+        // A key made here is counted too, since an exported edge in the same files may have it.
+        loop {
+            let edge = key.as_ref().map_or(content, |key| subject(&[&content, key.as_bytes()].concat()));
+            let count = self.0.get(edge)?.unwrap_or(0) + 1;
+            self.0.set(edge, count)?;
+            if count == 1 {
+                return Ok(key);
+            }
+            key = Some(format!("{}#{count}", key.unwrap_or_default()));
+        }
+    }
+}

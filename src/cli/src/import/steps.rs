@@ -1,0 +1,234 @@
+//! The writes of an import: carried out thousands at a time, or only compared with what is there.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kotoba_client::{
+    Client, Job, Pipeline, PipelineOptions, ReadFrom, Refusals,
+    v1::{self, operation::Kind},
+};
+use kotoba_consensus::placement::partition_of;
+use kotoba_graph::{Block, Change, Cid, EdgeBlock, Generation};
+use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
+
+use super::{
+    IN_FLIGHT, Tally,
+    load::{Content, Ends, Files, Place, Record},
+    notes::{Notes, subject},
+    spools::Named,
+};
+use crate::{files::at, progress::Progress, properties::to_wire};
+
+/// One write.
+pub(super) struct Step {
+    place: Place,
+    /// The node, or the one that the edge leaves.
+    node: Cid,
+    content: Content,
+    action: Action,
+}
+
+enum Action {
+    Create { key: String },
+    Update { is_first: bool },
+    Connect { label: String, target: Cid, lives: Option<(u64, u64)> },
+    UpdateEdge { edge: Cid },
+}
+
+pub(super) type Steps<'s> = &'s mut (dyn Iterator<Item = Result<Step, ClusterError>> + Send);
+
+impl Step {
+    /// Nothing for an implied node that is there without.
+    pub(super) fn of_node(
+        record: Record<String>,
+        is_implied: bool,
+        named: &Notes<Named>,
+    ) -> Result<Option<Self>, ClusterError> {
+        let known = named.get(subject(record.name.as_bytes()))?.unwrap_or_default();
+        let is_needed = !is_implied || (known.is_implied && known.there.is_none());
+        let Some(node) = known.cid().filter(|_| is_needed) else { return Ok(None) };
+        let content = Content { properties: record.properties()?, marks: record.marks };
+        let action = match known.there {
+            Some((there, _)) => Action::Update { is_first: known.new == Some(there) },
+            // A node that is called by its own CID has no key.
+            None if record.name.parse() == Ok(node) => Action::Create { key: String::new() },
+            None => Action::Create { key: record.name },
+        };
+        Ok(Some(Self { place: record.place, node, content, action }))
+    }
+
+    /// Nothing where an end is missing. `existing` is the edge that has its key.
+    pub(super) fn of_edge(
+        record: &Record<Ends>,
+        existing: Option<Cid>,
+        named: &Notes<Named>,
+    ) -> Result<Option<Self>, ClusterError> {
+        let known = |name: &str| named.get(subject(name.as_bytes())).map(Option::unwrap_or_default);
+        let (from, to) = (known(&record.name.from)?, known(&record.name.to)?);
+        let Some((node, target)) = from.cid().zip(to.cid()) else { return Ok(None) };
+        let lives = from.there.zip(to.there).map(|((_, from), (_, to))| (from, to));
+        let mut content = Content { properties: record.properties()?, marks: record.marks.clone() };
+        let action = match existing {
+            Some(edge) => {
+                content.marks.edge_key = None;
+                Action::UpdateEdge { edge }
+            }
+            None => Action::Connect { label: record.name.label.clone(), target, lives },
+        };
+        Ok(Some(Self { place: record.place, node, content, action }))
+    }
+
+    fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster<'_>) -> Job {
+        let (cid, properties) = (self.node.to_string(), to_wire(self.content.properties));
+        let is_update = matches!(self.action, Action::Update { .. } | Action::UpdateEdge { .. });
+        let kind = match self.action {
+            Action::Create { key } => Kind::CreateNode(v1::CreateNode { properties, key }),
+            Action::Update { .. } => Kind::UpdateNode(v1::UpdateNode { cid, properties, unset: Vec::new() }),
+            Action::UpdateEdge { edge } => {
+                Kind::UpdateEdge(v1::UpdateEdge { cid: edge.to_string(), properties, unset: Vec::new() })
+            }
+            Action::Connect { label, target, .. } => Kind::CreateEdge(v1::CreateEdge {
+                source_cid: cid,
+                target_cid: target.to_string(),
+                properties,
+                label,
+            }),
+        };
+        let partition = partition_of(&self.node.to_bytes(), *partitions);
+        let job =
+            Job::new(id, v1::Operation { kind: Some(kind) }, Some(partition)).marked(self.content.marks);
+        if is_update && *takes_marks { job.if_different() } else { job }
+    }
+
+    /// What it would do.
+    async fn foresee(self, Cluster { client, partitions, .. }: &Cluster<'_>) -> Result<Change, ClusterError> {
+        let from = ReadFrom {
+            partition: Some(partition_of(&self.node.to_bytes(), *partitions)),
+            ..ReadFrom::default()
+        };
+        let Content { properties, marks } = self.content;
+        match self.action {
+            Action::Create { .. } | Action::Connect { lives: None, .. } => Ok(Change::Created),
+            Action::Update { .. } | Action::UpdateEdge { .. } => {
+                let entity = if let Action::UpdateEdge { edge } = self.action { edge } else { self.node };
+                let Some(node) = client.entity(&entity.to_string(), from.clone()).await? else {
+                    return Ok(Change::Created);
+                };
+                let block = client.block(&node.version, from).await?;
+                let marked = block
+                    .and_then(|block| Block::decode_with_marks(&block).ok())
+                    .map(|(_, marks)| marks)
+                    .unwrap_or_default();
+                let has = properties_from_wire(node.properties)?;
+                let is_same = |(name, value)| {
+                    has.get(name) == Some(value) && marked.types.get(name) == marks.types.get(name)
+                };
+                let is_same = marks.labels.is_subset(&marked.labels) && properties.iter().all(is_same);
+                Ok(if is_same { Change::Unchanged } else { Change::Changed })
+            }
+            Action::Connect { label, target, lives: Some((source_life, target_life)) } => {
+                let [source_generation, target_generation] = [source_life, target_life].map(Generation);
+                let edge = EdgeBlock {
+                    label,
+                    source: self.node,
+                    target,
+                    source_generation,
+                    target_generation,
+                    properties,
+                };
+                let edge = client.entity(&Cid::of(&edge.encode_with(&marks)?).to_string(), from).await?;
+                Ok(if edge.is_some_and(|edge| !edge.deleted) { Change::Unchanged } else { Change::Created })
+            }
+        }
+    }
+}
+
+/// Where the writes go.
+pub(super) struct Cluster<'c> {
+    pub(super) client: &'c Client,
+    pub(super) partitions: u32,
+    pub(super) takes_marks: bool,
+}
+
+/// What has come of writes so far.
+#[derive(Default)]
+struct Answers {
+    tally: Tally,
+    /// Unanswered ones, with what they do where the cluster does not tell.
+    under_way: BTreeMap<u64, (Place, Change)>,
+    failure: Option<(Place, ClusterError)>,
+}
+
+fn locked(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
+    answers.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Cluster<'_> {
+    pub(super) async fn foresee(
+        &self,
+        steps: Steps<'_>,
+        progress: Progress,
+        tally: &mut Tally,
+    ) -> Result<(), ClusterError> {
+        let mut changes =
+            stream::iter(steps).map(|step| async { step?.foresee(self).await }).buffer_unordered(IN_FLIGHT);
+        while let Some(change) = changes.try_next().await? {
+            progress.one_more();
+            tally.count(change);
+        }
+        Ok(())
+    }
+
+    /// Stops at the first write that fails.
+    pub(super) async fn send(
+        &self,
+        steps: Steps<'_>,
+        progress: Progress,
+        files: &Files,
+        tally: &mut Tally,
+    ) -> Result<(), ClusterError> {
+        let answers = Arc::new(Mutex::new(Answers::default()));
+        let (shared, options) = (
+            Arc::clone(&answers),
+            PipelineOptions { refusals: Refusals::Stop, ..PipelineOptions::default() },
+        );
+        let mut pipeline =
+            Pipeline::start_telling(&self.client.session(None)?, options, move |completion, change| {
+                let mut answers = locked(&shared);
+                let Some((place, expected)) = answers.under_way.remove(&completion.request_id) else {
+                    return;
+                };
+                progress.one_more();
+                match completion.outcome {
+                    Ok(_) => answers.tally.count(change.unwrap_or(expected)),
+                    Err(error) => _ = answers.failure.get_or_insert((place, error)),
+                }
+            });
+        for (id, step) in (1..).zip(steps) {
+            let step = step?;
+            let (place, expected) = match step.action {
+                // Such a cluster would write a version for each node of a file that comes again.
+                Action::Update { is_first: true } if !self.takes_marks => {
+                    locked(&answers).tally.count(Change::Unchanged);
+                    continue;
+                }
+                Action::Update { .. } | Action::UpdateEdge { .. } => (step.place, Change::Changed),
+                Action::Create { .. } | Action::Connect { .. } => (step.place, Change::Created),
+            };
+            locked(&answers).under_way.insert(id, (place, expected));
+            if let Err(error) = pipeline.submit(step.into_job(id, self)).await {
+                locked(&answers).failure.get_or_insert((place, error));
+            }
+            if locked(&answers).failure.is_some() {
+                break;
+            }
+        }
+        pipeline.finish().await?;
+        let answers = std::mem::take(&mut *locked(&answers));
+        *tally = answers.tally;
+        answers.failure.map_or(Ok(()), |(place, error)| Err(at(files.name(place))(error)))
+    }
+}

@@ -1,0 +1,254 @@
+//! `member list|add|drain|remove|promote|demote|repair`: the nodes of the cluster and their roles.
+//!
+//! The cluster decides at once and moves the partitions afterwards, by itself. The commands wait for that
+//! and show how far it is; one that is interrupted stops nothing, and repeated it goes on watching.
+
+use std::{process::ExitCode, time::Duration};
+
+use kotoba_client::{Client, routes, v1};
+use kotoba_consensus::placement::PartitionId;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use serde_json::{Value as Json, json};
+use tokio::time::sleep;
+
+use super::{
+    args::{AddMemberArgs, DutyArgs, MemberCommand, MembersArgs, Output},
+    connect::connect,
+    output::{self, columns, row},
+    progress::Progress,
+};
+
+/// The pause between two looks at what is on its way.
+const LOOK: Duration = Duration::from_millis(250);
+/// Looks without progress before it is told who does not answer.
+const LOOKS_QUIET: u32 = 12;
+
+pub(super) async fn run(command: MemberCommand) -> Result<ExitCode, ClusterError> {
+    match command {
+        MemberCommand::List(args) => list(args).await,
+        MemberCommand::Add(args) => add(args).await,
+        MemberCommand::Drain(args) => assign(args.duty, v1::Duty::Rest, args.replicas).await,
+        MemberCommand::Remove(args) => assign(args.duty, v1::Duty::Leave, args.replicas).await,
+        MemberCommand::Promote(args) => assign(args, v1::Duty::Vote, None).await,
+        MemberCommand::Demote(args) => assign(args.duty, v1::Duty::Learn, args.replicas).await,
+        MemberCommand::Repair(args) => repair(args).await,
+    }
+}
+
+async fn list(args: MembersArgs) -> Result<ExitCode, ClusterError> {
+    let (mut members, absent) = connect(args.connect).await?.members_and_absent().await?;
+    let mut rows = Vec::new();
+    for member in &mut members.members {
+        let (mut row, is_absent) = (member_json(member), absent.contains(&member.id));
+        row["absent"] = is_absent.into();
+        rows.push(row);
+        if is_absent {
+            member.health.push_str(", absent");
+        }
+    }
+    let json = json!({
+        "members": rows,
+        "partitions": members.partition_count,
+        "replication_factor": members.replication_factor,
+    });
+    output::print(args.output.output, &json, || table(&members.members))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
+    let client = connect(args.connect).await?;
+    let duty = if args.learner { v1::Duty::Learn } else { v1::Duty::Vote };
+    let cluster = client.announce(&args.node_id, &args.address, duty).await?;
+    let known = cluster.nodes.iter().find(|node| node.id == args.node_id).and_then(routes::address_of);
+    if let Some(address) = known.filter(|address| *address != args.address) {
+        let what =
+            format!("node {} is a member already, at {address}, not at {}", args.node_id, args.address);
+        return Err(ClusterError::new(ErrorCode::JoinRefused, what));
+    }
+    let peers: Vec<_> = cluster.nodes.iter().filter_map(routes::address_of).collect();
+    let expected = format!(
+        "node {id} is expected at {at}; start it there: kotoba-cluster --node-id={id} --address={at} --peers={}",
+        peers.join(","),
+        id = args.node_id,
+        at = args.address
+    );
+    let (node_id, done) = (&args.node_id, Done::Answers);
+    let watch = Watch { client: &client, node_id, what: "receives", expected: &expected, done };
+    finish(&watch, args.wait.no_wait, args.output.output).await
+}
+
+async fn assign(args: DutyArgs, duty: v1::Duty, replicas: Option<u32>) -> Result<ExitCode, ClusterError> {
+    let client = connect(args.connect).await?;
+    client.assign_duty(&args.node_id, duty, replicas.unwrap_or(0)).await?;
+    let what = match duty {
+        v1::Duty::Vote | v1::Duty::Learn => "receives",
+        v1::Duty::Rest | v1::Duty::Leave => "hands over",
+    };
+    let (node_id, expected) = (&args.node_id, "it has not joined yet");
+    let watch = Watch { client: &client, node_id, what, expected, done: Done::Holds };
+    finish(&watch, args.wait.no_wait, args.output.output).await
+}
+
+async fn repair(args: DutyArgs) -> Result<ExitCode, ClusterError> {
+    let client = connect(args.connect).await?;
+    let status = client.status().await?;
+    let rows = status.nodes.iter().filter(|node| node.id == args.node_id).flat_map(|node| &node.partitions);
+    let faulted: Vec<_> = rows.filter(|row| !row.fault.is_empty()).collect();
+    for row in &faulted {
+        client.repair_replica(&args.node_id, PartitionId(row.partition)).await?;
+        output::message(&format!("partition {} is being replaced: {}", row.partition, row.fault));
+    }
+    if faulted.is_empty() {
+        output::message(&format!("no replica on {} is out of service", args.node_id));
+    }
+    let (node_id, expected) = (&args.node_id, "it is not a member");
+    let watch = Watch { client: &client, node_id, what: "receives", expected, done: Done::Holds };
+    finish(&watch, args.wait.no_wait, args.output.output).await
+}
+
+async fn finish(watch: &Watch<'_>, no_wait: bool, output: Output) -> Result<ExitCode, ClusterError> {
+    let member = if no_wait { watch.look().await?.0 } else { watch.until_done().await? };
+    let gone = || json!({ "id": watch.node_id, "state": "removed" });
+    output::print(output, &member.as_ref().map_or_else(gone, member_json), || match &member {
+        Some(member) => table(std::slice::from_ref(member)),
+        None => format!("{} has been removed", watch.node_id),
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// When a node has reached what its role asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Done {
+    /// It holds what it should, also where it is down.
+    Holds,
+    /// It does, and answers.
+    Answers,
+}
+
+/// A node on its way to what its role asks for.
+struct Watch<'a> {
+    client: &'a Client,
+    node_id: &'a str,
+    /// What it does with partitions.
+    what: &'a str,
+    /// What to say while it has not come.
+    expected: &'a str,
+    done: Done,
+}
+
+impl Watch<'_> {
+    /// The node, and the others that do not answer.
+    async fn look(&self) -> Result<(Option<v1::Member>, Vec<String>), ClusterError> {
+        let members = self.client.members().await?.members;
+        let silent = members.iter().filter(|member| member.state == "unreachable");
+        let silent = silent.map(|member| format!("{} at {}", member.id, member.address)).collect();
+        Ok((members.into_iter().find(|member| member.id == self.node_id), silent))
+    }
+
+    /// Returns when the node has reached it: `None` where it is no member by then.
+    async fn until_done(&self) -> Result<Option<v1::Member>, ClusterError> {
+        let mut progress: Option<Progress> = None;
+        let (mut told, mut last, mut looks) = (String::new(), None, 0);
+        loop {
+            let (member, silent) = self.look().await?;
+            let left = member.as_ref().map_or(0, |member| u64::from(member.to_receive + member.to_give));
+            if let Some(progress) = &mut progress {
+                progress.leave(left);
+            }
+            let Some(member) = member else { return Ok(None) };
+            looks = if last == Some(left) { looks + 1 } else { 0 };
+            last = Some(left);
+            if member.state == "announced" {
+                tell(&mut told, self.expected);
+            } else if left == 0
+                && member.duty() != v1::Duty::Leave
+                && (self.done == Done::Holds || member.state == "up")
+            {
+                return Ok(Some(member));
+            } else {
+                progress.get_or_insert_with(|| {
+                    Progress::new(format!("{} {} partitions", self.node_id, self.what), left)
+                });
+                if !silent.is_empty() && looks >= LOOKS_QUIET {
+                    tell(&mut told, &format!("unreachable nodes: {}", silent.join(", ")));
+                }
+            }
+            sleep(LOOK).await;
+        }
+    }
+}
+
+/// Says something once.
+fn tell(told: &mut String, what: &str) {
+    if told != what {
+        output::message(what);
+        what.clone_into(told);
+    }
+}
+
+fn member_json(member: &v1::Member) -> Json {
+    json!({
+        "id": member.id,
+        "address": member.address,
+        "zone": member.zone,
+        "role": role(member.duty()),
+        "state": member.state,
+        "health": member.health,
+        "voters": member.votes,
+        "learners": member.copies,
+        "to_receive": member.to_receive,
+        "to_give": member.to_give,
+        // What the first release called role, voters and learners.
+        "duty": duty(member.duty()),
+        "votes": member.votes,
+        "copies": member.copies,
+    })
+}
+
+fn table(members: &[v1::Member]) -> String {
+    let head = row![
+        "node",
+        "address",
+        "zone",
+        "role",
+        "state",
+        "voters",
+        "learners",
+        "to receive",
+        "to give",
+        "health"
+    ];
+    let member = |member: &v1::Member| {
+        row![
+            member.id,
+            member.address,
+            if member.zone.is_empty() { "-" } else { &member.zone },
+            role(member.duty()),
+            member.state,
+            member.votes,
+            member.copies,
+            member.to_receive,
+            member.to_give,
+            if member.health.is_empty() { "-" } else { &member.health }
+        ]
+    };
+    columns(&std::iter::once(head).chain(members.iter().map(member)).collect::<Vec<_>>())
+}
+
+const fn role(duty: v1::Duty) -> &'static str {
+    match duty {
+        v1::Duty::Vote => "voter",
+        v1::Duty::Learn => "learner",
+        v1::Duty::Rest => "drained",
+        v1::Duty::Leave => "leaving",
+    }
+}
+
+const fn duty(duty: v1::Duty) -> &'static str {
+    match duty {
+        v1::Duty::Vote => "vote",
+        v1::Duty::Learn => "learn",
+        v1::Duty::Rest => "rest",
+        v1::Duty::Leave => "leave",
+    }
+}

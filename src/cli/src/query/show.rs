@@ -1,0 +1,190 @@
+//! Results as tables, JSON and CSV.
+
+use std::{mem::take, time::Duration};
+
+use kotoba_client::{Part, v1};
+use kotoba_query::{Literal, Value, temporal};
+use kotoba_rpc::{types::Freshness, wire::json::to_json};
+use serde_json::{Value as Json, json};
+
+use super::{super::output::columns, QueryOutput};
+use crate::files::formula;
+
+/// Rows of a table that are lined up with each other. No more than these are held.
+const TABLE_ROWS: usize = 10_000;
+
+/// Makes text of one result, part by part.
+pub(super) struct Printer {
+    form: QueryOutput,
+    /// How many there were so far.
+    pub(super) rows: usize,
+    /// What to say about the snapshot, below strong consistency.
+    pub(super) freshness: Option<Freshness>,
+    /// What comes before the rows waits for the first one: a statement that fails at once prints nothing.
+    head: String,
+    table: Vec<Vec<String>>,
+}
+
+impl Printer {
+    pub(super) fn new(form: QueryOutput) -> Self {
+        Self { form, rows: 0, freshness: None, head: String::new(), table: Vec::new() }
+    }
+
+    /// What can be printed after this part.
+    pub(super) fn print(&mut self, part: &Part) -> String {
+        match part {
+            Part::Columns(names) => {
+                self.begin(names);
+                String::new()
+            }
+            Part::Rows(rows) => take(&mut self.head) + &self.more(rows),
+            Part::Done(summary) => take(&mut self.head) + &self.end(summary),
+        }
+    }
+
+    fn begin(&mut self, names: &[String]) {
+        match self.form {
+            QueryOutput::Json => self.head = format!(r#"{{"columns":{},"rows":["#, json!(names)),
+            _ if names.is_empty() => {}
+            QueryOutput::Table => self.table.push(names.to_vec()),
+            QueryOutput::Csv => {
+                self.head = csv(&[names.iter().map(|name| Value::String(name.as_str().into())).collect()]);
+            }
+        }
+    }
+
+    fn more(&mut self, rows: &[Vec<Value>]) -> String {
+        let first = self.rows;
+        self.rows += rows.len();
+        match self.form {
+            QueryOutput::Table => {
+                self.table.extend(rows.iter().map(|row| row.iter().map(table_cell).collect()));
+                if self.table.len() > TABLE_ROWS { columns(&take(&mut self.table)) } else { String::new() }
+            }
+            QueryOutput::Json => {
+                let rows = rows.iter().map(|row| row.iter().map(to_json).collect::<Json>());
+                (first..)
+                    .zip(rows)
+                    .map(|(place, row)| format!("{}{row}", if place == 0 { "" } else { "," }))
+                    .collect()
+            }
+            QueryOutput::Csv => csv(rows),
+        }
+    }
+
+    fn end(&self, summary: &v1::Summary) -> String {
+        match self.form {
+            QueryOutput::Table => columns(&self.table) + &summary.plan,
+            QueryOutput::Json => {
+                let changes: Json =
+                    summary.counters.iter().map(|(name, count)| (name.replace('-', "_"), *count)).collect();
+                let plan = (!summary.plan.is_empty()).then(|| format!(r#","plan":{}"#, json!(summary.plan)));
+                let snapshot = self.freshness.map(|freshness| {
+                    let (level, bookmark) = (freshness.level.to_string(), freshness.bookmark.to_string());
+                    let snapshot = json!({ "consistency": level, "age_ms": freshness.age_millis(), "bookmark": bookmark });
+                    format!(r#","snapshot":{snapshot}"#)
+                });
+                format!(
+                    "],\"changes\":{changes}{}{}}}\n",
+                    plan.unwrap_or_default(),
+                    snapshot.unwrap_or_default()
+                )
+            }
+            QueryOutput::Csv => String::new(),
+        }
+    }
+}
+
+/// What is said below a table.
+pub(super) fn footer(rows: usize, summary: &v1::Summary, took: Duration) -> String {
+    let mut changes: Vec<String> = summary
+        .counters
+        .iter()
+        .map(|(name, count)| format!(", {}: {count}", name.replace('-', " ")))
+        .collect();
+    changes.sort_unstable();
+    let noun = if rows == 1 { "row" } else { "rows" };
+    format!("{rows} {noun}{} ({} ms)", changes.concat(), took.as_millis())
+}
+
+fn csv(rows: &[Vec<Value>]) -> String {
+    let (mut writer, mut text) = (csv_core::Writer::new(), Vec::new());
+    for row in rows {
+        let (cells, mut end) = (row.iter().map(cell).collect::<Vec<_>>(), text.len());
+        // At worst every byte is a quote; each cell, or an empty row, adds two more and a separator.
+        text.resize(end + 3 + cells.iter().map(|cell| 2 * cell.len() + 3).sum::<usize>(), 0);
+        for (column, cell) in cells.iter().enumerate() {
+            if column > 0 {
+                end += writer.delimiter(&mut text[end..]).1;
+            }
+            end += writer.field(cell.as_bytes(), &mut text[end..]).2;
+        }
+        end += writer.terminator(&mut text[end..]).1;
+        text.truncate(end);
+    }
+    String::from_utf8(text).expect("only texts were written")
+}
+
+/// A cell of a CSV file. A spreadsheet would run one that begins like a formula, unless it is a number.
+fn cell(value: &Value) -> String {
+    let text = text(value);
+    match value {
+        Value::Null => String::new(),
+        Value::Integer(_) | Value::Float(_) => text,
+        // Nothing reads it back, so it needs no second one.
+        _ if text.starts_with('\'') => formula::guard(&text).split_off(1),
+        _ => formula::guard(&text),
+    }
+}
+
+/// Entities are shown as patterns, and points as calls.
+fn table_cell(value: &Value) -> String {
+    if needs_literal(value) { Literal(value).to_string() } else { text(value) }
+}
+
+fn needs_literal(value: &Value) -> bool {
+    match value {
+        Value::List(items) => items.iter().any(needs_literal),
+        Value::Map(entries) => entries.values().any(needs_literal),
+        other => matches!(other, Value::Node(_) | Value::Relationship(_) | Value::Path(_) | Value::Point(_)),
+    }
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.to_string(),
+        value => temporal::to_text(value).unwrap_or_else(|| to_json(value).to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn csv_cells_are_quoted_where_needed() {
+        let row = ["\"\"", "a,b", "c\nd", "e"].map(|text| Value::String(text.into())).to_vec();
+        assert_eq!(
+            csv(&[row, vec![Value::Null], vec![Value::Null; 2]]),
+            "\"\"\"\"\"\",\"a,b\",\"c\nd\",e\n\"\"\n,\n"
+        );
+    }
+
+    #[test]
+    fn parts_add_up_to_one_result_and_no_cell_is_a_formula() {
+        let print = |form| {
+            let parts = [
+                Part::Columns(vec!["=a".into()]),
+                Part::Rows(vec![vec![Value::Integer(-1)]]),
+                Part::Rows(vec![vec![Value::String(" +b".into())]]),
+                Part::Done(v1::Summary::default()),
+            ];
+            let mut printer = Printer::new(form);
+            parts.map(|part| printer.print(&part))
+        };
+        assert_eq!(print(QueryOutput::Csv), ["", "'=a\n-1\n", "' +b\n", ""]);
+        assert_eq!(print(QueryOutput::Table).concat(), "=a\n-1\n +b\n");
+        let whole: Json = serde_json::from_str(&print(QueryOutput::Json).concat()).unwrap();
+        assert_eq!(whole, json!({ "columns": ["=a"], "rows": [[-1], [" +b"]], "changes": {} }));
+    }
+}

@@ -1,0 +1,53 @@
+//! `restore`: the first node of a new cluster, with everything that a backup holds.
+
+use std::{env, process::ExitCode};
+
+use kotoba_graph::bulk::HistoryDigest;
+use kotoba_node::backup::{Backup, FirstNode, Manifest, Repartitioning, read_anchors};
+use kotoba_query::Value;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_session::history::point_in_time::{PointInTime, snapshot_of};
+use serde_json::json;
+
+use super::{args::RestoreArgs, output, progress::Progress, settings::Settings};
+
+pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
+    let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
+    let mut manifest = Manifest::read(&args.backup)?;
+    if let Some(when) = args.as_of {
+        let moment = PointInTime::parse(&Value::String(when.into()), &manifest.cluster_id)?;
+        manifest = manifest.rewound(snapshot_of(moment.resolve(&read_anchors(&args.backup)?)?)?)?;
+    }
+    let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);
+    let saved = manifest.partitions.len();
+    let repartitioning = settings.partitions.filter(|wanted| *wanted as usize != saved);
+    let repartitioning =
+        repartitioning.map(|partitions| Repartitioning { partitions, keeps_sessions: !args.drop_sessions });
+    if args.drop_sessions && repartitioning.is_none() {
+        let what =
+            format!("--drop-sessions needs --partitions with another number than the backup's {saved}");
+        return Err(ClusterError::new(ErrorCode::Usage, what));
+    }
+    let Settings { node_id, address, data_dir, replication_factor, tuning, .. } = &settings;
+    let node = FirstNode { id: node_id, address, data_dir, replication_factor: *replication_factor, tuning };
+    let progress = Progress::new("restore", Backup::steps(&manifest, repartitioning));
+    let one_more = || progress.one_more();
+    let history = Backup::check(&args.backup, &manifest, &one_more)?.restore(node, repartitioning)?;
+    drop(progress);
+    let partitions = repartitioning.map_or(saved, |new| new.partitions as usize);
+    let data_dir = data_dir.display().to_string();
+    let mut summary =
+        json!({ "partitions": partitions, "data_dir": data_dir, "node": node_id.0, "timestamp": timestamp });
+    let mut text = format!("{partitions} partitions in {data_dir}");
+    if let Some(HistoryDigest { versions, sum }) = history {
+        summary["repartitioned"] =
+            json!({ "from": saved, "versions": versions, "digest": format!("{sum:032x}") });
+        text += &format!(", made from {saved}: {versions} versions read back and verified");
+    }
+    output::print(args.output.output, &summary, || text)?;
+    output::message(&format!(
+        "start it:  kotoba-cluster --node-id={node_id} --address={address} --data-dir={data_dir}\nthen others, with \
+         empty data directories:  kotoba-cluster --node-id=… --address=… --peers={address}"
+    ));
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,169 @@
+//! Without a command: runs a node until it is told to stop.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    pin::pin,
+    process::ExitCode,
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, future::FusedFuture as _};
+use kotoba_node::launch::default_loader;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::fs;
+use kotoba_server::start::{self, NodeConfig, RunningNode};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::sleep,
+};
+
+use super::{
+    connect::DEFAULT_ADDRESS,
+    removed::{self, WhenRemoved},
+    settings::Settings,
+};
+
+/// How often the node is looked at: it only ends by itself where it fails.
+const LOOK: Duration = Duration::from_millis(100);
+
+pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
+    let Settings { log_format: log, when_removed, listen, .. } = settings;
+    let tls = settings.tls.clone();
+    log.begin();
+    fs::raise_open_files_max();
+    // Listened for before the node starts: whoever sees the process can already stop it gracefully.
+    let mut stop = pin!(stop_signal()?.fuse());
+    let Err(error) = run_node(settings, &mut stop).await else { return Ok(ExitCode::SUCCESS) };
+    let failed = |error: &ClusterError| {
+        log.report(error);
+        Ok(ExitCode::from(error.code().exit_status().number()))
+    };
+    if error.code() != ErrorCode::Removed || when_removed == WhenRemoved::Fail {
+        return failed(&error);
+    }
+    log.report(&error);
+    if when_removed == WhenRemoved::Wait && !stop.is_terminated() {
+        log.say("removed: waiting to be stopped");
+        tokio::select! {
+            biased;
+            () = stop => {}
+            Err(error) = removed::wait(listen, tls.as_ref()) => return failed(&error),
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ClusterError> {
+    let log = settings.log_format;
+    if settings.listen.ip().is_unspecified() && settings.address == settings.listen.to_string() {
+        kotoba_runtime::warn!(
+            "other machines cannot connect to {}: say where they can with --advertised-address",
+            settings.address
+        );
+    }
+    let welcome = settings
+        .is_unnamed
+        .then(|| Welcome { data_dir: settings.data_dir.clone(), is_encrypted: settings.tls.is_some() });
+    let config = NodeConfig {
+        node_id: settings.node_id,
+        listen: settings.listen,
+        address: Some(settings.address),
+        data_dir: settings.data_dir,
+        peers: settings.peers,
+        expected: Vec::new(),
+        partition_count: settings.partitions,
+        replication_factor: settings.replication_factor,
+        tuning: settings.tuning,
+        limits: settings.limits,
+        tls: settings.tls,
+        cluster_secret: settings.cluster_secret,
+        zone: settings.zone,
+        tie_breaker: settings.tie_breaker,
+        replication: settings.replication,
+        membership: settings.membership,
+        rebuild_after: settings.rebuild_after,
+        max_feature_level: settings.max_feature_level,
+        bolt: settings.bolt,
+        without_passwords: settings.without_passwords,
+    };
+    let node = start::start(config, default_loader()).await?;
+    let (services, address) = (node.services.clone(), node.address);
+    let ready = tokio::spawn(async move {
+        services.ready().await;
+        log.say(&format!("ready {address}"));
+        if let Some(welcome) = welcome {
+            let bolt = services.serving().ok().and_then(|serving| services.bolt_address(serving));
+            log.say(&welcome.text(address, bolt.as_deref()));
+        }
+    });
+    let outcome = tokio::select! {
+        biased;
+        () = stop => node.stop().await,
+        () = end_of(&node) => node.ended().await,
+    };
+    ready.abort();
+    outcome
+}
+
+/// What a node tells somebody who starts it for a first try.
+struct Welcome {
+    data_dir: PathBuf,
+    is_encrypted: bool,
+}
+
+impl Welcome {
+    fn text(&self, mut address: SocketAddr, bolt: Option<&str>) -> String {
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let (web, driver) = if self.is_encrypted { ("https", "neo4j+s") } else { ("http", "neo4j") };
+        let bolt = bolt.map_or_else(|| "off".to_owned(), |bolt| format!("{driver}://{bolt}"));
+        let endpoints = if address.to_string() == DEFAULT_ADDRESS {
+            String::new()
+        } else {
+            format!(" --endpoints {address}")
+        };
+        format!(
+            "\n  Web console  {web}://{address}/\n  Bolt         {bolt}\n  Data         {}\n\n\
+             Next: open the web console, or in another terminal run\n  \
+             kotoba-cluster import{endpoints} FILE.csv --label NAME\n  \
+             kotoba-cluster query{endpoints}\n\
+             Ctrl-c stops the node and keeps its data.",
+            self.data_dir.display()
+        )
+    }
+}
+
+async fn end_of(node: &RunningNode) {
+    while !node.has_ended() {
+        sleep(LOOK).await;
+    }
+}
+
+/// Ends at ctrl-c, at SIGTERM, or when the terminal is closed.
+pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, ClusterError> {
+    let listen = |kind| {
+        signal(kind).map_err(|error| {
+            ClusterError::new(ErrorCode::Internal, format!("cannot listen for signals: {error}"))
+        })
+    };
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut hangup = (!ignores_hangups()).then(|| listen(SignalKind::hangup())).transpose()?;
+    Ok(async move {
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            Some(()) = async { hangup.as_mut()?.recv().await } => {}
+        }
+    })
+}
+
+/// Whether the process was started with `nohup`, where the system tells (`man 5 proc`). To listen would undo that.
+fn ignores_hangups() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_some_and(|signals| signals >> (SignalKind::hangup().as_raw_value() - 1) & 1 == 1)
+}

@@ -1,0 +1,119 @@
+//! The change feed, and what nodes know of history.
+
+use std::time::Duration;
+
+use kotoba_db_cluster_proto::v1;
+use kotoba_query::Map;
+use kotoba_rpc::{
+    error::ClusterError,
+    wire::{errors, statements::values},
+};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
+
+use super::{connection::Client, failure::Purpose};
+
+/// A node sends a response every second, unless it waits for a partition's leader.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Changes in commit order. After a node's failure it goes on at another one, without a gap or a repetition.
+#[derive(Debug)]
+pub struct Changes {
+    client: Client,
+    cursor: String,
+    follows: bool,
+    is_over: bool,
+    /// With its node's address.
+    stream: Option<(String, Streaming<v1::ChangesResponse>)>,
+}
+
+impl Client {
+    /// The change feed from a cursor, a timestamp, a bookmark or an ISO 8601 time on. `None`: from the earliest retained change.
+    /// Unless it `follows`, it ends at the present.
+    #[must_use]
+    pub fn changes(&self, from: Option<&str>, follows: bool) -> Changes {
+        Changes {
+            client: self.clone(),
+            cursor: from.unwrap_or_default().to_owned(),
+            follows,
+            is_over: false,
+            stream: None,
+        }
+    }
+
+    /// The retention, and what history occupies at the node at `address`.
+    #[cfg(not(madsim))]
+    #[doc(hidden)]
+    pub async fn history_of_node(&self, address: &str) -> Result<v1::GetHistoryResponse, ClusterError> {
+        let mut service = self.shared.channels.history(address)?;
+        self.once(Purpose::Read, address, service.get_history(v1::GetHistoryRequest {})).await
+    }
+
+    #[cfg(not(madsim))]
+    #[doc(hidden)]
+    pub async fn anchors(&self) -> Result<kotoba_consensus::placement::TimeAnchors, ClusterError> {
+        let address = self.serving_node().await?;
+        let mut service = self.shared.channels.history(&address)?;
+        let anchors =
+            self.once(Purpose::Read, &address, service.get_anchors(v1::GetAnchorsRequest {})).await?.anchors;
+        let anchor = |v1::TimeAnchor { timestamp, unix_micros }| kotoba_consensus::placement::TimeAnchor {
+            timestamp,
+            unix_micros,
+        };
+        Ok(anchors.into_iter().map(anchor).collect())
+    }
+}
+
+impl Changes {
+    /// Where to go on behind the changes that were returned. Keep it together with their effects.
+    #[must_use]
+    pub fn cursor(&self) -> &str {
+        &self.cursor
+    }
+
+    /// The next changes, each with the columns of `db.changes`. There may be none, with a later cursor. `None`: the feed has ended.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Expired`](kotoba_rpc::error::ErrorCode::Expired) if changes behind the cursor were collected. Others if no node
+    /// has served the feed within the client's deadline; the call may be repeated then.
+    pub async fn next(&mut self) -> Result<Option<Vec<Map>>, ClusterError> {
+        let mut failing_since = None;
+        while !self.is_over {
+            match self.receive().await {
+                Ok(v1::ChangesResponse { changes, cursor, caught_up }) => {
+                    let changes =
+                        changes.into_iter().map(|change| values(change.entries)).collect::<Result<_, _>>()?;
+                    (self.cursor, self.is_over) = (cursor, caught_up && !self.follows);
+                    return Ok(Some(changes));
+                }
+                Err(error) => {
+                    self.stream = None;
+                    let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
+                    if !errors::is_passing(&error) || failing >= self.client.shared.options.deadline {
+                        return Err(error);
+                    }
+                    sleep(PAUSE).await;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn receive(&mut self) -> Result<v1::ChangesResponse, ClusterError> {
+        let (address, stream) = match &mut self.stream {
+            Some(stream) => stream,
+            none => {
+                let (client, address) = (&self.client, self.client.serving_node().await?);
+                let request = v1::ChangesRequest { from: self.cursor.clone(), follow: self.follows };
+                let mut service = client.shared.channels.history(&address)?;
+                let stream = client.once(Purpose::Read, &address, service.changes(request)).await?;
+                none.insert((address, stream))
+            }
+        };
+        let response = timeout(SILENCE_MAX, stream.message()).await.unwrap_or(Ok(None));
+        response
+            .map_err(|status| Purpose::Read.failure(&status, address))?
+            .ok_or_else(|| Purpose::Read.no_answer(address))
+    }
+}

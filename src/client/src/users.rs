@@ -1,0 +1,155 @@
+//! Who may use the cluster.
+
+use std::collections::BTreeMap;
+
+use kotoba_db_cluster_proto::v1::{self, change_user_request::Change};
+use kotoba_query::{Map, Value};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::Role,
+};
+use tokio::time::timeout;
+
+use super::{Credentials, connection::Client, failure::Purpose};
+
+impl Client {
+    /// The names of all users, in order.
+    ///
+    /// # Errors
+    /// No answer within the deadline.
+    pub async fn users(&self) -> Result<Vec<String>, ClusterError> {
+        let address = self.serving_node().await?;
+        let mut service = self.shared.channels.users(&address)?;
+        let answer = self.once(Purpose::Read, &address, service.list_users(v1::ListUsersRequest {})).await?;
+        Ok(answer.names)
+    }
+
+    /// The roles of all users, by name.
+    ///
+    /// # Errors
+    /// No answer within the deadline.
+    pub async fn user_roles(&self) -> Result<BTreeMap<String, Vec<Role>>, ClusterError> {
+        let statement = "CALL dbms.users() YIELD user, roles RETURN user, roles";
+        let rows = match self.cypher(statement, &Map::new()).await {
+            // A node that lacks the procedure knows only admins.
+            Err(error) if error.code() == ErrorCode::Statement => {
+                return Ok(self.users().await?.into_iter().map(|name| (name, vec![Role::Admin])).collect());
+            }
+            records => records?.rows,
+        };
+        let role = |role: &Value| if let Value::String(name) = role { name.parse().ok() } else { None };
+        let user = |row: &Vec<Value>| match &row[..] {
+            [Value::String(name), Value::List(roles)] => {
+                Some((name.to_string(), roles.iter().map(role).collect::<Option<_>>()?))
+            }
+            _ => None,
+        };
+        rows.iter().map(user).collect::<Option<_>>().ok_or_else(|| {
+            ClusterError::new(
+                ErrorCode::ProtocolVersion,
+                "the cluster has roles that this client does not know",
+            )
+        })
+    }
+
+    /// Adds a user with a role.
+    ///
+    /// # Errors
+    /// Like [`Client::add_user`], and where the first user would be no admin. After an error the user may exist without a role.
+    pub async fn add_user_with_role(&self, new: Credentials, role: Role) -> Result<(), ClusterError> {
+        if role == Role::Admin {
+            return self.add_user(new).await;
+        }
+        if self.users().await?.is_empty() {
+            return Err(ClusterError::new(ErrorCode::UsersRefused, "the first user has to be an admin"));
+        }
+        let parameters = [("user", &*new.user), ("password", &new.password)];
+        self.run_command("CREATE USER $user SET PASSWORD $password", parameters).await?;
+        self.grant_role(&new.user, role).await
+    }
+
+    /// Gives a user a role, beside those it has.
+    ///
+    /// # Errors
+    /// Where there is no such user, or the cluster does not have feature level 9.
+    pub async fn grant_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
+        self.run_command("GRANT ROLE $role TO $user", [("user", name), ("role", role.name())]).await
+    }
+
+    /// Takes a role from a user, also on its open connections.
+    ///
+    /// # Errors
+    /// Like [`Client::grant_role`], and where no admin would be left.
+    pub async fn revoke_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
+        self.run_command("REVOKE ROLE $role FROM $user", [("user", name), ("role", role.name())]).await
+    }
+
+    async fn run_command(&self, statement: &str, parameters: [(&str, &str); 2]) -> Result<(), ClusterError> {
+        let parameters = Map::from(parameters.map(|(name, text)| (name.into(), Value::String(text.into()))));
+        match self.cypher(statement, &parameters).await {
+            Err(error) if error.code() == ErrorCode::Statement => {
+                let what = format!("roles need a node of this version, and this one says: {}", error.what());
+                Err(ClusterError::new(ErrorCode::ProtocolVersion, what))
+            }
+            result => result.map(drop),
+        }
+    }
+
+    /// Adds an admin. From the first user on the cluster serves users only.
+    ///
+    /// # Errors
+    /// Where the name is taken, or name or password cannot be used.
+    pub async fn add_user(&self, new: Credentials) -> Result<(), ClusterError> {
+        self.change_user(new.user, Change::AddWithPassword(new.password)).await
+    }
+
+    /// Gives a user another password. Connections that logged on with the old one are served no longer.
+    ///
+    /// # Errors
+    /// Where there is no such user, or the password cannot be used.
+    pub async fn set_password(&self, new: Credentials) -> Result<(), ClusterError> {
+        self.change_user(new.user, Change::SetPassword(new.password)).await
+    }
+
+    /// Removes a user.
+    ///
+    /// # Errors
+    /// Where there is no such user, or it is the last user or the last admin.
+    pub async fn remove_user(&self, name: &str) -> Result<(), ClusterError> {
+        self.change_user(name.to_owned(), Change::Remove(v1::RemoveUser { even_the_last: false })).await
+    }
+
+    /// Removes a user, even the last one: then the cluster asks nobody for a password.
+    ///
+    /// # Errors
+    /// Where there is no such user.
+    pub async fn remove_last_user(&self, name: &str) -> Result<(), ClusterError> {
+        self.change_user(name.to_owned(), Change::Remove(v1::RemoveUser { even_the_last: true })).await
+    }
+
+    /// Not repeated: the change may have ended this client's own right to ask.
+    async fn change_user(&self, name: String, change: Change) -> Result<(), ClusterError> {
+        let address = self.serving_node().await?;
+        let mut service = self.shared.channels.users(&address)?;
+        let call = service.change_user(v1::ChangeUserRequest { name, change: Some(change) });
+        self.once(Purpose::Write, &address, call).await.map(drop)
+    }
+
+    pub(super) async fn serving_node(&self) -> Result<String, ClusterError> {
+        // Calls stay with the node that has answered last.
+        self.members().await?;
+        Ok(self.target(None))
+    }
+
+    pub(super) async fn once<T>(
+        &self,
+        purpose: Purpose,
+        address: &str,
+        call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    ) -> Result<T, ClusterError> {
+        // A little longer than the node tries, which can say why.
+        let patience = self.shared.options.deadline.saturating_add(self.shared.options.attempt_timeout);
+        let answer = timeout(patience, call).await.map_err(|_| purpose.no_answer(address))?;
+        answer.map(tonic::Response::into_inner).map_err(|status| purpose.failure(&status, address))
+    }
+}

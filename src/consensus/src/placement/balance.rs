@@ -1,0 +1,146 @@
+//! Even shares. The ring spreads 64 partitions unevenly, and the busiest node sets a cluster's capacity.
+//!
+//! Both functions start from the ring's proposal and move as little as they can. They depend on nothing but their arguments, so
+//! every node gets the same result, and moves that are under way do not change where replicas go.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::cmp::Reverse;
+
+use kotoba_base::level::FeatureLevel;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{MetaState, PartitionMap};
+use crate::raft::PeerId;
+
+/// Fewer partitions stay where the ring puts them: each is too large a share to balance with.
+const BALANCED_PARTITIONS_MIN: u32 = 32;
+
+/// The partitions of each node, by their numbers.
+struct Shares(BTreeMap<PeerId, BTreeSet<usize>>);
+
+impl Shares {
+    fn empty(peers: impl Iterator<Item = PeerId>) -> Self {
+        Self(peers.map(|peer| (peer, BTreeSet::new())).collect())
+    }
+
+    fn of(&mut self, peer: PeerId) -> &mut BTreeSet<usize> {
+        self.0.entry(peer).or_default()
+    }
+
+    /// Whether one node has more than an eighth more than another, and a move would help.
+    fn is_uneven(&self, donor: PeerId, recipient: PeerId) -> bool {
+        let fewer = self.0[&recipient].len();
+        self.0[&donor].len() > fewer + (fewer / 8).max(1)
+    }
+
+    /// The most uneven pair of nodes that is not `stuck`.
+    fn worst_pair(&self, stuck: &BTreeSet<[PeerId; 2]>) -> Option<[PeerId; 2]> {
+        let mut peers: Vec<_> = self.0.keys().copied().collect();
+        peers.sort_by_key(|peer| Reverse(self.0[peer].len()));
+        peers.iter().find_map(|&donor| {
+            let recipients = peers.iter().rev().take_while(|recipient| self.is_uneven(donor, **recipient));
+            recipients.map(|&recipient| [donor, recipient]).find(|pair| !stuck.contains(pair))
+        })
+    }
+
+    fn shift(&mut self, partition: usize, [donor, recipient]: [PeerId; 2]) {
+        self.of(donor).remove(&partition);
+        self.of(recipient).insert(partition);
+    }
+}
+
+/// Earlier versions follow the ring, and would undo every move.
+pub(super) fn is_balanced(map: &PartitionMap, level: FeatureLevel) -> bool {
+    level >= FeatureLevel::CHANGE_ROWS && map.partition_count >= bound!(BALANCED_PARTITIONS_MIN)
+}
+
+/// Evens out the voters of all partitions, without crowding any partition into fewer zones.
+pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
+    let mut shares = Shares::empty(state.voting().map(|(peer, _)| peer));
+    for (partition, peers) in voters.iter().enumerate() {
+        peers.iter().for_each(|peer| _ = shares.of(*peer).insert(partition));
+    }
+    let name = |peer: PeerId| &state.members[&peer].node;
+    let zone = |peer: PeerId| state.zones.get(name(peer));
+    let mut stuck = BTreeSet::new();
+    while let Some(pair @ [donor, recipient]) = shares.worst_pair(&stuck) {
+        let keeps_spread = |partition: &usize| {
+            let staying = voters[*partition].iter().filter(|peer| **peer != donor);
+            let crowd =
+                |of| staying.clone().filter(|peer| zone(of).is_some() && zone(**peer) == zone(of)).count();
+            crowd(recipient) <= crowd(donor)
+        };
+        // Rendezvous hashing: with other members, a recipient mostly takes the same partitions again.
+        let rank = |partition: &usize| xxh3_64_with_seed(name(recipient).0.as_bytes(), *partition as u64);
+        let movable = shares.0[&donor].difference(&shares.0[&recipient]).copied().filter(keeps_spread);
+        let Some(partition) = movable.min_by_key(rank) else {
+            stuck.insert(pair);
+            continue;
+        };
+        voters[partition].iter_mut().filter(|peer| **peer == donor).for_each(|peer| *peer = recipient);
+        shares.shift(partition, pair);
+    }
+}
+
+/// The node that should lead each group: its first willing voter, or another one where that evens out the shares.
+#[cfg(any(feature = "node", test))]
+pub fn preferred_leaders(
+    map: &PartitionMap,
+    is_willing: impl Fn(PeerId) -> bool,
+    level: FeatureLevel,
+) -> BTreeMap<crate::raft::GroupId, PeerId> {
+    let candidates_of = |group: &super::GroupDescriptor| {
+        let voters = || group.data_voters().map(|place| place.peer);
+        let willing: Vec<_> = voters().filter(|peer| is_willing(*peer)).collect();
+        if willing.is_empty() { voters().take(1).collect() } else { willing }
+    };
+    let first = map.groups.iter().filter_map(|group| Some((group.group, *candidates_of(group).first()?)));
+    let mut leaders: BTreeMap<_, _> = first.collect();
+    if !is_balanced(map, level) {
+        return leaders;
+    }
+    let (groups, candidates): (Vec<_>, Vec<_>) =
+        map.partitions().map(|group| (group.group, candidates_of(group))).unzip();
+    let mut shares = Shares::empty(candidates.iter().flatten().copied());
+    for (partition, peers) in candidates.iter().enumerate() {
+        peers.first().inspect(|peer| _ = shares.of(**peer).insert(partition));
+    }
+    let mut stuck = BTreeSet::new();
+    while let Some(pair) = shares.worst_pair(&stuck) {
+        let Some(path) = augmenting_path(&shares, &candidates, pair) else {
+            stuck.insert(pair);
+            continue;
+        };
+        for (partition, step) in path {
+            shares.shift(partition, step);
+            leaders.insert(groups[partition], step[1]);
+        }
+    }
+    leaders
+}
+
+/// The shortest chain of hand-overs that takes one leadership from a donor and gives one to a recipient.
+#[cfg(any(feature = "node", test))]
+fn augmenting_path(
+    shares: &Shares,
+    candidates: &[Vec<PeerId>],
+    [donor, recipient]: [PeerId; 2],
+) -> Option<Vec<(usize, [PeerId; 2])>> {
+    let (mut reached, mut queue) = (BTreeMap::new(), alloc::collections::VecDeque::from([donor]));
+    while !reached.contains_key(&recipient) {
+        let from = queue.pop_front()?;
+        for &partition in &shares.0[&from] {
+            for &to in &candidates[partition] {
+                if to != donor && !reached.contains_key(&to) {
+                    reached.insert(to, (partition, [from, to]));
+                    queue.push_back(to);
+                }
+            }
+        }
+    }
+    let steps = core::iter::successors(reached.get(&recipient), |(_, [from, _])| reached.get(from));
+    Some(steps.copied().collect())
+}

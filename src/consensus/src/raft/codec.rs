@@ -1,0 +1,432 @@
+//! Messages as bytes, for embedders without a format of their own.
+//!
+//! A version byte, then the message (postcard). What a remote sent is checked here as far as a message alone can tell: what
+//! [`Message::decode`] returns keeps every promise of its type. The payloads of an [`Append`] and the bytes of a
+//! [`SnapshotChunk`] travel beside it; [`GroupLog`](kotoba_storage::wal::GroupLog) packs both.
+
+use alloc::{boxed::Box, vec, vec::Vec};
+use core::{fmt, num::NonZeroU64, time::Duration};
+
+use kotoba_base::limits::{APPEND_ENTRIES_MAX, SNAPSHOT_CHUNK_BYTES};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    configuration::{Configuration, ConfigurationEntry, ConfigurationError},
+    contract::{BuiltSnapshot, ReadMode},
+    log::TermRuns,
+    message::{
+        Append, AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, CampaignReason, Delegate,
+        EntryRange, Message, Question, ReadAsk, ReadReply, SnapshotChunk, SnapshotReply, TimeoutNow, VoteAsk,
+        VoteReply,
+    },
+    snapshot::{SnapshotDescriptor, SnapshotMeta},
+    types::{BootEpoch, Index, Position, Promise, ReplicaId, Round, SnapshotId, Term},
+};
+
+const VERSION: u8 = 1;
+/// No log reaches a larger index, term or round, and no sum of two of them overflows.
+const NUMBER_MAX: u64 = u64::MAX >> 1;
+
+/// Why bytes are no message. Drop them: the sender repeats what still matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MessageError {
+    /// Another version of this library wrote them.
+    Version(u8),
+    /// They end too early, go on behind the message, or hold an index, term or promise that is out of range.
+    Malformed,
+    /// The entries of an append do not follow each other, or are too many.
+    Entries,
+    /// A chunk of a snapshot is empty, too large, or lies outside the snapshot.
+    Chunk,
+    /// The members are no configuration.
+    Configuration(ConfigurationError),
+}
+
+impl fmt::Display for MessageError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Version(version) => {
+                write!(f, "a message of version {version}; this library reads {VERSION}")
+            }
+            Self::Malformed => f.write_str("the bytes are no message"),
+            Self::Entries => f.write_str("the entries of an append are not in order, or too many"),
+            Self::Chunk => f.write_str("a part of a snapshot lies outside of it, or is too large"),
+            Self::Configuration(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for MessageError {}
+
+impl From<ConfigurationError> for MessageError {
+    fn from(error: ConfigurationError) -> Self {
+        Self::Configuration(error)
+    }
+}
+
+impl Message {
+    /// The message as bytes, without the payloads that travel beside it.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let sent =
+            Sent { from: self.from.0, to: self.to.0, term: self.term.into(), said: Said::of(&self.body) };
+        postcard::to_extend(&sent, vec![VERSION]).expect("numbers and lists always encode")
+    }
+
+    /// The message that `bytes` stand for.
+    ///
+    /// # Errors
+    /// Where they stand for none that a replica could have sent.
+    pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        match bytes.split_first() {
+            Some((&VERSION, body)) => {
+                let (sent, rest) = postcard::take_from_bytes(body).map_err(|_| MessageError::Malformed)?;
+                if rest.is_empty() { Sent::message(sent) } else { Err(MessageError::Malformed) }
+            }
+            Some((&version, _)) => Err(MessageError::Version(version)),
+            None => Err(MessageError::Malformed),
+        }
+    }
+}
+
+/// An index, a term or a round.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(try_from = "u64", into = "u64")]
+struct Number(u64);
+
+impl TryFrom<u64> for Number {
+    type Error = &'static str;
+
+    fn try_from(number: u64) -> Result<Self, Self::Error> {
+        if number <= NUMBER_MAX { Ok(Self(number)) } else { Err("a number is out of range") }
+    }
+}
+
+impl From<Number> for u64 {
+    fn from(Number(number): Number) -> Self {
+        number
+    }
+}
+
+macro_rules! numbers {
+    ($($name:ident),*) => {$(
+        impl From<$name> for Number {
+            fn from(number: $name) -> Self {
+                Self(number.0)
+            }
+        }
+
+        impl From<Number> for $name {
+            fn from(Number(number): Number) -> Self {
+                Self(number)
+            }
+        }
+    )*};
+}
+numbers!(Index, Term, Round);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Place {
+    index: Number,
+    term: Number,
+}
+
+impl From<Position> for Place {
+    fn from(position: Position) -> Self {
+        Self { index: position.index.into(), term: position.term.into() }
+    }
+}
+
+impl From<Place> for Position {
+    fn from(place: Place) -> Self {
+        Self::new(place.index.into(), place.term.into())
+    }
+}
+
+/// The order of variants and fields is the format: add new ones at the end, under a new version.
+#[derive(Serialize, Deserialize)]
+struct Sent {
+    from: u64,
+    to: u64,
+    term: Number,
+    said: Said,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Said {
+    VoteAsk { real: bool, campaign_term: Number, last: Place, transfer: bool },
+    VoteReply { real: bool, campaign_term: Number, granted: bool },
+    Append(Appended),
+    Accepted { index: Number, round: Number },
+    Rejected { prev: Number, hint: Place, round: Number },
+    Beat { commit: Number, round: Number, sent: Number, silence_millis: u64, promise_millis: u32 },
+    BeatReply { round: Number, verified: Option<Number>, promised: bool },
+    SnapshotChunk(Part),
+    LogStart(Start),
+    SnapshotReply { position: Place, next_offset: u64 },
+    Prepare { at_least: Number },
+    Ready(Option<(u64, Number, u64)>),
+    SendPart { to: u64, part: Part },
+    TimeoutNow { last: Place },
+    ReadAsk { boot: u64, number: u64, by_lease: bool },
+    ReadReply { boot: u64, number: u64, index: Option<Number> },
+}
+
+#[derive(Serialize, Deserialize)]
+struct Appended {
+    prev: Place,
+    runs: Vec<Place>,
+    bytes: u64,
+    configurations: Vec<(Number, Vec<u8>)>,
+    commit: Number,
+    round: Number,
+    created: Option<NonZeroU64>,
+    without_payloads: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Start {
+    position: Place,
+    configuration: Vec<u8>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Part {
+    id: u64,
+    start: Start,
+    total: u64,
+    offset: u64,
+    length: u64,
+    delegated: bool,
+}
+
+impl Said {
+    fn of(body: &Body) -> Self {
+        match body {
+            Body::VoteAsk(ask) => Self::VoteAsk {
+                real: ask.ballot == Ballot::Real,
+                campaign_term: ask.campaign_term.into(),
+                last: ask.last.into(),
+                transfer: ask.reason == CampaignReason::Transfer,
+            },
+            Body::VoteReply(reply) => Self::VoteReply {
+                real: reply.ballot == Ballot::Real,
+                campaign_term: reply.campaign_term.into(),
+                granted: reply.granted,
+            },
+            Body::Append(append) => Self::Append(Appended::of(append)),
+            Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(index), round }) => {
+                Self::Accepted { index: (*index).into(), round: (*round).into() }
+            }
+            Body::AppendReply(AppendReply { outcome: AppendOutcome::Rejected { prev, hint }, round }) => {
+                Self::Rejected { prev: (*prev).into(), hint: (*hint).into(), round: (*round).into() }
+            }
+            Body::Beat(beat) => Self::Beat {
+                commit: beat.commit.into(),
+                round: beat.round.into(),
+                sent: beat.sent.into(),
+                silence_millis: u64::try_from(beat.silence.as_millis()).unwrap_or(u64::MAX),
+                promise_millis: beat.promise.map_or(0, Promise::millis),
+            },
+            Body::BeatReply(reply) => Self::BeatReply {
+                round: reply.round.into(),
+                verified: reply.verified.map(Into::into),
+                promised: reply.promised,
+            },
+            Body::SnapshotChunk(chunk) => Self::SnapshotChunk(Part::of(chunk)),
+            Body::LogStart(meta) => Self::LogStart(Start::of(meta)),
+            Body::SnapshotReply(reply) => {
+                Self::SnapshotReply { position: reply.position.into(), next_offset: reply.next_offset }
+            }
+            Body::Delegate(delegate) => match &**delegate {
+                Delegate::Prepare { at_least } => Self::Prepare { at_least: (*at_least).into() },
+                Delegate::Ready(built) => {
+                    Self::Ready(built.map(|built| (built.id.0, built.index.into(), built.bytes)))
+                }
+                Delegate::Send { to, chunk } => Self::SendPart { to: to.0, part: Part::of(chunk) },
+            },
+            Body::TimeoutNow(ask) => Self::TimeoutNow { last: ask.last.into() },
+            Body::ReadAsk(ReadAsk { question, mode }) => Self::ReadAsk {
+                boot: question.boot.0,
+                number: question.number,
+                by_lease: *mode == ReadMode::Lease,
+            },
+            Body::ReadReply(ReadReply { question, index }) => Self::ReadReply {
+                boot: question.boot.0,
+                number: question.number,
+                index: index.map(Into::into),
+            },
+        }
+    }
+}
+
+impl Sent {
+    fn message(self) -> Result<Message, MessageError> {
+        let term = Term::from(self.term);
+        let ballot = |real| if real { Ballot::Real } else { Ballot::Pre };
+        let question = |boot, number| Question { boot: BootEpoch(boot), number };
+        let body = match self.said {
+            Said::VoteAsk { real, campaign_term, last, transfer } => Body::VoteAsk(VoteAsk {
+                ballot: ballot(real),
+                campaign_term: campaign_term.into(),
+                last: last.into(),
+                reason: if transfer { CampaignReason::Transfer } else { CampaignReason::LeaderLost },
+            }),
+            Said::VoteReply { real, campaign_term, granted } => Body::VoteReply(VoteReply {
+                ballot: ballot(real),
+                campaign_term: campaign_term.into(),
+                granted,
+            }),
+            Said::Append(append) => Body::Append(append.append(term)?),
+            Said::Accepted { index, round } => Body::AppendReply(AppendReply {
+                outcome: AppendOutcome::Accepted(index.into()),
+                round: round.into(),
+            }),
+            Said::Rejected { prev, hint, round } => Body::AppendReply(AppendReply {
+                outcome: AppendOutcome::Rejected { prev: prev.into(), hint: hint.into() },
+                round: round.into(),
+            }),
+            Said::Beat { commit, round, sent, silence_millis, promise_millis } => Body::Beat(Beat {
+                commit: commit.into(),
+                round: round.into(),
+                sent: sent.into(),
+                silence: Duration::from_millis(silence_millis),
+                promise: match promise_millis {
+                    0 => None,
+                    millis => Some(Promise::from_millis(millis).ok_or(MessageError::Malformed)?),
+                },
+            }),
+            Said::BeatReply { round, verified, promised } => Body::BeatReply(BeatReply {
+                round: round.into(),
+                verified: verified.map(Into::into),
+                promised,
+            }),
+            Said::SnapshotChunk(part) => Body::SnapshotChunk(Box::new(part.chunk()?)),
+            Said::LogStart(start) => Body::LogStart(Box::new(start.meta()?)),
+            Said::SnapshotReply { position, next_offset } => {
+                Body::SnapshotReply(SnapshotReply { position: position.into(), next_offset })
+            }
+            Said::Prepare { at_least } => {
+                Body::Delegate(Box::new(Delegate::Prepare { at_least: at_least.into() }))
+            }
+            Said::Ready(built) => {
+                let built = built.map(|(id, index, bytes)| BuiltSnapshot {
+                    id: SnapshotId(id),
+                    index: index.into(),
+                    bytes,
+                });
+                if built.is_some_and(|built| built.bytes == 0) {
+                    return Err(MessageError::Chunk);
+                }
+                Body::Delegate(Box::new(Delegate::Ready(built)))
+            }
+            Said::SendPart { to, part } => {
+                Body::Delegate(Box::new(Delegate::Send { to: ReplicaId(to), chunk: Box::new(part.chunk()?) }))
+            }
+            Said::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
+            Said::ReadAsk { boot, number, by_lease } => Body::ReadAsk(ReadAsk {
+                question: question(boot, number),
+                mode: if by_lease { ReadMode::Lease } else { ReadMode::Index },
+            }),
+            Said::ReadReply { boot, number, index } => {
+                Body::ReadReply(ReadReply { question: question(boot, number), index: index.map(Into::into) })
+            }
+        };
+        Ok(Message { from: ReplicaId(self.from), to: ReplicaId(self.to), term, body })
+    }
+}
+
+impl Appended {
+    fn of(append: &Append) -> Self {
+        let configuration = |entry: &ConfigurationEntry| (entry.index.into(), entry.configuration.encode());
+        Self {
+            prev: append.prev.into(),
+            runs: append.entries.runs.as_slice().iter().copied().map(Into::into).collect(),
+            bytes: append.entries.bytes,
+            configurations: append.configurations.iter().map(configuration).collect(),
+            commit: append.commit.into(),
+            round: append.round.into(),
+            created: append.created,
+            without_payloads: append.without_payloads,
+        }
+    }
+
+    /// Indices ascend from `prev` on, and terms from its term to that of the message.
+    fn append(self, term: Term) -> Result<Append, MessageError> {
+        let prev = Position::from(self.prev);
+        let (mut runs, mut before) = (TermRuns::default(), prev);
+        for run in self.runs.into_iter().map(Position::from) {
+            let new_term = runs.is_empty() || run.term > before.term;
+            let ascends = run.index > before.index && run.term >= before.term && run.term <= term;
+            if !ascends || !new_term || !runs.push(run) {
+                return Err(MessageError::Entries);
+            }
+            before = run;
+        }
+        if before.index.0 - prev.index.0 > APPEND_ENTRIES_MAX {
+            return Err(MessageError::Entries);
+        }
+        let mut last = prev.index;
+        let mut configurations = Vec::with_capacity(self.configurations.len().min(8));
+        for (index, bytes) in self.configurations {
+            let index = Index::from(index);
+            if index <= last || index > before.index {
+                return Err(MessageError::Entries);
+            }
+            configurations.push(ConfigurationEntry { index, configuration: Configuration::decode(&bytes)? });
+            last = index;
+        }
+        Ok(Append {
+            prev,
+            entries: EntryRange { first: prev.index.next(), bytes: self.bytes, runs },
+            configurations: configurations.into(),
+            commit: self.commit.into(),
+            round: self.round.into(),
+            created: self.created,
+            without_payloads: self.without_payloads,
+        })
+    }
+}
+
+impl Start {
+    fn of(meta: &SnapshotMeta) -> Self {
+        Self { position: meta.position.into(), configuration: meta.configuration.encode() }
+    }
+
+    fn meta(self) -> Result<SnapshotMeta, MessageError> {
+        let configuration = Configuration::decode(&self.configuration)?;
+        Ok(SnapshotMeta { position: self.position.into(), configuration })
+    }
+}
+
+impl Part {
+    fn of(chunk: &SnapshotChunk) -> Self {
+        let SnapshotDescriptor { id, meta, bytes } = &chunk.snapshot;
+        Self {
+            id: id.0,
+            start: Start::of(meta),
+            total: *bytes,
+            offset: chunk.offset,
+            length: chunk.length,
+            delegated: chunk.delegated,
+        }
+    }
+
+    fn chunk(self) -> Result<SnapshotChunk, MessageError> {
+        let Self { id, start, total, offset, length, delegated } = self;
+        let fits = (1..=SNAPSHOT_CHUNK_BYTES).contains(&length)
+            && offset.checked_add(length).is_some_and(|end| end <= total);
+        if !fits {
+            return Err(MessageError::Chunk);
+        }
+        let snapshot = SnapshotDescriptor { id: SnapshotId(id), meta: start.meta()?, bytes: total };
+        Ok(SnapshotChunk { snapshot, offset, length, delegated })
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::wildcard_imports, reason = "test code")]
+pub mod testing;
+#[cfg(test)]
+mod tests;

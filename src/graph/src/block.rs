@@ -1,0 +1,473 @@
+//! The blocks a graph is made of.
+//!
+//! An entity's *first block* names what it is; its CID is the entity's identity for ever. Each update,
+//! deletion or re-creation appends a *version block* that links the identity and the version before, and
+//! holds the full properties after the change. Blocks are canonical DAG-CBOR, so that any IPLD tool can
+//! check a CID. `docs/graph-format.md` draws them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::{
+    Cid, Properties, Value,
+    dag_cbor::{DagCborError, DagCborFault, Reader, Writer},
+    value::ValueError,
+};
+
+/// Whether an entity is a node or an edge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// A node.
+    Node,
+    /// An edge: it lives with its source node.
+    Edge,
+}
+
+impl Kind {
+    /// `node` or `edge`, as blocks and answers say it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Edge => "edge",
+        }
+    }
+
+    /// What has this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Node, Self::Edge].into_iter().find(|kind| kind.name() == name)
+    }
+}
+
+impl std::fmt::Display for Kind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Counts an entity's lives: 1 when first created, one more with each creation after a deletion. An edge
+/// records those of its two ends and is visible only while they match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Generation(pub u64);
+
+impl Generation {
+    /// No life: said of a node that does not exist or is deleted.
+    pub const NONE: Self = Self(0);
+    /// The first life.
+    pub const FIRST: Self = Self(1);
+
+    /// The life after this one.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
+impl std::fmt::Display for Generation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A block, decoded.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Block {
+    /// The first block of a node.
+    Node(NodeBlock),
+    /// The first block of an edge.
+    Edge(EdgeBlock),
+    /// Any later version of either.
+    Version(VersionBlock),
+}
+
+/// The first block of a node.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct NodeBlock {
+    /// Tells nodes with equal properties apart (an import's KEY).
+    pub key: Option<String>,
+    /// The properties at creation.
+    pub properties: Properties,
+}
+
+/// The first block of an edge.
+#[derive(Clone, Debug, PartialEq)]
+pub struct EdgeBlock {
+    /// What the edge means.
+    pub label: String,
+    /// The node it leaves.
+    pub source: Cid,
+    /// The node it enters.
+    pub target: Cid,
+    /// The source's life it belongs to.
+    pub source_generation: Generation,
+    /// The target's life it belongs to.
+    pub target_generation: Generation,
+    /// The properties at creation.
+    pub properties: Properties,
+}
+
+/// A later version of an entity.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VersionBlock {
+    /// The CID of the entity's first block.
+    pub identity: Cid,
+    /// The version before this one: the first block or another version block.
+    pub previous: Cid,
+    /// Which life of the entity this version belongs to.
+    pub generation: Generation,
+    /// Whether this version ends that life. Its properties are then empty.
+    pub deleted: bool,
+    /// All properties after the change.
+    pub properties: Properties,
+}
+
+/// What a block says of its entity beside its properties. From feature level 3 on; a block without it has the bytes that it
+/// always had.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Marks {
+    /// A node's labels.
+    pub labels: BTreeSet<String>,
+    /// Properties that stand for something the data model lacks, and for what: `date`, `duration` and so on.
+    pub types: BTreeMap<String, String>,
+    /// Tells edges apart that are equal otherwise, in their first blocks.
+    pub edge_key: Option<String>,
+}
+
+impl Marks {
+    /// Whether a block has any, as far as its first bytes tell: blocks without them are not looked at any further.
+    #[must_use]
+    pub fn may_be_in(block: &[u8]) -> bool {
+        match block {
+            [NODE_2, ..] | [VERSION_6, ..] => false,
+            [NODE_3, rest @ ..] => !rest.starts_with(b"\x63key"),
+            _ => true,
+        }
+    }
+
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.count() == 0 && self.edge_key.is_none()
+    }
+
+    fn count(&self) -> usize {
+        usize::from(!self.labels.is_empty()) + usize::from(!self.types.is_empty())
+    }
+
+    fn write_types(&self, writer: &mut Writer) -> Result<(), ValueError> {
+        if self.types.is_empty() {
+            return Ok(());
+        }
+        writer.text("types");
+        let text = |(name, kind): (&String, &String)| (name.clone(), Value::String(kind.clone()));
+        writer.value(&Value::Map(self.types.iter().map(text).collect()))
+    }
+
+    fn write_labels(&self, writer: &mut Writer) -> Result<(), ValueError> {
+        if self.labels.is_empty() {
+            return Ok(());
+        }
+        writer.text("labels");
+        writer.value(&Value::Array(self.labels.iter().cloned().map(Value::String).collect()))
+    }
+
+    /// Reads both, where they are. Returns how many entries that were.
+    fn read(&mut self, reader: &mut Reader<'_>) -> Result<u64, DagCborError> {
+        let types = self.read_types(reader)?;
+        Ok(types + self.read_labels(reader)?)
+    }
+
+    fn read_types(&mut self, reader: &mut Reader<'_>) -> Result<u64, DagCborError> {
+        if !reader.takes_key("types")? {
+            return Ok(0);
+        }
+        let Value::Map(types) = reader.value()? else { return Err(unexpected()) };
+        for (name, kind) in types {
+            let Value::String(kind) = kind else { return Err(unexpected()) };
+            self.types.insert(name, kind);
+        }
+        if self.types.is_empty() { Err(unexpected()) } else { Ok(1) }
+    }
+
+    fn read_labels(&mut self, reader: &mut Reader<'_>) -> Result<u64, DagCborError> {
+        if !reader.takes_key("labels")? {
+            return Ok(0);
+        }
+        let Value::Array(labels) = reader.value()? else { return Err(unexpected()) };
+        for label in labels {
+            let Value::String(label) = label else { return Err(unexpected()) };
+            // One set, one encoding.
+            if label.is_empty() || self.labels.last().is_some_and(|last| *last >= label) {
+                return Err(unexpected());
+            }
+            self.labels.insert(label);
+        }
+        if self.labels.is_empty() { Err(unexpected()) } else { Ok(1) }
+    }
+}
+
+fn unexpected() -> DagCborError {
+    DagCborError { at: 0, fault: DagCborFault::Unexpected }
+}
+
+/// How blocks begin: maps of so many entries.
+const NODE_2: u8 = 0xa2;
+const NODE_3: u8 = 0xa3;
+const VERSION_6: u8 = 0xa6;
+
+const NODE: &str = "node";
+const EDGE: &str = "edge";
+const VERSION: &str = "version";
+
+impl NodeBlock {
+    /// The canonical bytes.
+    ///
+    /// # Errors
+    /// Where a property has none.
+    pub fn encode(&self) -> Result<Bytes, ValueError> {
+        self.encode_with(&Marks::default())
+    }
+
+    /// The canonical bytes of one that says more.
+    ///
+    /// # Errors
+    /// Where a property has none.
+    pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
+        let mut writer = Writer::with_capacity(512);
+        writer.map(2 + usize::from(self.key.is_some()) + marks.count());
+        if let Some(key) = &self.key {
+            writer.text("key");
+            writer.text(key);
+        }
+        writer.text("type");
+        writer.text(NODE);
+        marks.write_types(&mut writer)?;
+        marks.write_labels(&mut writer)?;
+        writer.text("properties");
+        writer.properties(&self.properties)?;
+        Ok(writer.finish().into())
+    }
+
+    /// Checks that bytes are the canonical first block of a node, without building it. Returns its key.
+    ///
+    /// # Errors
+    /// Names the first byte that is not as it must be.
+    pub fn check(bytes: &[u8]) -> Result<Option<&str>, DagCborError> {
+        let mut reader = Reader::new(bytes);
+        let key = Self::read_before_properties(&mut reader)?;
+        reader.check_properties()?;
+        reader.end()?;
+        Ok(key)
+    }
+
+    /// The key of a node's sound first block.
+    pub(crate) fn key_of(block: &[u8]) -> Result<Option<&str>, DagCborError> {
+        let mut reader = Reader::new(block);
+        reader.map()?;
+        if reader.takes_key("key")? { reader.text().map(Some) } else { Ok(None) }
+    }
+
+    fn read_before_properties<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DagCborError> {
+        let key = match reader.map()? {
+            2 => None,
+            3 => {
+                reader.key("key")?;
+                Some(reader.text()?)
+            }
+            _ => return Err(DagCborError { at: 0, fault: DagCborFault::Unexpected }),
+        };
+        reader.key("type")?;
+        reader.key(NODE)?;
+        reader.key("properties")?;
+        Ok(key)
+    }
+
+    fn decode_rest(mut fields: Fields<'_>, marks: &mut Marks) -> Result<Self, DagCborError> {
+        fields.optional += marks.read(&mut fields.reader)?;
+        let reader = &mut fields.reader;
+        reader.key("properties")?;
+        let properties = reader.properties()?;
+        let key = fields.key.map(str::to_owned);
+        fields.end(2)?;
+        Ok(Self { key, properties })
+    }
+}
+
+impl EdgeBlock {
+    const ENTRIES: u64 = 7;
+
+    /// The canonical bytes.
+    ///
+    /// # Errors
+    /// Where a property has none.
+    pub fn encode(&self) -> Result<Bytes, ValueError> {
+        self.encode_with(&Marks::default())
+    }
+
+    /// The canonical bytes of one that says more. Labels are a node's, and left out.
+    ///
+    /// # Errors
+    /// Where a property has none.
+    pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
+        let mut writer = Writer::with_capacity(320);
+        let more = usize::from(marks.edge_key.is_some()) + usize::from(!marks.types.is_empty());
+        writer.map(Self::ENTRIES as usize + more);
+        if let Some(key) = &marks.edge_key {
+            writer.text("key");
+            writer.text(key);
+        }
+        writer.text("type");
+        writer.text(EDGE);
+        writer.text("label");
+        writer.text(&self.label);
+        marks.write_types(&mut writer)?;
+        writer.text("source");
+        writer.link(self.source);
+        writer.text("target");
+        writer.link(self.target);
+        writer.text("properties");
+        writer.properties(&self.properties)?;
+        writer.text("source_generation");
+        writer.unsigned(self.source_generation.0);
+        writer.text("target_generation");
+        writer.unsigned(self.target_generation.0);
+        Ok(writer.finish().into())
+    }
+
+    fn decode_rest(mut fields: Fields<'_>, marks: &mut Marks) -> Result<Self, DagCborError> {
+        let reader = &mut fields.reader;
+        reader.key("label")?;
+        let label = reader.text()?.to_owned();
+        fields.optional += marks.read_types(reader)?;
+        reader.key("source")?;
+        let source = reader.link()?;
+        reader.key("target")?;
+        let target = reader.link()?;
+        reader.key("properties")?;
+        let properties = reader.properties()?;
+        reader.key("source_generation")?;
+        let source_generation = Generation(reader.unsigned()?);
+        reader.key("target_generation")?;
+        let target_generation = Generation(reader.unsigned()?);
+        marks.edge_key = fields.key.map(str::to_owned);
+        fields.end(Self::ENTRIES)?;
+        Ok(Self { label, source, target, source_generation, target_generation, properties })
+    }
+}
+
+impl VersionBlock {
+    const ENTRIES: u64 = 6;
+
+    /// The canonical bytes.
+    ///
+    /// # Errors
+    /// Where a property has none.
+    pub fn encode(&self) -> Result<Bytes, ValueError> {
+        self.encode_with(&Marks::default())
+    }
+
+    /// The canonical bytes of one that says more.
+    ///
+    /// # Errors
+    /// Where a property has none.
+    pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
+        let mut writer = Writer::with_capacity(512);
+        writer.map(Self::ENTRIES as usize + marks.count());
+        writer.text("type");
+        writer.text(VERSION);
+        marks.write_types(&mut writer)?;
+        marks.write_labels(&mut writer)?;
+        writer.text("deleted");
+        writer.boolean(self.deleted);
+        writer.text("identity");
+        writer.link(self.identity);
+        writer.text("previous");
+        writer.link(self.previous);
+        writer.text("generation");
+        writer.unsigned(self.generation.0);
+        writer.text("properties");
+        writer.properties(&self.properties)?;
+        Ok(writer.finish().into())
+    }
+
+    fn decode_rest(mut fields: Fields<'_>, marks: &mut Marks) -> Result<Self, DagCborError> {
+        fields.optional += marks.read(&mut fields.reader)?;
+        let reader = &mut fields.reader;
+        reader.key("deleted")?;
+        let deleted = reader.boolean()?;
+        reader.key("identity")?;
+        let identity = reader.link()?;
+        reader.key("previous")?;
+        let previous = reader.link()?;
+        reader.key("generation")?;
+        let generation = Generation(reader.unsigned()?);
+        reader.key("properties")?;
+        let properties = reader.properties()?;
+        if fields.key.is_some() {
+            return Err(unexpected());
+        }
+        fields.end(Self::ENTRIES)?;
+        Ok(Self { identity, previous, generation, deleted, properties })
+    }
+}
+
+/// A block that is being read, behind its type.
+struct Fields<'a> {
+    reader: Reader<'a>,
+    /// Entries of the map, and those that need not be there and were.
+    entries: u64,
+    optional: u64,
+    key: Option<&'a str>,
+}
+
+impl Fields<'_> {
+    fn end(self, required: u64) -> Result<(), DagCborError> {
+        if self.entries != required + self.optional {
+            return Err(unexpected());
+        }
+        self.reader.end()
+    }
+}
+
+impl Block {
+    /// Reads a block of any of the three types.
+    ///
+    /// # Errors
+    /// Where the bytes are not the canonical form of one.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DagCborError> {
+        Self::decode_with_marks(bytes).map(|(block, _)| block)
+    }
+
+    /// The same, with what it says beside its properties.
+    ///
+    /// # Errors
+    /// Where the bytes are not the canonical form of one.
+    pub fn decode_with_marks(bytes: &[u8]) -> Result<(Self, Marks), DagCborError> {
+        let mut reader = Reader::new(bytes);
+        let entries = reader.map()?;
+        let key = if reader.takes_key("key")? { Some(reader.text()?) } else { None };
+        reader.key("type")?;
+        let kind = reader.text()?;
+        let mut marks = Marks::default();
+        let fields = Fields { reader, entries, optional: u64::from(key.is_some()), key };
+        let block = match kind {
+            NODE => NodeBlock::decode_rest(fields, &mut marks).map(Self::Node)?,
+            EDGE => EdgeBlock::decode_rest(fields, &mut marks).map(Self::Edge)?,
+            VERSION => VersionBlock::decode_rest(fields, &mut marks).map(Self::Version)?,
+            _ => return Err(unexpected()),
+        };
+        Ok((block, marks))
+    }
+
+    /// The properties of this version.
+    #[must_use]
+    pub fn into_properties(self) -> Properties {
+        match self {
+            Self::Node(block) => block.properties,
+            Self::Edge(block) => block.properties,
+            Self::Version(block) => block.properties,
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads the labels and properties of a stored block in one pass. [`Block`](super::Block) also checks its structure, and copies more.
+
+use std::ops::Range;
+
+use super::{
+    Value,
+    dag_cbor::{DagCborError, Reader},
+};
+
+/// A block, read up to its properties.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct BlockContents<'b> {
+    /// In ascending order.
+    pub labels: Vec<&'b str>,
+    types: Vec<(&'b str, &'b str)>,
+    reader: Reader<'b>,
+}
+
+/// A property's name, value and type tag.
+pub(crate) type Property<'b> = (&'b str, Value, Option<&'b str>);
+
+impl<'b> BlockContents<'b> {
+    pub fn read(block: &'b [u8]) -> Result<Self, DagCborError> {
+        let (mut reader, mut labels, mut types) = (Reader::new(block), Vec::new(), Vec::new());
+        reader.map()?;
+        // Canonical order puts the shorter keys first.
+        loop {
+            match reader.text_bytes()? {
+                b"properties" => return Ok(Self { labels, types, reader }),
+                b"labels" => {
+                    for _ in 0..reader.list()? {
+                        labels.push(reader.text()?);
+                    }
+                }
+                b"types" => {
+                    for _ in 0..reader.map()? {
+                        types.push((reader.text()?, reader.text()?));
+                    }
+                }
+                _ => reader.skip()?,
+            }
+        }
+    }
+
+    /// Where the encoded value of each property is in the block.
+    pub(crate) fn value_ranges(mut self) -> Result<Vec<Range<usize>>, DagCborError> {
+        let mut ranges = Vec::new();
+        for _ in 0..self.reader.map()? {
+            self.reader.text_bytes()?;
+            let start = self.reader.position();
+            self.reader.skip()?;
+            ranges.push(start..self.reader.position());
+        }
+        Ok(ranges)
+    }
+
+    /// Skips the values whose names are not wanted.
+    pub fn for_each_property(
+        mut self,
+        is_wanted: impl Fn(&str) -> bool,
+        mut visit: impl FnMut(Property<'b>),
+    ) -> Result<(), DagCborError> {
+        for _ in 0..self.reader.map()? {
+            let name = self.reader.text()?;
+            if !is_wanted(name) {
+                self.reader.skip()?;
+                continue;
+            }
+            let kind = self.types.binary_search_by_key(&(name.len(), name), |(name, _)| (name.len(), name));
+            visit((name, self.reader.value()?, kind.ok().map(|place| self.types[place].1)));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties, VersionBlock};
+
+    #[test]
+    fn every_kind_of_block_gives_its_labels_and_tagged_properties() {
+        let properties: Properties = ["z", "labels", "at"].map(|name| (name.to_owned(), name.into())).into();
+        let types =
+            [("z", "date"), ("at", "time")].map(|(name, kind)| (name.to_owned(), kind.to_owned())).into();
+        let marks =
+            Marks { labels: ["A".to_owned(), "B".to_owned()].into(), types, edge_key: Some("e".into()) };
+        let (cid, life) = (Cid::of(b""), Generation::FIRST);
+        let node = NodeBlock { key: Some("properties".into()), properties: properties.clone() };
+        let version = VersionBlock {
+            identity: cid,
+            previous: cid,
+            generation: life,
+            deleted: false,
+            properties: properties.clone(),
+        };
+        let edge = EdgeBlock {
+            label: "labels".into(),
+            source: cid,
+            target: cid,
+            source_generation: life,
+            target_generation: life,
+            properties,
+        };
+        let blocks = [node.encode_with(&marks), version.encode_with(&marks), edge.encode_with(&marks)];
+        for (block, labels) in blocks.map(Result::unwrap).iter().zip([&["A", "B"][..], &["A", "B"], &[]]) {
+            let (contents, mut read) = (BlockContents::read(block).unwrap(), Vec::new());
+            assert_eq!(contents.labels, labels);
+            contents.for_each_property(|name| name != "at", |property| read.push(property)).unwrap();
+            let expected = [("z", Some("date")), ("labels", None)];
+            assert_eq!(read, expected.map(|(name, kind)| (name, name.into(), kind)));
+            assert!(BlockContents::read(&block[..20]).is_err());
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The items of a snapshot: making them, and telling what they are.
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::StoreError;
+use kotoba_txn::Timestamp;
+
+use crate::{
+    Cid, EdgeBlock, content,
+    cut::Cut,
+    digest::{row_sum, version_sum},
+    guard::Defined,
+    history::Horizon,
+    level,
+    rows::{
+        self, CLOCK, COUNTERS, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, OUTCOME, Origin, RECORD,
+        SESSION, VersionItem, When,
+    },
+    session::Counters,
+    transaction::parse_clock,
+};
+
+/// An item for a new snapshot.
+#[derive(Debug)]
+pub struct Item {
+    /// It begins with the group, so items sort by partition and then in the order of their snapshot.
+    pub key: Vec<u8>,
+    pub value: Vec<u8>,
+    /// What it adds to the digest.
+    pub sum: u128,
+}
+
+impl Item {
+    /// A new node, whose identity is the CID of `block`.
+    pub fn node(group: GroupId, identity: Cid, block: &[u8], index: Index) -> Self {
+        Self::version(&rows::node_key(group, identity), identity, None, block, When::at(index))
+    }
+
+    /// A new edge, and `block` as its encoding. `group` is that of its source.
+    pub fn edge(group: GroupId, edge: &EdgeBlock, block: &[u8], index: Index) -> Self {
+        let identity = Cid::of(block);
+        Self::version(
+            &rows::out_key(group, edge.source, &edge.label, identity),
+            identity,
+            None,
+            block,
+            When::at(index),
+        )
+    }
+
+    /// A version from another snapshot, in the group of its node and with an explicit timestamp. `clock` is that of its old
+    /// partition at its log index.
+    ///
+    /// # Errors
+    /// If the item is no version.
+    pub fn moved(
+        (key, value): (&[u8], &[u8]),
+        clock: Timestamp,
+        group_of: impl Fn(Cid) -> GroupId,
+    ) -> Result<Self, StoreError> {
+        let (entity, index) = content::split_key(key).ok_or(StoreError::Damaged("a version's key"))?;
+        let VersionItem { timestamp, origin, block } = VersionItem::parse(value)?;
+        let entity = [&rows::group_prefix(group_of(node_of(entity)?)), &entity[KEY_PREFIX - 1..]].concat();
+        let when = When { index, number: Some(timestamp.unwrap_or(clock)) };
+        Ok(Self::version(&entity, Cid::of(block), origin.as_ref(), block, when))
+    }
+
+    /// The feature level of a partition.
+    pub fn level(group: GroupId, level: FeatureLevel) -> Self {
+        Self::plain(level::key(group), level::row(level).into())
+    }
+
+    /// The horizon of a partition that has versions of all these. `None`: they have their whole history.
+    pub fn horizon<'c>(group: GroupId, cuts: impl Iterator<Item = &'c Cut>) -> Option<Self> {
+        let merged = |one: Horizon, other: &Horizon| Horizon {
+            oldest: one.oldest.max(other.oldest),
+            unerased: one.unerased.max(other.unerased),
+            ..one
+        };
+        let horizon = cuts.filter_map(|cut| cut.horizon.as_ref()).fold(Horizon::default(), merged);
+        (horizon != Horizon::default()).then(|| Self::plain(Horizon::key(group), horizon.encode()))
+    }
+
+    /// The clock of a partition from `index` on.
+    pub fn clock(group: GroupId, index: Index, clock: Timestamp) -> Self {
+        Self::plain(rows::key(group, CLOCK, &[&index.0.to_be_bytes()]), clock.0.to_le_bytes().into())
+    }
+
+    /// The value of a [`Role::Constraints`] item, for another partition.
+    pub fn constraints(group: GroupId, value: &[u8]) -> Self {
+        Self::plain(rows::key(group, GUARD, &[]), value.into())
+    }
+
+    /// The number of sessions in a partition.
+    pub fn session_count(group: GroupId, sessions: u64) -> Self {
+        Self::plain(Counters::key(group), Counters::with_sessions(sessions).encode().into())
+    }
+
+    pub(super) fn plain(key: Vec<u8>, value: Vec<u8>) -> Self {
+        Self { sum: row_sum(&key, &value), key, value }
+    }
+
+    fn version(entity: &[u8], version: Cid, origin: Option<&Origin>, block: &[u8], when: When) -> Self {
+        let mut value = Vec::with_capacity(1 + size_of::<Timestamp>() + block.len());
+        rows::put_item(&mut value, when.number, origin, block);
+        Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum: version_sum(version, when) }
+    }
+}
+
+/// The node that decides an entity's partition: the node itself, or the edge's source.
+pub(super) fn node_of(entity: &[u8]) -> Result<Cid, StoreError> {
+    let digest = entity.get(KEY_PREFIX..).and_then(<[u8]>::first_chunk);
+    digest.copied().map(Cid::from_digest).ok_or(StoreError::Damaged("an entity's key"))
+}
+
+/// What an item means to repartitioning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A version, written at this log index.
+    Version(Index),
+    /// The clock from this log index on.
+    Clock(Index, Timestamp),
+    /// A client's session, or one of its outcomes.
+    Session,
+    /// The constraints of this version.
+    Constraints(u64),
+    /// A write of a transaction that was not resolved.
+    Intent,
+    /// It describes the old partition only.
+    Local,
+}
+
+impl Role {
+    /// # Errors
+    /// If the item is damaged or of an unknown table: nothing is dropped unseen.
+    pub fn of(key: &[u8], value: &[u8]) -> Result<Self, StoreError> {
+        if let Some((_, index)) = content::split_key(key) {
+            return Ok(Self::Version(index));
+        }
+        Ok(match rows::table_of(key) {
+            Some(CLOCK) => {
+                let index = key[KEY_PREFIX..].try_into().map_err(|_| StoreError::Damaged("a clock's key"))?;
+                Self::Clock(Index(u64::from_be_bytes(index)), parse_clock(value)?)
+            }
+            Some(SESSION | OUTCOME) => Self::Session,
+            Some(GUARD) => Self::Constraints(Defined::parse(value)?.guard.version),
+            Some(INTENT) => Self::Intent,
+            Some(COUNTERS | LEVEL | HORIZON | HELD | RECORD) => Self::Local,
+            _ => return Err(StoreError::Damaged("a row that cannot move to another partition")),
+        })
+    }
+}

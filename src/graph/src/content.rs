@@ -1,0 +1,247 @@
+//! What a graph holds, whatever rows it has in a store: the blocks of each entity, oldest first, and the sessions.
+//!
+//! From feature level 2 on digests and snapshots are of this. `docs/graph-format.md` says how it is written.
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use bytes::Bytes;
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_txn::Timestamp;
+
+use crate::{
+    Cid,
+    cursor::Cursor,
+    digest::{counts, row_sum, version_sum},
+    history::{Horizon, shared_values},
+    index,
+    rows::{
+        self, COUNTERS, HORIZON, Head, KEY_PREFIX, LEVEL, NODE, OUT, Origin, RETIRED, SESSION, VersionItem,
+        When,
+    },
+    stored::{Builder, Rows},
+};
+
+/// Whether a row is part of what a graph holds as it is.
+pub(super) fn is_plain(key: &[u8]) -> bool {
+    rows::table_of(key).is_some_and(|table| matches!(table, COUNTERS | LEVEL | HORIZON) || table >= SESSION)
+}
+
+/// The entity's key and the log index in the key of a version.
+pub(super) fn split_key(key: &[u8]) -> Option<(&[u8], Index)> {
+    let (entity, index) = key.split_last_chunk()?;
+    matches!(rows::table_of(entity), Some(NODE | OUT)).then_some((entity, Index(u64::from_be_bytes(*index))))
+}
+
+/// What an item adds to the digest.
+pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
+    match split_key(key) {
+        Some((_, index)) => {
+            // What cannot be read is found by whoever takes it.
+            let item = VersionItem::parse(value).unwrap_or_default();
+            version_sum(Cid::of(item.block), When { index, number: item.timestamp })
+        }
+        None => row_sum(key, value),
+    }
+}
+
+/// Shows all items behind a key, in order.
+pub(super) fn scan(
+    view: &impl ReadView,
+    group: GroupId,
+    after: Option<&[u8]>,
+    visit: Visitor<'_>,
+) -> Result<(), StoreError> {
+    for tables in [COUNTERS..=LEVEL, HORIZON..=HORIZON] {
+        if plain(view, group, tables, after, visit)?.is_break() {
+            return Ok(());
+        }
+    }
+    for table in [NODE, OUT] {
+        if versions(view, group, table, after, visit)?.is_break() {
+            return Ok(());
+        }
+    }
+    plain(view, group, SESSION..=u8::MAX, after, visit).map(|_| ())
+}
+
+/// Shows the rows of these tables behind a key.
+pub(super) fn plain(
+    view: &impl ReadView,
+    group: GroupId,
+    tables: std::ops::RangeInclusive<u8>,
+    after: Option<&[u8]>,
+    visit: Visitor<'_>,
+) -> Result<ControlFlow<()>, StoreError> {
+    let start = rows::key(group, *tables.start(), &[]);
+    let end = KeyRange::prefix(&rows::key(group, *tables.end(), &[])).end;
+    let mut range = KeyRange { start, end };
+    if let Some(after) = after {
+        range = range.after(after);
+    }
+    let mut flow = ControlFlow::Continue(());
+    if !range.is_empty() {
+        view.scan(&range, Order::Ascending, &mut |key, row| {
+            flow = visit(key, row);
+            flow
+        })?;
+    }
+    Ok(flow)
+}
+
+/// Shows the versions of all entities of a table: what others have followed lies apart, in the same order.
+fn versions(
+    view: &impl ReadView,
+    group: GroupId,
+    table: u8,
+    after: Option<&[u8]>,
+    visit: Visitor<'_>,
+) -> Result<ControlFlow<()>, StoreError> {
+    let mut range = KeyRange::prefix(&rows::key(group, table, &[]));
+    if let Some(after) = after.filter(|after| **after >= range.start[..]) {
+        // The entity of the last version may have others.
+        range.start = split_key(after).map_or(after, |(entity, _)| entity).to_vec();
+        if range.is_empty() {
+            return Ok(ControlFlow::Continue(()));
+        }
+    }
+    let mut history =
+        Cursor::new(view, KeyRange::prefix(&rows::history_prefix(&rows::key(group, table, &[]))));
+    if let Some((entity, index)) = after.and_then(split_key) {
+        // A long history spans many pages: each resumes within it.
+        history.skip_to(&rows::history_key(entity, index));
+    }
+    let (mut flow, mut failure) = (ControlFlow::Continue(()), None);
+    let (mut version_key, mut value) = (Vec::new(), Vec::new());
+    let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {
+        let (head, block) = Head::split(key, row)?;
+        let mut origin = Origin::of(&head);
+        let mut show = |When { index, number }: When, block: &[u8]| {
+            version_key.clear();
+            version_key.extend_from_slice(key);
+            version_key.extend_from_slice(&index.0.to_be_bytes());
+            // A page that resumes within an entity meets the last shown version first, so the origin is not repeated.
+            let origin = origin.take();
+            if after.is_some_and(|after| version_key.as_slice() <= after) {
+                return ControlFlow::Continue(());
+            }
+            value.clear();
+            rows::put_item(&mut value, number, origin.as_ref(), block);
+            visit(&version_key, &value)
+        };
+        if head.version.is_some() {
+            let prefix = rows::history_prefix(key);
+            history.skip_to(&prefix);
+            while let Some((place, row)) = history.next_with(&prefix)? {
+                let (number, block) = shared_values::read(key, &row, &mut |key| view.get(key))?;
+                if show(When { index: rows::parse_history_key(&place)?, number }, &block).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+        }
+        Ok(show(head.when(), &block))
+    };
+    view.scan(&range, Order::Ascending, &mut |key, row| {
+        flow = entity(key, row).unwrap_or_else(|error| {
+            failure = Some(error);
+            ControlFlow::Break(())
+        });
+        flow
+    })?;
+    failure.map_or(Ok(flow), Err)
+}
+
+/// Adds up what a graph holds, and finds out whether its rows are those that follow from it. Returns the digest, and how
+/// many items there are.
+///
+/// # Errors
+/// Where the store fails, or a row is not what it must be.
+pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
+    let (mut digest, mut items, mut failure) = (0_u128, 0, None);
+    let mut builder = Builder::new(group, false);
+    let mut expected =
+        Expected { collecting: Horizon::of(view, group)?.cursor_timestamp(), ..Expected::default() };
+    scan(view, group, None, &mut |key, value| {
+        if !counts(key) {
+            return ControlFlow::Continue(());
+        }
+        items += 1;
+        digest = digest.wrapping_add(sum(key, value));
+        let taken = match split_key(key) {
+            None => builder.note(key, value),
+            Some((entity, index)) => {
+                if builder.last().is_none_or(|last| last.key != entity) {
+                    expected.close();
+                }
+                builder.take_row(entity, index, &Bytes::copy_from_slice(value), &mut expected)
+            }
+        };
+        taken.map_or_else(
+            |error| {
+                failure = Some(error);
+                ControlFlow::Break(())
+            },
+            ControlFlow::Continue,
+        )
+    })?;
+    if let Some(error) = failure {
+        return Err(error);
+    }
+    expected.close();
+    let mut found = 0_u128;
+    for tables in [NODE..=rows::SHARED, OUT..=rows::NUMERIC_ID] {
+        _ = plain(view, group, tables, None, &mut |key, row| {
+            found = found.wrapping_add(expected.sum_of(key, row));
+            ControlFlow::Continue(())
+        })?;
+    }
+    if found == expected.sum {
+        Ok((digest, items))
+    } else {
+        Err(StoreError::Damaged("what leads to an entity"))
+    }
+}
+
+/// The sum of the rows that there should be.
+#[derive(Default)]
+struct Expected {
+    sum: u128,
+    /// Rows that a later version of the entity may replace.
+    open: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The timestamp that collection has reached.
+    collecting: Option<Timestamp>,
+}
+
+impl Expected {
+    /// Two versions with one timestamp can share a retired row, which collection removes with the first. No reader needs it then.
+    fn sum_of(&self, key: &[u8], row: &[u8]) -> u128 {
+        let is_optional = rows::table_of(key) == Some(RETIRED)
+            && self.collecting.is_some_and(|at| index::is_retired_at(key, at));
+        if is_optional { 0 } else { row_sum(key, row) }
+    }
+
+    fn close(&mut self) {
+        for (key, row) in std::mem::take(&mut self.open) {
+            self.sum = self.sum.wrapping_add(self.sum_of(&key, &row));
+        }
+    }
+}
+
+impl Rows for Expected {
+    fn add(&mut self, key: &[u8], row: &[&[u8]]) {
+        self.sum = self.sum.wrapping_add(row_sum(key, &row.concat()));
+    }
+
+    fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
+        self.open.insert(key.to_vec(), row.concat());
+    }
+
+    fn unset(&mut self, key: &[u8]) {
+        self.open.remove(key);
+    }
+}
+
+/// Whether a key of a snapshot can be that of an item.
+pub(super) fn is_item(key: &[u8]) -> bool {
+    is_plain(key) || (split_key(key).is_some() && key.len() > KEY_PREFIX + 32)
+}

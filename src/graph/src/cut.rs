@@ -1,0 +1,221 @@
+//! Cuts a partition's snapshot at a timestamp, which makes the files of a backup one state of the cluster.
+//!
+//! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that timestamp was
+//! admitted and had waited for the intents of that moment, or be [complete below](complete_below) the timestamp.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+    ops::ControlFlow,
+};
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_txn::{self as txn, Timestamp};
+
+use crate::{
+    command::Fingerprint,
+    content,
+    cursor::{Cursor, Row},
+    guard::Defined,
+    history::{Horizon, check_snapshot},
+    level,
+    mvcc::ends_life,
+    rows::{
+        self, CLOCK, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, NODE, OUT, OUTCOME, RECORD, SESSION,
+        VersionItem,
+    },
+    session,
+    single::Report,
+    snapshot::{self, ImportError},
+    transaction::{FirstLocks, Intent, clock_of, first_locks, parse_clock, split_held_key},
+};
+
+/// What is left out of a snapshot.
+#[derive(Debug, Default)]
+pub struct Cut {
+    /// The partition's clock.
+    pub clock: Timestamp,
+    /// The version of the constraints that the partition knows.
+    pub constraints: u64,
+    /// The partition's feature level.
+    pub level: FeatureLevel,
+    /// Present if versions were collected or erased.
+    pub horizon: Option<Horizon>,
+    /// The timestamp of the cut. `None`: everything stays.
+    below: Option<Timestamp>,
+    /// The log index at which the clock reached the cut.
+    unseen: Option<Index>,
+    /// Outcomes of operations that are left out, and how many of them each client has: their retries execute again.
+    outcomes: BTreeSet<Vec<u8>>,
+    clients: BTreeMap<Vec<u8>, u32>,
+}
+
+impl Cut {
+    /// Reads a whole snapshot.
+    ///
+    /// # Errors
+    /// If the snapshot is damaged, or has lost versions that the cut needs.
+    pub fn survey(
+        group: GroupId,
+        reader: &mut impl Read,
+        below: Option<Timestamp>,
+    ) -> Result<Self, ImportError> {
+        let (mut cut, mut outcomes) = (Self { below, ..Self::default() }, Vec::new());
+        snapshot::each_item(group, reader, |key, value| {
+            match rows::table_of(&key) {
+                Some(OUTCOME) => {
+                    // The outcomes of transaction entries belong to no client.
+                    let outcome = value.get(size_of::<Fingerprint>()..).and_then(Report::decode);
+                    let Some((Ok(receipt), report)) = outcome else { return Ok(()) };
+                    // The clock, which decides for outcomes without a timestamp, comes later in the snapshot.
+                    let number = report.change.map(|_| report.number);
+                    if below.is_some_and(|below| number.is_none_or(|number| number >= below)) {
+                        outcomes.push((key, receipt.index, number));
+                    }
+                }
+                Some(CLOCK) => {
+                    cut.clock = parse_clock(value)?;
+                    if cut.unseen.is_none() && below.is_some_and(|below| cut.clock >= below) {
+                        cut.unseen = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
+                    }
+                }
+                Some(LEVEL) => {
+                    let unknown = StoreError::Damaged("its feature level is not known to this program");
+                    cut.level = level::parse(value).ok_or(unknown)?;
+                }
+                Some(HORIZON) => {
+                    let horizon = cut.horizon.insert(Horizon::parse(value)?);
+                    below.map_or(Ok(()), |below| check_snapshot(horizon.oldest, below))?;
+                }
+                Some(GUARD) => cut.constraints = Defined::parse(value)?.guard.version,
+                Some(NODE | OUT) if below.is_some() => {
+                    let item = VersionItem::parse(value)?;
+                    if let Some((at, below)) =
+                        item.timestamp.zip(below).filter(|_| item.origin.is_some() && !ends_life(item.block))
+                    {
+                        // Erasure has removed what the entity was before.
+                        check_snapshot(at.including(), below)?;
+                    }
+                }
+                _ => {}
+            }
+            Ok(())
+        })?;
+        for (key, index, number) in outcomes {
+            if cut.is_later(index, number) {
+                let client = key.get(KEY_PREFIX..KEY_PREFIX + 16).unwrap_or_default();
+                *cut.clients.entry(client.to_vec()).or_default() += 1;
+                cut.outcomes.insert(key);
+            }
+        }
+        Ok(cut)
+    }
+
+    /// How many versions of the surveyed snapshot are left out.
+    ///
+    /// # Errors
+    /// If the snapshot is damaged.
+    pub fn versions_left_out(&self, group: GroupId, reader: &mut impl Read) -> Result<u64, ImportError> {
+        let mut count = 0;
+        snapshot::each_item(group, reader, |key, value| {
+            if content::split_key(&key).is_some() {
+                count += u64::from(self.keep(&key, Bytes::copy_from_slice(value))?.is_none());
+            }
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
+    fn is_later(&self, index: Index, number: Option<Timestamp>) -> bool {
+        match number {
+            Some(number) => self.below.is_some_and(|below| number >= below),
+            None => self.unseen.is_some_and(|unseen| index >= unseen),
+        }
+    }
+
+    /// What is left of an item.
+    pub(super) fn keep(&self, key: &[u8], value: Bytes) -> Result<Option<Bytes>, StoreError> {
+        if self.below.is_none() {
+            return Ok(Some(value));
+        }
+        let stays = match (content::split_key(key), rows::table_of(key)) {
+            (Some((_, index)), _) => {
+                // The tombstone of an erased entity stays: its edges need it, and it keeps the generation.
+                let item = VersionItem::parse(&value)?;
+                item.origin.is_some() || !self.is_later(index, item.timestamp)
+            }
+            (None, Some(INTENT | HELD | RECORD)) => false,
+            (None, Some(OUTCOME)) => !self.outcomes.contains(key),
+            (None, Some(SESSION)) if let Some(lost) = self.clients.get(&key[KEY_PREFIX..]) => {
+                return session::row_without(&value, *lost).map(Some);
+            }
+            (None, _) => true,
+        };
+        Ok(stays.then_some(value))
+    }
+}
+
+/// A replica, however far behind, has its part of every multi-partition transaction below the returned timestamp.
+///
+/// A transaction gets its commit timestamp after writing its intents. So one without intents here yet commits above the clock, and one
+/// with unresolved intents commits above its age and above the clock at which it wrote them.
+///
+/// # Errors
+/// If the store fails or a row is damaged.
+pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
+    let table = |table| KeyRange::prefix(&rows::key(group, table, &[]));
+    let mut locks = BTreeSet::new();
+    let mut held = Cursor::new(view, table(HELD));
+    while let Some((key, row)) = held.next()? {
+        let damaged = || StoreError::Damaged("a lock");
+        let (_, attempt, intent) = split_held_key(group, &key).ok_or_else(damaged)?;
+        let locked_at = match row.is_empty() {
+            true => LockedAt::Index(Intent::parse(&view.get(&intent)?.ok_or_else(damaged)?)?.since),
+            false => LockedAt::Clock(parse_clock(&row)?),
+        };
+        locks.insert((locked_at, attempt.age));
+    }
+    let mut complete = clock_of(view, group)?;
+    for (locked_at, age) in locks {
+        let clock = match locked_at {
+            LockedAt::Clock(clock) => clock,
+            LockedAt::Index(index) => clock_before(view, group, index)?,
+        };
+        complete = complete.min(clock.max(age));
+    }
+    Ok(Timestamp(complete.0 + 1))
+}
+
+/// A replica's [closed timestamp](txn::closed_timestamp). Costs one seek for each transaction with intents.
+pub(super) fn closed_timestamp(
+    view: &impl ReadView,
+    group: GroupId,
+    first: Option<&FirstLocks>,
+) -> Result<Timestamp, StoreError> {
+    let issued = |(key, row): &Row| {
+        let (_, attempt, _) = split_held_key(group, key).ok_or(StoreError::Damaged("a lock"))?;
+        Ok(if row.is_empty() { attempt.age } else { parse_clock(row)?.max(attempt.age) })
+    };
+    let locks: Result<Vec<_>, StoreError> = first_locks(view, group, first)?.iter().map(issued).collect();
+    Ok(txn::closed_timestamp(clock_of(view, group)?, locks?))
+}
+
+/// When a row was locked. From feature level 9 the lock records the clock, whose table has stopped growing.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum LockedAt {
+    Index(u64),
+    Clock(Timestamp),
+}
+
+fn clock_before(view: &impl ReadView, group: GroupId, index: u64) -> Result<Timestamp, StoreError> {
+    let (start, end) = (rows::key(group, CLOCK, &[]), rows::key(group, CLOCK, &[&index.to_be_bytes()]));
+    let mut clock = Ok(Timestamp::ZERO);
+    view.scan(&KeyRange { start, end: Some(end) }, Order::Descending, &mut |_, row| {
+        clock = parse_clock(row);
+        ControlFlow::Break(())
+    })?;
+    clock
+}

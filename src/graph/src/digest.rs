@@ -1,0 +1,152 @@
+//! The state digest of a group: equal states, equal digests, whatever the path.
+//!
+//! Each item of the state counts as 128 bits of BLAKE3; the digest is their wrapping sum. A sum does not depend on
+//! order, so a batch changes it by what it touches, and replicas that cut the same log into different batches agree. It
+//! finds accidents (a wrong apply, a flipped bit), not forgery. What the items are depends on the feature level: see
+//! `docs/graph-format.md`.
+
+use std::ops::ControlFlow;
+
+use bytes::BufMut as _;
+use kotoba_consensus::raft::{GroupId, Position};
+use kotoba_storage::graph_store::{Batch, GraphStore, ReadView, StoreError};
+
+use crate::{
+    Cid, content,
+    layout::State,
+    overlay::{Before, Overlay},
+    rows::{APPLIED, Applied, IMPORTING, LAYOUT, OUTCOME, SESSION, When, applied, group_prefix, table_of},
+};
+
+/// Sessions and outcomes have fewer.
+const SHORT_ROW_BYTES: usize = 192;
+
+/// What one row adds to the digest. `key` is the whole key; its group does not count.
+#[doc(hidden)]
+pub fn row_sum(key: &[u8], value: &[u8]) -> u128 {
+    let key = &key[4..];
+    let length = (key.len() as u32).to_le_bytes();
+    let (parts, mut room) = ([&length, key, value], [0; SHORT_ROW_BYTES]);
+    // A hasher is two kilobytes to set up.
+    let hash = match room.get_mut(..length.len() + key.len() + value.len()) {
+        Some(row) => {
+            let mut rest = &mut *row;
+            parts.into_iter().for_each(|part| rest.put_slice(part));
+            blake3::hash(row)
+        }
+        None => blake3::Hasher::new().update(&length).update(key).update(value).finalize(),
+    };
+    u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
+/// What a version of an entity adds to the digest of the contents. Its CID stands for its block.
+pub(crate) fn version_sum(version: Cid, When { index, number }: When) -> u128 {
+    let mut item = [0; 48];
+    item[..32].copy_from_slice(version.digest());
+    item[32..40].copy_from_slice(&index.0.to_le_bytes());
+    let length = number.map_or(40, |number| {
+        item[40..].copy_from_slice(&number.0.to_le_bytes());
+        48
+    });
+    let hash = blake3::hash(&item[..length]);
+    u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
+/// Whether a row belongs to the state that replicas must agree on.
+pub(crate) fn counts(key: &[u8]) -> bool {
+    let forgotten = mutant!(M54) && matches!(table_of(key), Some(SESSION | OUTCOME));
+    !forgotten && !matches!(table_of(key), None | Some(APPLIED | IMPORTING | LAYOUT))
+}
+
+/// The digest of a group computed from all it holds, and how many items that are: what the incremental one must
+/// equal.
+///
+/// # Errors
+/// Where the store fails, or rows contradict each other.
+pub fn full_digest(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
+    let state = State::of(view, group)?;
+    if state != State::Rows {
+        let (digest, items) = content::audit(view, group)?;
+        match state {
+            State::Released { content } if content != digest => {
+                return Err(StoreError::Damaged("the digest of a group's contents"));
+            }
+            State::Content => return Ok((digest, items)),
+            _ => {}
+        }
+    }
+    let (mut digest, mut rows) = (0_u128, 0_u64);
+    state.scan(view, group, None, &mut |key, value| {
+        if counts(key) {
+            digest = digest.wrapping_add(row_sum(key, value));
+            rows += 1;
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok((digest, rows))
+}
+
+/// Changes rows of a group together with its applied position, keeping the digest right: for state machines
+/// with few rows, like the meta group's. Keys are whole keys of this group and of no table below `02`; what
+/// is committed here can be shipped by [`crate::snapshot`].
+///
+/// # Errors
+/// Where the store fails: see [`GraphStore::commit`].
+pub fn commit_rows<S: GraphStore>(
+    store: &S,
+    group: GroupId,
+    position: Position,
+    changes: Batch,
+) -> Result<Applied, StoreError> {
+    let before = applied(store, group)?.map_or(0, |applied| applied.digest);
+    let mut overlay = Overlay::new(store, counts, changes.len());
+    for (key, value) in changes {
+        assert!(key.starts_with(&group_prefix(group)) && counts(&key), "a row of this group's own state");
+        match value {
+            Some(value) => overlay.replace(&key, &value)?,
+            None => {
+                let before = Before::of(overlay.get(&key)?);
+                overlay.remove(&key, before);
+            }
+        }
+    }
+    let (mut batch, delta) = overlay.finish();
+    let applied = Applied { position, digest: before.wrapping_add(delta) };
+    batch.put(Applied::key(group), applied.encode());
+    store.commit(batch)?;
+    Ok(applied)
+}
+
+/// One item of a state as a comparison of replicas sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateRow {
+    /// The key within the group.
+    pub key: Vec<u8>,
+    /// BLAKE3-256 of the value.
+    pub value_hash: [u8; 32],
+}
+
+/// Up to `limit` items of a group's state behind `after_key` (a key within the group; `None`: from the
+/// start), in key order. Fewer than `limit`: there are no more.
+///
+/// # Errors
+/// Where the store fails.
+pub fn state_rows(
+    view: &impl ReadView,
+    group: GroupId,
+    after_key: Option<&[u8]>,
+    limit: usize,
+) -> Result<Vec<StateRow>, StoreError> {
+    let after = after_key.map(|key| [&group_prefix(group), key].concat());
+    let mut rows = Vec::new();
+    if limit == 0 {
+        return Ok(rows);
+    }
+    State::of(view, group)?.scan(view, group, after.as_deref(), &mut |key, value| {
+        if counts(key) {
+            rows.push(StateRow { key: key[4..].to_vec(), value_hash: *blake3::hash(value).as_bytes() });
+        }
+        if rows.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(rows)
+}

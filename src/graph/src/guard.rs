@@ -1,0 +1,233 @@
+//! Constraints in a partition: it accepts no write that was not checked against them.
+//!
+//! Coordinators do the checking, by reads of their transactions. Each partition knows the version of the constraints and which
+//! properties they cover. It refuses transactions that were checked against an earlier version, and returns single writes that change
+//! such a property, to be committed by a transaction.
+
+use bytes::Bytes;
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_txn::{self as txn, Outcome};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Block, Change, Cid, Receipt, RequestId,
+    command::{self, Fingerprint, KIND_DEFINE, KIND_TERMS},
+    machine::Applying,
+    rows::{self, GUARD, INTENT},
+    session::{Admission, Request, Sessions},
+    single::Report,
+    transaction::{Entry, HELD_AT_ONCE, Intent},
+};
+
+/// What a partition knows of constraints.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guard {
+    /// Rises whenever the constraints change.
+    pub version: u64,
+    /// The constrained pairs of label and property. An edge's type stands as [`Guard::edge_label`].
+    pub watched: Vec<(String, String)>,
+}
+
+/// A row of [`GUARD`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Defined {
+    pub(super) guard: Guard,
+    /// The log index of the entry that defined this version.
+    since: u64,
+}
+
+/// The prefix of a transaction's log entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// The version of the constraints that the writes were checked against.
+    pub version: u64,
+    /// On the committing entry: the single operations that the transaction executes.
+    pub operations: Vec<Operation>,
+}
+
+/// A single operation, and its outcome if a transaction executes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    pub(super) client_id: String,
+    pub(super) request_id: u64,
+    pub(super) print: Fingerprint,
+    /// The node or edge.
+    pub identity: [u8; 32],
+    pub(super) version: [u8; 32],
+    pub(super) change: Change,
+}
+
+/// A constrained single write, which a partition returns for a transaction to commit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deferred {
+    /// The operation.
+    pub operation: Operation,
+    /// The version that it would write.
+    pub block: Vec<u8>,
+}
+
+/// Where the edge of a [`Deferred`] write is. It follows that in a report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeferredEdge {
+    pub label: String,
+    pub source: [u8; 32],
+    pub target: [u8; 32],
+}
+
+impl Deferred {
+    pub(super) fn encode(&self, edge: Option<&DeferredEdge>) -> Bytes {
+        let bytes = match edge {
+            Some(edge) => postcard::to_allocvec(&(self, edge)),
+            None => postcard::to_allocvec(self),
+        };
+        bytes.expect("plain data always encodes").into()
+    }
+
+    #[cfg(feature = "node")]
+    pub fn decode(bytes: &[u8]) -> Option<(Self, Option<DeferredEdge>)> {
+        let (deferred, rest) = postcard::take_from_bytes(bytes).ok()?;
+        let edge = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose().ok()?;
+        Some((deferred, edge))
+    }
+}
+
+impl Operation {
+    /// The client id and request id.
+    #[must_use]
+    pub fn name(&self) -> (&str, u64) {
+        (&self.client_id, self.request_id)
+    }
+
+    fn request(&self) -> Request<'_> {
+        Request::new(&self.client_id, RequestId(self.request_id), RequestId(0), self.print)
+    }
+}
+
+impl Terms {
+    /// Prefixes an entry with these terms. Without constraints the bytes are those of feature level 3.
+    #[must_use]
+    pub fn before(&self, entry: Bytes) -> Bytes {
+        if *self == Self::default() { entry } else { command::prefixed(KIND_TERMS, self, &entry) }
+    }
+}
+
+impl Guard {
+    /// The idempotent entry that defines the constraints in a partition. Its outcome is [`Outcome::Done`] once all earlier intents are
+    /// resolved.
+    #[must_use]
+    pub fn entry(&self) -> Bytes {
+        command::prefixed(KIND_DEFINE, self, &[])
+    }
+
+    /// What stands for the type of edges in [`Self::watched`]. From feature level 9.
+    #[must_use]
+    pub fn edge_label(name: &str) -> String {
+        format!("\0{name}")
+    }
+
+    /// Whether the next block of a node, or of an edge of some type, has to be checked.
+    pub(super) fn stops(
+        &self,
+        edge: Option<&str>,
+        before: Option<&[u8]>,
+        next: &[u8],
+    ) -> Result<bool, StoreError> {
+        let edge = edge.filter(|_| !self.watched.is_empty()).map(Self::edge_label);
+        if self.watched.iter().all(|(label, _)| edge.as_ref().is_some_and(|edge| edge != label)) {
+            return Ok(false);
+        }
+        let values = |block| {
+            let (block, mut marks) =
+                Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+            let is_deleted = matches!(&block, Block::Version(version) if version.deleted);
+            marks.labels.extend(edge.clone().filter(|_| !is_deleted));
+            let properties = block.into_properties();
+            let value = |(label, name): &(String, String)| {
+                marks
+                    .labels
+                    .contains(label)
+                    .then(|| (properties.get(name).cloned(), marks.types.get(name).cloned()))
+            };
+            Ok::<Vec<_>, StoreError>(self.watched.iter().map(value).collect())
+        };
+        let next = values(next)?;
+        let is_constrained =
+            if mutant!(M271) { next.iter().all(Option::is_some) } else { next.iter().any(Option::is_some) };
+        Ok(is_constrained && before.map(values).transpose()? != Some(next))
+    }
+}
+
+impl Defined {
+    pub(super) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+        view.get(&rows::key(group, GUARD, &[]))?.map_or_else(|| Ok(Self::default()), |row| Self::parse(&row))
+    }
+
+    pub(super) fn parse(row: &[u8]) -> Result<Self, StoreError> {
+        postcard::from_bytes(row).map_err(|_| StoreError::Damaged("a partition's constraints"))
+    }
+}
+
+impl<S: ReadView> Applying<'_, S> {
+    pub(super) fn define(&mut self, guard: Guard) -> Result<Outcome, StoreError> {
+        if guard.version > self.defined.guard.version {
+            *self.defined = Defined { guard, since: self.index.0 };
+            let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
+            if !mutant!(M272) {
+                self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
+            }
+        }
+        // A transaction with an earlier intent was not checked, and may commit at a timestamp that is allocated much later.
+        let mut range = KeyRange::prefix(&rows::key(self.group, INTENT, &[]));
+        loop {
+            let page = self.overlay.scan(&range, bound!(HELD_AT_ONCE))?;
+            for (_, row) in &page {
+                let intent = Intent::parse(row)?;
+                if intent.since < self.defined.since {
+                    return Ok(Outcome::Met(intent.holder));
+                }
+            }
+            let Some((last, _)) = page.last() else { break };
+            range = range.after(last);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Applies an entry of a transaction, if its terms allow it.
+    pub(super) fn on_terms(
+        &mut self,
+        sessions: &mut Sessions,
+        terms: &Terms,
+        entry: Entry,
+    ) -> Result<Outcome, StoreError> {
+        let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
+            || matches!(entry, Entry::Transact { .. } | Entry::OnePhase { .. }) && !mutant!(M270);
+        if writes && terms.version < self.defined.guard.version {
+            return Ok(Outcome::Refused);
+        }
+        let index = self.index;
+        for operation in &terms.operations {
+            // Exactly once: the client may have retried the operation through another node.
+            if let Admission::Answer(_) = sessions.admit(&mut self.overlay, &operation.request(), index)? {
+                let Entry::Commit { attempt, .. } = entry else { return Ok(Outcome::Refused) };
+                return txn::apply(self, self.group, Entry::Abort(attempt));
+            }
+        }
+        self.preload(&entry)?;
+        let outcome = txn::apply(self, self.group, entry)?;
+        let (Outcome::Committed(number) | Outcome::Decided(Some(number))) = outcome else {
+            return Ok(outcome);
+        };
+        for operation in &terms.operations {
+            let request = operation.request();
+            // The previous operation may have filled the session.
+            if let Admission::New = sessions.admit(&mut self.overlay, &request, index)? {
+                let [cid, version] = [operation.identity, operation.version].map(Cid::from_digest);
+                let report = Report { change: Some(operation.change), number, ..Report::default() };
+                let encode = |out: &mut Vec<u8>| report.encode(&Ok(Receipt { cid, version, index }), out);
+                sessions.remember(&mut self.overlay, &request, index, encode);
+            }
+        }
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,82 @@
+//! The log entries that remove history, from feature level 9.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_txn::{Outcome, Rows as _, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Horizon;
+use crate::{
+    command::{self, KIND_HISTORY, RequestId},
+    machine::Applying,
+    session::Request,
+    transaction::{Place, exactly, fingerprint},
+};
+
+/// An entry of a partition's log that removes history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryEntry {
+    /// Removes a bounded part of what no snapshot from this timestamp on needs. The outcome is `Unfinished` if more is left.
+    Collect(Timestamp),
+    /// Removes the contents of entities. The outcome is `Met`, and nothing changes, if one is locked.
+    Erase {
+        /// A timestamp that the oracle has issued for the request.
+        after: Timestamp,
+        /// The entities' rows. Those that do not exist are skipped.
+        places: Vec<Place>,
+        /// Whether the current versions stay.
+        keeps_current: bool,
+    },
+}
+
+impl HistoryEntry {
+    /// The bytes of the entry under its session.
+    ///
+    /// # Panics
+    /// If the client's id is longer than any program allows.
+    #[must_use]
+    pub fn encode(&self, client_id: &str, request_id: RequestId, acked_below: RequestId) -> Bytes {
+        let out = command::session_bytes(KIND_HISTORY, client_id, request_id, acked_below, 0);
+        postcard::to_extend(self, out).expect("plain data always encodes").into()
+    }
+
+    /// `None` if the payload is no such entry, or must not be applied.
+    pub(crate) fn decode(group: GroupId, payload: &[u8]) -> Option<(Request<'_>, Self)> {
+        let (client_id, request_id, acked_below, body) = command::split_session(KIND_HISTORY, payload)?;
+        let (entry, mut seen) = (exactly(body)?, BTreeSet::new());
+        let is_sound = match &entry {
+            Self::Collect(_) => true,
+            // An entity has one version per log index.
+            Self::Erase { places, .. } => {
+                places.iter().all(|place| place.is_sound(group) && seen.insert(place))
+            }
+        };
+        (is_sound && !client_id.is_empty())
+            .then(|| (Request::new(client_id, request_id, acked_below, fingerprint(body)), entry))
+    }
+}
+
+impl<S: ReadView> Applying<'_, S> {
+    pub(crate) fn change_history(&mut self, entry: HistoryEntry) -> Result<Outcome, StoreError> {
+        let (HistoryEntry::Collect(timestamp) | HistoryEntry::Erase { after: timestamp, .. }) = entry;
+        if timestamp > self.clock {
+            self.set_clock(timestamp)?;
+        }
+        let before = self.horizon.clone();
+        let outcome = match entry {
+            HistoryEntry::Collect(horizon) => self.collect(horizon)?,
+            HistoryEntry::Erase { places, keeps_current, .. } => self.erase(&places, keeps_current)?,
+        };
+        if *self.horizon != before {
+            self.save_horizon()?;
+        }
+        Ok(outcome)
+    }
+
+    pub(crate) fn save_horizon(&mut self) -> Result<(), StoreError> {
+        self.overlay.replace(&Horizon::key(self.group), &self.horizon.encode())
+    }
+}

@@ -1,0 +1,189 @@
+//! The change feed: merges the partitions' change rows into one order. No I/O.
+//!
+//! Changes are ordered by timestamp. Within one, nodes come before edges, so that a consumer has an edge's endpoints; then they are
+//! ordered by partition, log index and identity. That order is the same on all replicas, so a position outlives a failover.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, BinaryHeap, VecDeque},
+};
+
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::StoreError;
+use kotoba_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    changes,
+    mvcc::{Found, HistoryQuery, Identity, ReadOp, ReadResponse, VersionChange},
+};
+
+/// Change rows in a stream's first page. Each further page doubles that, up to its share of [`BUFFERED_ROWS`].
+const FIRST_PAGE_ROWS: u32 = 16;
+const BUFFERED_ROWS: u32 = 16_384;
+
+/// A place in the feed. Changes up to it were delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FeedPosition {
+    /// All changes below this timestamp.
+    pub timestamp: Timestamp,
+    /// And those at it up to this one.
+    last: Option<(StreamId, u64, Identity)>,
+}
+
+/// The nodes or the edges of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct StreamId {
+    of_edges: bool,
+    partition: GroupId,
+}
+
+impl FeedPosition {
+    /// Where a consumer continues that has the snapshot at a timestamp.
+    #[must_use]
+    pub const fn at(timestamp: Timestamp) -> Self {
+        Self { timestamp, last: None }
+    }
+
+    /// Whether all changes with the last delivered timestamp were delivered, and so whole transactions.
+    #[must_use]
+    pub const fn is_snapshot(&self) -> bool {
+        self.last.is_none()
+    }
+}
+
+/// A version, as the feed delivers it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangeEvent {
+    /// Where the feed goes on behind it.
+    pub position: FeedPosition,
+    /// The entity in this version, without a block.
+    pub entity: Found,
+    /// The blocks.
+    pub change: VersionChange,
+}
+
+/// A read that the caller serves at the feed's end timestamp, resolving the locks that it meets.
+#[derive(Clone, Debug)]
+pub struct FeedRequest {
+    /// Where it goes.
+    pub partition: GroupId,
+    /// What it asks.
+    pub question: ReadOp,
+    /// Where the previous page ended.
+    pub after: Option<Vec<u8>>,
+    /// The size of the page.
+    pub limit: u32,
+    stream: usize,
+}
+
+#[derive(Debug)]
+struct Stream {
+    /// The next read. `None`: all pages were read.
+    request: Option<FeedRequest>,
+    id: StreamId,
+    /// Their positions are their own.
+    events: VecDeque<ChangeEvent>,
+}
+
+/// The changes from a position up to a timestamp.
+#[derive(Debug)]
+pub struct ChangeFeed {
+    streams: Vec<Stream>,
+    /// The first buffered event of each stream that has one.
+    heads: BinaryHeap<Reverse<(FeedPosition, usize)>>,
+    /// Streams without a buffered event that may have more.
+    starved: BTreeSet<usize>,
+    /// The next event. It waits for the one after it, which tells whether its timestamp is complete.
+    pending: Option<ChangeEvent>,
+}
+
+impl ChangeFeed {
+    /// `changed` are the partitions that may have a version or an intent from the position's timestamp on.
+    pub fn new(from: FeedPosition, changed: impl IntoIterator<Item = GroupId>) -> Self {
+        let ids = changed
+            .into_iter()
+            .flat_map(|partition| [false, true].map(|of_edges| StreamId { of_edges, partition }));
+        let stream = |(stream, id): (usize, StreamId)| {
+            let (since, after) = match from.last {
+                Some((last, ..)) if id < last || mutant!(M377) => (from.timestamp.including(), None),
+                Some((last, index, identity)) if id == last => (
+                    from.timestamp,
+                    Some(changes::key(id.partition, from.timestamp, index, &identity).to_vec()),
+                ),
+                _ => (from.timestamp, None),
+            };
+            let question = ReadOp::History(HistoryQuery::Changes { since, of_edges: id.of_edges });
+            let limit = bound!(FIRST_PAGE_ROWS, 2);
+            let request = Some(FeedRequest { partition: id.partition, question, after, limit, stream });
+            Stream { request, id, events: VecDeque::new() }
+        };
+        let streams = Vec::from_iter(ids.enumerate().map(stream));
+        Self { starved: (0..streams.len()).collect(), streams, heads: BinaryHeap::new(), pending: None }
+    }
+
+    /// The reads that the next event waits for. If there are none and [`Self::pop`] has nothing, the feed is at its end.
+    #[must_use]
+    pub fn requests(&self) -> Vec<FeedRequest> {
+        if self.starved.is_empty() {
+            return Vec::new();
+        }
+        // Streams that are about to run dry share the round trip.
+        let is_low =
+            |stream: &Stream, request: &FeedRequest| stream.events.len() <= request.limit as usize / 4;
+        let wanted = |stream: &Stream| stream.request.clone().filter(|request| is_low(stream, request));
+        self.streams.iter().filter_map(wanted).collect()
+    }
+
+    /// Takes the response to a request.
+    ///
+    /// # Errors
+    /// If the response cannot be decoded.
+    pub fn on_response(&mut self, request: FeedRequest, response: ReadResponse) -> Result<(), StoreError> {
+        let limit_max = (bound!(BUFFERED_ROWS, 2) / self.streams.len() as u32).max(request.limit);
+        let (number, limit) = (request.stream, limit_max.min(2 * request.limit));
+        let stream = &mut self.streams[number];
+        for mut entity in response.found {
+            let change = entity.take_change()?;
+            let timestamp = change.timestamp.ok_or(StoreError::Damaged("a change without a timestamp"))?;
+            let position = FeedPosition { timestamp, last: Some((stream.id, change.index, entity.identity)) };
+            stream.events.push_back(ChangeEvent { position, entity, change });
+        }
+        stream.request = response.resume.map(|resume| FeedRequest { after: Some(resume), limit, ..request });
+        if self.starved.remove(&number) {
+            self.schedule(number);
+        }
+        Ok(())
+    }
+
+    /// The next event, unless it waits for [requests](Self::requests) or there is none.
+    pub fn pop(&mut self) -> Option<ChangeEvent> {
+        while self.starved.is_empty() {
+            let next = self.heads.pop().and_then(|Reverse((_, number))| {
+                let event = self.streams[number].events.pop_front();
+                self.schedule(number);
+                event
+            });
+            let next_timestamp = next.as_ref().map(|next| next.position.timestamp);
+            let Some(mut event) = std::mem::replace(&mut self.pending, next) else {
+                next_timestamp?;
+                continue;
+            };
+            // Such a position stays valid after the event itself is collected.
+            if next_timestamp != Some(event.position.timestamp) {
+                event.position = FeedPosition::at(event.position.timestamp.including());
+            }
+            return Some(event);
+        }
+        None
+    }
+
+    fn schedule(&mut self, number: usize) {
+        let stream = &self.streams[number];
+        match stream.events.front() {
+            Some(event) => self.heads.push(Reverse((event.position, number))),
+            None if stream.request.is_some() => _ = self.starved.insert(number),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Finding nodes by their keys. A key is a part of the first block, so its row is written once.
+//!
+//! | table | key behind it |
+//! |---|---|
+//! | `2c` keyed | XXH3 of the key (u64), identity |
+
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{Batch, GraphStore, KeyRange, Known, StoreError};
+
+use crate::{
+    Cid, NodeBlock,
+    cursor::Cursor,
+    layout,
+    rows::{self, Head, KEY_PREFIX, KEYED, NODE},
+};
+
+/// Nodes that get their rows in one batch.
+const FILLED_AT_ONCE: usize = 4096;
+
+/// Where the nodes of a key are, and perhaps those of another one.
+pub(super) fn prefix(group: GroupId, key: &str) -> Vec<u8> {
+    rows::key(group, KEYED, &[&hash(key)])
+}
+
+pub(super) fn row_key(group: GroupId, key: &str, node: Cid) -> [u8; KEY_PREFIX + 40] {
+    rows::fixed_key(group, KEYED, &[&hash(key), node.digest()])
+}
+
+fn hash(key: &str) -> [u8; 8] {
+    xxhash_rust::xxh3::xxh3_64(key.as_bytes()).to_be_bytes()
+}
+
+/// Writes the rows for a graph that was stored without them. After a crash it begins again.
+pub(super) fn fill<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
+    let Some(layout) = layout::with_keys(store, group)? else { return Ok(()) };
+    let mut nodes = Cursor::new(store, KeyRange::prefix(&rows::key(group, NODE, &[])));
+    loop {
+        let mut batch = Batch::new();
+        for _ in 0..FILLED_AT_ONCE {
+            let Some((place, row)) = nodes.next()? else {
+                batch.put(layout::key(group), layout);
+                return store.commit(batch);
+            };
+            let (head, block) = Head::split(&place, &row)?;
+            let key = match head.version {
+                Some(_) => head.key.as_deref(),
+                None => NodeBlock::key_of(&block).map_err(|_| StoreError::Damaged("a node's first block"))?,
+            };
+            if let Some(key) = key {
+                batch.write(&row_key(group, key, rows::parse_node_key(&place)?), &[], Known::Nothing);
+            }
+        }
+        store.commit(batch)?;
+    }
+}

@@ -1,0 +1,112 @@
+//! How a group's rows are laid out, and so what its digest and its snapshots are of.
+//!
+//! A graph has the tables of [`rows`](super::rows), and a row that says so. Groups without that row are others than graphs,
+//! or graphs that release 0.1 wrote: their state is their rows as they are.
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+
+use crate::{
+    content, released,
+    rows::{self, LAYOUT},
+    stored::Sums,
+};
+
+const TABLES: u8 = 3;
+/// The same without the rows of [`keys`](super::keys).
+const WITHOUT_KEYS: u8 = 2;
+
+/// What the state of a group is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// Its rows.
+    Rows,
+    /// The rows that release 0.1 would have for it.
+    Released {
+        /// The digest of its contents, which is the one that counts from the next level on.
+        content: u128,
+    },
+    /// Its contents.
+    Content,
+}
+
+pub(super) fn key(group: GroupId) -> Vec<u8> {
+    rows::key(group, LAYOUT, &[])
+}
+
+/// The row of a graph at a level, and the digest that counts there.
+pub(super) fn row(level: FeatureLevel, sums: Sums) -> (Bytes, u128) {
+    match sums.released {
+        Some(released) if level == FeatureLevel::FIRST => {
+            ([&[TABLES][..], &sums.content.to_le_bytes()].concat().into(), released)
+        }
+        _ => (Bytes::from_static(&[TABLES]), sums.content),
+    }
+}
+
+/// Where a graph lacks the rows of keys: the row that says it has them.
+pub(super) fn with_keys(view: &impl ReadView, group: GroupId) -> Result<Option<Bytes>, StoreError> {
+    let row = view.get(&key(group))?.unwrap_or_default();
+    Ok(row.strip_prefix(&[WITHOUT_KEYS]).map(|rest| [&[TABLES], rest].concat().into()))
+}
+
+/// Whether a group has a graph in the rows of release 0.1. It can be read when [`super::GraphMachine::open`] has converted them.
+///
+/// # Errors
+/// Where the store fails or a row is damaged.
+#[cfg(feature = "node")]
+pub fn is_of_old_release(view: &impl ReadView, group: GroupId) -> Result<bool, StoreError> {
+    let is_graph = group != GroupId::META && rows::applied(view, group)?.is_some();
+    Ok(is_graph && State::of(view, group)? == State::Rows)
+}
+
+impl State {
+    /// Finds out how a group's state is to be read.
+    ///
+    /// # Errors
+    /// Where the store fails or the row is damaged.
+    pub(super) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+        let Some(row) = view.get(&key(group))? else { return Ok(Self::Rows) };
+        let state = match row.split_first() {
+            Some((&(TABLES | WITHOUT_KEYS), [])) => Some(Self::Content),
+            Some((&(TABLES | WITHOUT_KEYS), content)) => content
+                .try_into()
+                .ok()
+                .map(|content| Self::Released { content: u128::from_le_bytes(content) }),
+            _ => None,
+        };
+        state.ok_or(StoreError::Damaged("a group's layout"))
+    }
+
+    /// Shows everything that counts behind a key, in order.
+    ///
+    /// # Errors
+    /// Where the store fails or a row is damaged.
+    pub(super) fn scan(
+        self,
+        view: &impl ReadView,
+        group: GroupId,
+        after: Option<&[u8]>,
+        visit: Visitor<'_>,
+    ) -> Result<(), StoreError> {
+        match self {
+            Self::Rows => {
+                let range = KeyRange::prefix(&rows::group_prefix(group));
+                let range = after.map_or(range.clone(), |after| range.after(after));
+                view.scan(&range, Order::Ascending, visit)
+            }
+            Self::Released { .. } => released::scan(view, group, after, visit),
+            Self::Content => content::scan(view, group, after, visit),
+        }
+    }
+
+    /// What an item adds to the digest.
+    pub(super) fn sum(self, key: &[u8], value: &[u8]) -> u128 {
+        match self {
+            Self::Rows | Self::Released { .. } => super::digest::row_sum(key, value),
+            Self::Content => content::sum(key, value),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The feature level of a partition: from which entry of its log on new formats hold.
+//!
+//! When the cluster has a new level each partition's leader enters it into the log. Until that entry is applied every
+//! replica takes new kinds of entries for malformed, as the released program does. The level is a row of the state, which
+//! states at the first level do not have: those have the rows, the digest and the snapshots of the released program.
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_txn::Timestamp;
+
+use super::{
+    changes::Activation,
+    command::{KIND_LEVEL, VERSION},
+    history::Horizon,
+    rows,
+};
+
+/// The log entry that raises a partition to a level.
+#[must_use]
+pub fn level_entry(level: FeatureLevel) -> Bytes {
+    [&[VERSION, KIND_LEVEL][..], &level.number().to_le_bytes()].concat().into()
+}
+
+/// The level that an entry raises its partition to, where it does.
+pub(crate) fn of_entry(entry: &[u8]) -> Option<FeatureLevel> {
+    match entry {
+        [VERSION, KIND_LEVEL, number @ ..] => parse_number(number),
+        _ => None,
+    }
+}
+
+/// The level of a partition's state.
+///
+/// # Errors
+/// Where the store fails, or the level is one that this program cannot do.
+pub fn level_of(view: &impl ReadView, partition: GroupId) -> Result<FeatureLevel, StoreError> {
+    Ok(stored(view, partition)?.0)
+}
+
+/// From which entry on a partition has change rows.
+pub(super) fn activation_of(
+    view: &impl ReadView,
+    partition: GroupId,
+) -> Result<Option<Activation>, StoreError> {
+    Ok(stored(view, partition)?.1)
+}
+
+fn stored(
+    view: &impl ReadView,
+    partition: GroupId,
+) -> Result<(FeatureLevel, Option<Activation>), StoreError> {
+    match view.get(&key(partition))? {
+        Some(row) => parse_row(&row).ok_or(StoreError::Damaged("a partition's feature level")),
+        None => Ok((FeatureLevel::FIRST, None)),
+    }
+}
+
+pub(super) fn key(partition: GroupId) -> Vec<u8> {
+    rows::key(partition, rows::LEVEL, &[])
+}
+
+/// The row of a level without change rows.
+#[cfg(any(feature = "node", test))]
+pub(super) fn row(level: FeatureLevel) -> Bytes {
+    row_with(level, None)
+}
+
+pub(super) fn row_with(level: FeatureLevel, activation: Option<Activation>) -> Bytes {
+    let mut row = level.number().to_le_bytes().to_vec();
+    if let Some(Activation { index, floor }) = activation {
+        row.extend([index.0, floor.0].into_iter().flat_map(u64::to_le_bytes));
+    }
+    row.into()
+}
+
+pub(super) fn parse(row: &[u8]) -> Option<FeatureLevel> {
+    parse_row(row).map(|(level, _)| level)
+}
+
+pub(super) fn parse_row(row: &[u8]) -> Option<(FeatureLevel, Option<Activation>)> {
+    let (number, rest) = row.split_at_checked(4)?;
+    let level = parse_number(number)?;
+    match (rest.as_chunks(), level >= FeatureLevel::CHANGE_ROWS) {
+        (([], []), false) => Some((level, None)),
+        ((&[index, floor], []), true) => {
+            let (index, floor) = (Index(u64::from_le_bytes(index)), Timestamp(u64::from_le_bytes(floor)));
+            Some((level, Some(Activation { index, floor })))
+        }
+        _ => None,
+    }
+}
+
+fn parse_number(number: &[u8]) -> Option<FeatureLevel> {
+    u32::from_le_bytes(number.try_into().ok()?).try_into().ok()
+}
+
+/// Whether every version from a timestamp on has a change row.
+pub(super) fn has_changes_since(
+    view: &impl ReadView,
+    group: GroupId,
+    since: Timestamp,
+) -> Result<bool, StoreError> {
+    let floor = match activation_of(view, group)? {
+        Some(activation) => activation.floor,
+        None => super::transaction::clock_of(view, group)?,
+    };
+    Ok(since > floor && Horizon::of(view, group)?.keeps_changes_since(since))
+}

@@ -1,0 +1,202 @@
+//! Which nodes live, without looking into the store.
+//!
+//! A new edge needs nothing of its source but that it lives, and in which life. Most nodes are in their first one, and those
+//! are remembered here, in a few bytes each. Whoever is not remembered is looked up.
+
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use crate::Cid;
+
+/// Nodes that share a place: one cache line.
+const BUCKET: usize = 4;
+/// Where nobody says how many a state machine may remember.
+const BYTES_ALONE: usize = 64 << 10;
+
+/// Remembers nodes for any number of state machines; the more there are of, the sooner one is forgotten.
+pub struct LivingNodes {
+    buckets: Mutex<Buckets>,
+    machines: AtomicU64,
+}
+
+impl fmt::Debug for LivingNodes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LivingNodes").field("machines", &self.machines).finish_non_exhaustive()
+    }
+}
+
+/// Zero is nobody.
+#[derive(Clone, Default)]
+#[repr(align(64))]
+struct Bucket([u128; BUCKET]);
+
+struct Buckets {
+    all: Vec<Bucket>,
+    known: usize,
+    most: usize,
+}
+
+impl LivingNodes {
+    /// Takes this much memory at most, and less while there are few nodes.
+    pub fn new(bytes: usize) -> Self {
+        let most = (bytes / size_of::<Bucket>()).max(1);
+        let buckets = Buckets { all: vec![Bucket::default()], known: 0, most };
+        Self { buckets: Mutex::new(buckets), machines: AtomicU64::new(0) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Buckets> {
+        // Behind each statement it holds what is true, or less.
+        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Buckets {
+    fn bucket(&mut self, node: u128) -> &mut [u128; BUCKET] {
+        let at = ((node & u128::from(u64::MAX)) * self.all.len() as u128) >> 64;
+        &mut self.all[at as usize].0
+    }
+
+    fn add(&mut self, node: u128) {
+        if self.known > self.all.len() * BUCKET / 2 && self.all.len() < self.most {
+            let more = (self.all.len() * 2).min(self.most);
+            let before = std::mem::replace(&mut self.all, vec![Bucket::default(); more]);
+            self.known = 0;
+            before
+                .iter()
+                .flat_map(|bucket| bucket.0)
+                .filter(|&node| node != 0)
+                .for_each(|node| self.put(node));
+        }
+        self.put(node);
+    }
+
+    fn put(&mut self, node: u128) {
+        let bucket = self.bucket(node);
+        if bucket.contains(&node) {
+            return;
+        }
+        if let Some(free) = bucket.iter_mut().find(|slot| **slot == 0) {
+            *free = node;
+            self.known += 1;
+        } else {
+            bucket[(node >> 64) as usize % BUCKET] = node;
+        }
+    }
+}
+
+/// What one state machine remembers. A clone remembers nothing: it may go another way.
+pub(super) struct Living {
+    shared: Arc<LivingNodes>,
+    /// Tells this machine's nodes from those of all others, one that had the same group before included.
+    machine: u64,
+}
+
+impl Living {
+    pub(super) fn new(shared: Arc<LivingNodes>) -> Self {
+        let machine = shared.machines.fetch_add(1, Relaxed);
+        Self { shared, machine }
+    }
+
+    /// The cache key. Clients choose the CIDs that are looked up, so it must be a cryptographic hash of the whole CID: a false hit
+    /// would accept an edge that a replica with a cold cache refuses.
+    fn name(&self, node: Cid) -> u128 {
+        let mut input = [0; 40];
+        input[..32].copy_from_slice(node.digest());
+        input[32..].copy_from_slice(&self.machine.to_le_bytes());
+        u128::from_le_bytes(*blake3::hash(&input).as_bytes().first_chunk().expect("a hash has 32 bytes"))
+    }
+
+    /// Whether a node is known to be in its first life.
+    pub(super) fn holds(&self, node: Cid) -> bool {
+        let name = self.name(node);
+        self.shared.lock().bucket(name).contains(&name)
+    }
+
+    /// A node is in its first life.
+    pub(super) fn add(&self, node: Cid) {
+        self.shared.lock().add(self.name(node));
+    }
+
+    /// A node's first life ended.
+    pub(super) fn remove(&self, node: Cid) {
+        let name = self.name(node);
+        let mut buckets = self.shared.lock();
+        if let Some(slot) = buckets.bucket(name).iter_mut().find(|slot| **slot == name) {
+            *slot = 0;
+            buckets.known -= 1;
+        }
+    }
+}
+
+impl Default for Living {
+    fn default() -> Self {
+        Self::new(Arc::new(LivingNodes::new(BYTES_ALONE)))
+    }
+}
+
+impl Clone for Living {
+    fn clone(&self) -> Self {
+        Self::new(Arc::clone(&self.shared))
+    }
+}
+
+impl fmt::Debug for Living {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Living")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(number: u32) -> Cid {
+        Cid::of(&number.to_le_bytes())
+    }
+
+    #[test]
+    fn nodes_are_remembered_until_their_first_life_ends() {
+        let living = Living::new(Arc::new(LivingNodes::new(1 << 20)));
+        (0..10_000).map(node).for_each(|node| living.add(node));
+        let remembered = (0..10_000).map(node).filter(|&node| living.holds(node)).count();
+        assert!(remembered > 9_000, "{remembered}");
+        (0..10_000).step_by(2).map(node).for_each(|node| living.remove(node));
+        assert!(!(0..10_000).step_by(2).map(node).any(|node| living.holds(node)));
+        assert!((1..10_000).step_by(2).map(node).any(|node| living.holds(node)));
+    }
+
+    #[test]
+    fn more_nodes_than_there_is_room_for_drive_others_out() {
+        let shared = Arc::new(LivingNodes::new(64 << 10));
+        let living = Living::new(Arc::clone(&shared));
+        (0..100_000).map(node).for_each(|node| living.add(node));
+        assert!(living.holds(node(99_999)));
+        assert_eq!(shared.lock().all.len(), 1024);
+    }
+
+    #[test]
+    fn state_machines_do_not_share_nodes() {
+        let first = Living::default();
+        first.add(node(1));
+        let (second, clone) = (Living::new(Arc::clone(&first.shared)), first.clone());
+        assert!(first.holds(node(1)) && !second.holds(node(1)) && !clone.holds(node(1)));
+    }
+
+    #[test]
+    fn a_cid_that_differs_in_one_bit_is_not_found() {
+        let first = Living::default();
+        let second = first.clone();
+        first.add(node(1));
+        for bit in 0..256 {
+            let mut digest = *node(1).digest();
+            digest[bit / 8] ^= 1 << (bit % 8);
+            let other = Cid::from_digest(digest);
+            assert!(!first.holds(other) && !second.holds(other), "bit {bit}");
+        }
+    }
+}

@@ -1,0 +1,485 @@
+//! Applying a partition's log.
+//!
+//! Apply is a pure function of the group's rows and the entry: no clock, no randomness, no iteration in an
+//! order that differs between nodes. A call applies many entries and commits once: their effects, the new
+//! applied position and the new digest reach the store together, so a restart can repeat entries but never
+//! apply one twice. Entries of a batch see the effects of those before them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::{GroupId, Index, Position, Term};
+use kotoba_storage::graph_store::{Batch, GraphStore, ReadView, StoreError, clear_prefix};
+use kotoba_txn::{self as txn, Attempt, Rows as _, Timestamp};
+use serde::de::DeserializeOwned;
+
+use crate::{
+    Cid, Kind,
+    changes::{Activation, ChangeRow},
+    command::{Decoded, KIND_ADVANCE, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
+    digest::{counts, row_sum},
+    guard::{Defined, Terms},
+    history::{HistoryEntry, Horizon, Sweep},
+    keys,
+    layout::{self, State},
+    level,
+    living::Living,
+    outcome::{GraphError, Outcome},
+    overlay::Overlay,
+    released,
+    rows::{self, Applied, When},
+    session::{Admission, Request, Sessions},
+    single::{Extras, Report},
+    stored::Sums,
+    transaction::{self, Answer},
+};
+
+pub use kotoba_base::limits::ENTITY_BYTES_MAX;
+
+/// What an applied entry did.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It was an operation.
+    Operation(Outcome),
+    /// It was a marker: the state is now the one to compare. Nothing behind it has been applied yet.
+    Verify(VerifyId),
+    /// It had no payload, or raised the feature level.
+    Nothing,
+}
+
+/// Rows that most entries touch: those of an edge, its outcome, and an earlier outcome that goes.
+const ROWS_PER_ENTRY: usize = 6;
+/// Entries for whose rows a batch makes room at its beginning.
+const ENTRIES_EXPECTED_MAX: usize = 256;
+
+/// An [`Effect`] with all that its proposer is told.
+#[derive(Debug)]
+#[doc(hidden)]
+pub enum Told {
+    Operation(Outcome, Report),
+    Transaction(Answer),
+    Verify(VerifyId),
+    Nothing,
+}
+
+/// The state machine of one group.
+#[derive(Clone, Debug)]
+pub struct GraphMachine {
+    group: GroupId,
+    applied: Applied,
+    /// The digest of the contents: at the first level it is kept up beside the one that counts there.
+    content: u128,
+    level: FeatureLevel,
+    activation: Option<Activation>,
+    horizon: Horizon,
+    /// See [`txn`](kotoba_txn).
+    clock: Timestamp,
+    /// How many rows are locked. Mostly none, and then no write has to look for a lock.
+    locked: u64,
+    /// The key at which each transaction's next page of intents begins. It only spares a scan the tombstones of earlier pages.
+    resolved: BTreeMap<Attempt, Vec<u8>>,
+    /// A copy of the rows of table `held`, complete if it has `locked` of them.
+    held: BTreeMap<Vec<u8>, Bytes>,
+    sessions: Sessions,
+    living: Living,
+    defined: Defined,
+    reports: Vec<Report>,
+    answers: Vec<(Index, Answer)>,
+}
+
+impl GraphMachine {
+    /// Gives a group its first, empty state at `position`.
+    ///
+    /// # Errors
+    /// Where the store fails. Whether the state was created is then unknown.
+    pub fn create<S: GraphStore>(store: &S, group: GroupId, position: Position) -> Result<Self, StoreError> {
+        Self::create_at_level(store, group, position, FeatureLevel::FIRST)
+    }
+
+    /// The same, with a feature level that every replica's program can do.
+    ///
+    /// # Errors
+    /// Like [`GraphMachine::create`].
+    pub fn create_at_level<S: GraphStore>(
+        store: &S,
+        group: GroupId,
+        position: Position,
+        level: FeatureLevel,
+    ) -> Result<Self, StoreError> {
+        let (mut batch, mut sums) = (Batch::new(), Sums::new(true));
+        if level > FeatureLevel::FIRST {
+            let activation = Activation { index: position.index, floor: Timestamp::ZERO };
+            let activation = (level >= FeatureLevel::CHANGE_ROWS).then_some(activation);
+            let (key, row) = (level::key(group), level::row_with(level, activation));
+            sums.add(row_sum(&key, &row));
+            batch.put(key, row);
+        }
+        let (layout, digest) = layout::row(level, sums);
+        batch.put(layout::key(group), layout);
+        batch.put(Applied::key(group), Applied { position, digest }.encode());
+        store.commit(batch)?;
+        Self::open(store, group)
+    }
+
+    /// Takes up a group where the store left it. Rows that release 0.1 wrote are converted.
+    ///
+    /// # Errors
+    /// [`StoreError::NoState`] where the store has no complete state of the group.
+    pub fn open<S: GraphStore>(store: &S, group: GroupId) -> Result<Self, StoreError> {
+        if State::of(store, group)? == State::Rows {
+            convert(store, group)?;
+        }
+        // What a crash left of a conversion, or of an import.
+        released::clear(store, group)?;
+        store.end_group(released::waiting(group))?;
+        keys::fill(store, group)?;
+        let (defined, reports) = (Defined::of(store, group)?, Vec::new());
+        let applied = rows::applied(store, group)?.ok_or(StoreError::NoState(group.0))?;
+        let content = match State::of(store, group)? {
+            State::Released { content } => content,
+            State::Rows | State::Content => applied.digest,
+        };
+        let level = level::level_of(store, group)?;
+        // Only below that level can a released program have written to the store.
+        if level < FeatureLevel::NUMERIC_IDS {
+            super::numeric_id::backfill(store, group)?;
+        }
+        let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
+        let (living, answers) = (Living::default(), Vec::new());
+        let locked = transaction::count_locked(store, group)?;
+        Ok(Self {
+            group,
+            applied,
+            content,
+            level,
+            activation: level::activation_of(store, group)?,
+            horizon: Horizon::of(store, group)?,
+            clock,
+            locked,
+            resolved: BTreeMap::new(),
+            held: BTreeMap::new(),
+            sessions,
+            living,
+            defined,
+            reports,
+            answers,
+        })
+    }
+
+    /// Remembers living nodes together with other machines.
+    #[cfg(feature = "node")]
+    #[doc(hidden)]
+    pub fn remember_in(&mut self, nodes: std::sync::Arc<super::LivingNodes>) {
+        self.living = Living::new(nodes);
+    }
+
+    /// The group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// The last entry whose effects are in the store.
+    #[must_use]
+    pub fn applied(&self) -> Position {
+        self.applied.position
+    }
+
+    /// The digest of the state there (see [`crate::digest`]).
+    #[must_use]
+    pub fn digest(&self) -> u128 {
+        self.applied.digest
+    }
+
+    /// The feature level of the state there. What came with a later one is malformed here, and written by nobody.
+    #[must_use]
+    pub fn level(&self) -> FeatureLevel {
+        self.level
+    }
+
+    /// The number that the next version gets: see [`txn`](kotoba_txn).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clock(&self) -> Timestamp {
+        self.clock
+    }
+
+    /// What came of the entries of transactions among those that were applied since the last call.
+    #[doc(hidden)]
+    pub fn take_answers(&mut self) -> Vec<(Index, Answer)> {
+        std::mem::take(&mut self.answers)
+    }
+
+    /// One for each [`Effect::Operation`] of the last batch.
+    #[doc(hidden)]
+    pub fn take_reports(&mut self) -> impl Iterator<Item = Report> {
+        self.reports.drain(..)
+    }
+
+    /// Applies entries in order and commits their effects in one batch. Entries without a payload (of kind
+    /// Empty or Configuration) only move the applied position. Stops behind a verify marker: where the
+    /// answer is shorter than `entries`, call again with the rest.
+    ///
+    /// # Errors
+    /// Where the store fails. Nothing of the batch is in the store's views then; what is on disk is
+    /// unknown, and the machine must be opened again.
+    ///
+    /// # Panics
+    /// Where entries are not in order behind the applied position: the log's own invariant is broken.
+    pub fn apply_batch<S: GraphStore>(
+        &mut self,
+        store: &S,
+        entries: &[(Index, Term, &[u8])],
+    ) -> Result<Vec<(Index, Effect)>, StoreError> {
+        let (mut effects, mut reports, mut answers) =
+            (Vec::with_capacity(entries.len()), Vec::new(), Vec::new());
+        self.reports.clear();
+        self.apply_each(store, entries.iter().copied(), usize::MAX, |index, told| {
+            let effect = match told {
+                Told::Operation(outcome, report) => {
+                    reports.push(report);
+                    Effect::Operation(outcome)
+                }
+                Told::Transaction(answer) => {
+                    answers.push((index, answer));
+                    Effect::Nothing
+                }
+                Told::Verify(id) => Effect::Verify(id),
+                Told::Nothing => Effect::Nothing,
+            };
+            effects.push((index, effect));
+        })?;
+        self.reports = reports;
+        self.answers.extend(answers);
+        Ok(effects)
+    }
+
+    /// The same without lists: `tell` hears of each entry. What it has heard is void where the store fails. The
+    /// batch also ends once it has touched `rows_max` rows.
+    #[doc(hidden)]
+    pub fn apply_each<'e, S: GraphStore>(
+        &mut self,
+        store: &S,
+        entries: impl ExactSizeIterator<Item = (Index, Term, &'e [u8])>,
+        rows_max: usize,
+        mut tell: impl FnMut(Index, Told),
+    ) -> Result<(), StoreError> {
+        if entries.len() == 0 {
+            return Ok(());
+        }
+        let mut position = self.applied.position;
+        let room = 1 + ROWS_PER_ENTRY * entries.len().min(ENTRIES_EXPECTED_MAX);
+        let mut applying = Applying {
+            defined: &mut self.defined,
+            group: self.group,
+            level: self.level,
+            activation: self.activation,
+            horizon: &mut self.horizon,
+            clock: self.clock,
+            locked: &mut self.locked,
+            resolved: &mut self.resolved,
+            held: &mut self.held,
+            index: position.index,
+            living: &self.living,
+            overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), room),
+            sums: Sums::new(self.level == FeatureLevel::FIRST),
+        };
+        for (index, term, payload) in entries {
+            // State Machine Safety: each index is applied once, in order.
+            assert!(index > position.index, "entry {index} is not behind the applied {position}");
+            position = Position::new(index, term);
+            let told = applying.entry(&mut self.sessions, index, payload)?;
+            let verify = matches!(told, Told::Verify(_));
+            tell(index, told);
+            if verify || applying.overlay.touched_rows() >= rows_max {
+                break;
+            }
+        }
+        self.sessions.save(&mut applying.overlay);
+        let (level, clock, mut sums) = (applying.level, applying.clock, applying.sums);
+        let activation = applying.activation;
+        let (mut batch, plain) = applying.overlay.finish();
+        sums.add(plain);
+        let sums = Sums {
+            content: self.content.wrapping_add(sums.content),
+            released: sums.released.map(|released| self.applied.digest.wrapping_add(released)),
+        };
+        let digest = if self.level == FeatureLevel::FIRST {
+            let (layout, digest) = layout::row(level, sums);
+            batch.put(layout::key(self.group), layout);
+            digest
+        } else {
+            sums.content
+        };
+        let applied = Applied { position, digest };
+        let stored = if mutant!(M61) { &self.applied } else { &applied };
+        stored.write(self.group, &mut batch);
+        store.commit(batch)?;
+        (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);
+        self.activation = activation;
+        self.sessions.trim();
+        Ok(())
+    }
+}
+
+/// Writes the rows of a graph that release 0.1 left. Until all are there the old ones count.
+fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
+    let Some(Applied { position, .. }) = rows::applied(store, group)? else { return Ok(()) };
+    // What a crash left of an earlier attempt.
+    for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::CHANGE) {
+        clear_prefix(store, &rows::key(group, table, &[]))?;
+    }
+    let sums = released::convert(store, group, group, |batch| store.commit(batch))?;
+    let (layout, digest) = layout::row(level::level_of(store, group)?, sums);
+    let mut batch = Batch::new();
+    batch.put(layout::key(group), layout);
+    batch.put(Applied::key(group), Applied { position, digest }.encode());
+    store.commit(batch)
+}
+
+/// A batch that is being applied.
+pub(super) struct Applying<'s, S> {
+    pub(super) group: GroupId,
+    pub(super) level: FeatureLevel,
+    pub(super) activation: Option<Activation>,
+    pub(super) horizon: &'s mut Horizon,
+    pub(super) defined: &'s mut Defined,
+    pub(super) clock: Timestamp,
+    pub(super) locked: &'s mut u64,
+    pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
+    pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,
+    /// Where the entry stands that is applied now.
+    pub(super) index: Index,
+    pub(super) living: &'s Living,
+    pub(super) overlay: Overlay<'s, S>,
+    /// What the entities that changed add to the digests.
+    pub(super) sums: Sums,
+}
+
+impl<S: ReadView> Applying<'_, S> {
+    fn entry(&mut self, sessions: &mut Sessions, index: Index, payload: &[u8]) -> Result<Told, StoreError> {
+        if payload.is_empty() {
+            return Ok(Told::Nothing);
+        }
+        self.index = index;
+        let advance = split_prefix(KIND_ADVANCE, payload).filter(|_| self.activation.is_some());
+        let (floor, payload) = advance.unwrap_or((Timestamp::ZERO, payload));
+        if floor > self.clock {
+            self.set_clock(floor)?;
+        }
+        let told = self.command(sessions, payload)?;
+        sessions.sweep(&mut self.overlay, index)?;
+        Ok(told)
+    }
+
+    fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<Told, StoreError> {
+        let (extras, command): (Extras, _) = self.prefix(KIND_EXTRAS, payload);
+        match Decoded::of(command) {
+            Ok(Decoded::Verify(id)) => return Ok(Told::Verify(id)),
+            Ok(Decoded::Execute(asked)) => {
+                let (outcome, report) = self.operate(sessions, asked, &extras)?;
+                return Ok(Told::Operation(outcome, report));
+            }
+            Err(_) => {}
+        }
+        if let Some(level) = level::of_entry(payload) {
+            return self.raise(level);
+        }
+        if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
+            return Ok(Told::Transaction(Ok(self.define(guard)?)));
+        }
+        if let Some((request, entry)) =
+            HistoryEntry::decode(self.group, payload).filter(|_| self.activation.is_some())
+        {
+            // Every outcome is final: a late duplicate must not erase an entity that was created again.
+            return self.in_session(sessions, &request, |_| true, |this, _| this.change_history(entry));
+        }
+        let (terms, entry) = self.prefix(KIND_TERMS, payload);
+        match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {
+            Some((request, entry)) => self.transaction(sessions, request.as_ref(), &terms, entry),
+            None => Ok(Told::Operation(Err(GraphError::Malformed), Report::default())),
+        }
+    }
+
+    /// What stands before an entry, if it does and the level allows it, and the rest.
+    fn prefix<'p, T: DeserializeOwned + Default>(&self, kind: u8, payload: &'p [u8]) -> (T, &'p [u8]) {
+        let split = split_prefix(kind, payload).filter(|_| self.level >= FeatureLevel::CATALOGUE);
+        split.unwrap_or_else(|| (T::default(), payload))
+    }
+
+    /// Levels never go down, and leaders may enter the same one twice.
+    fn raise(&mut self, level: FeatureLevel) -> Result<Told, StoreError> {
+        if level > self.level {
+            self.level = level;
+            if level >= FeatureLevel::CHANGE_ROWS && self.activation.is_none() {
+                self.activation = Some(Activation { index: self.index, floor: self.clock });
+                // A restored partition has lost the change rows of its retained versions.
+                if std::mem::take(&mut self.horizon.sweep) != Sweep::Pending {
+                    self.save_horizon()?;
+                }
+            }
+            self.overlay.replace(&level::key(self.group), &level::row_with(level, self.activation))?;
+        }
+        Ok(Told::Nothing)
+    }
+
+    /// The place in history of a version that this entry writes at a timestamp. Before the activation, one at the clock has
+    /// its timestamp from the clock table.
+    pub(super) fn when(&self, at: Timestamp) -> When {
+        When { index: self.index, number: (self.activation.is_some() || at < self.clock).then_some(at) }
+    }
+
+    /// Adds the change row of a new version.
+    pub(super) fn log_change(&mut self, identity: Cid, kind: Kind, when: When, predecessor: Option<Index>) {
+        let change = ChangeRow { identity, kind, when, predecessor };
+        if let Some(key) = change.key(self.group, self.activation) {
+            change.write(&key, &mut self.overlay);
+        }
+    }
+
+    pub(super) fn has_transactions(&self) -> bool {
+        self.level >= FeatureLevel::TRANSACTIONS
+    }
+
+    fn transaction(
+        &mut self,
+        sessions: &mut Sessions,
+        request: Option<&Request<'_>>,
+        terms: &Terms,
+        entry: transaction::Entry,
+    ) -> Result<Told, StoreError> {
+        let Some(request) = request else {
+            return txn::apply(self, self.group, entry).map(|_| Told::Nothing);
+        };
+        self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
+            this.on_terms(sessions, terms, entry)
+        })
+    }
+
+    /// Executes a request, unless its session has an outcome for it.
+    fn in_session(
+        &mut self,
+        sessions: &mut Sessions,
+        request: &Request<'_>,
+        is_final: fn(&txn::Outcome) -> bool,
+        execute: impl FnOnce(&mut Self, &mut Sessions) -> Result<txn::Outcome, StoreError>,
+    ) -> Result<Told, StoreError> {
+        let index = self.index;
+        let answer = match sessions.admit(&mut self.overlay, request, index)? {
+            Admission::Answer(Ok(outcome)) => {
+                Ok(transaction::parse_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))?)
+            }
+            Admission::Answer(Err(refusal)) => Err(refusal),
+            Admission::New => {
+                let outcome = execute(self, sessions)?;
+                if is_final(&outcome) {
+                    let encode = |out: &mut Vec<u8>| transaction::encode_outcome(&outcome, out);
+                    sessions.remember(&mut self.overlay, request, index, encode);
+                }
+                Ok(outcome)
+            }
+        };
+        Ok(Told::Transaction(answer))
+    }
+}

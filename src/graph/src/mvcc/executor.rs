@@ -1,0 +1,419 @@
+//! Executes one read request against a view of the store.
+
+use bytes::Bytes;
+use kotoba_base::limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX};
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+
+use super::{
+    CLOSED, Edge, Ends, Filter, Found, Hints, HistoryQuery, Quota, ReadOp, ReadRequest, ReadResponse, Until,
+    pages::Page, passes, reader::MvccReader,
+};
+use crate::{
+    Block, Cid, Generation, cut, history, index,
+    rows::{self, KEY_PREFIX, LABELLED, NODE, OUT, VALUED, label_part},
+    stored::Stored,
+    transaction, validation,
+};
+
+/// Rows that are examined for one response, at most.
+const EXAMINED_MAX: usize = 65_536;
+/// Rows that are read at once.
+pub(super) const ROWS_AT_ONCE: usize = 512;
+
+pub(crate) fn read_with(
+    view: &impl ReadView,
+    group: GroupId,
+    look: &ReadRequest<&ReadOp>,
+    hints: &Hints,
+    quota: Quota<'_>,
+) -> Result<ReadResponse, StoreError> {
+    let is_unadmitted = look.admitted == CLOSED && hints.closed < look.timestamp && !mutant!(M364);
+    if is_unadmitted && cut::closed_timestamp(view, group, None)? < look.timestamp {
+        return Err(StoreError::NoState(group.0));
+    }
+    if let ReadOp::Conflicts(query) = look.question {
+        return validation::validate(view, group, look, query, hints);
+    }
+    // The check uses the view that is read, so no collection can come between. A read of changes checks where they begin.
+    let reads_snapshot =
+        !matches!(look.question, ReadOp::Changes(_) | ReadOp::History(HistoryQuery::Changes { .. }));
+    if reads_snapshot && hints.retained.is_none_or(|retained| look.timestamp < retained) {
+        history::check_snapshot(history::oldest_snapshot(view, group)?, look.timestamp)?;
+    }
+    let moment = match hints.sees_all {
+        true => MvccReader::latest(view, group, look.timestamp),
+        false => MvccReader::new(view, group, look.timestamp)?,
+    };
+    let answer = ReadResponse::default();
+    let mut looking = Executor {
+        view,
+        group,
+        moment,
+        look,
+        hints,
+        quota,
+        is_refused: false,
+        answer,
+        bytes: 0,
+        examined: 0,
+        source: None,
+    };
+    if look.admitted != CLOSED {
+        looking.answer.met = looking.met()?;
+    }
+    if looking.answer.met.is_empty() {
+        looking.find()?;
+    }
+    Ok(looking.answer)
+}
+
+pub(super) struct Executor<'v, V> {
+    pub(super) view: &'v V,
+    pub(super) group: GroupId,
+    pub(super) moment: MvccReader<'v, V>,
+    pub(super) look: &'v ReadRequest<&'v ReadOp>,
+    pub(super) hints: &'v Hints,
+    pub(super) quota: Quota<'v>,
+    /// The quota had no room for an entity.
+    pub(super) is_refused: bool,
+    pub(super) answer: ReadResponse,
+    bytes: usize,
+    pub(super) examined: usize,
+    /// The last source node that was checked, with its live generation: edges are sorted by source.
+    source: Option<(Cid, Option<Generation>)>,
+}
+
+/// Whether to go on.
+type Flow = std::ops::ControlFlow<()>;
+
+/// Takes one row of a scan.
+type Show<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreError>;
+
+impl<V: ReadView> Executor<'_, V> {
+    fn find(&mut self) -> Result<(), StoreError> {
+        let (look, hints) = (self.look, self.hints);
+        if let Some(names) = &hints.names {
+            self.answer.names = names.clone();
+            return Ok(());
+        }
+        match look.question {
+            ReadOp::Nodes(nodes) => {
+                for (of, node) in (0..).zip(nodes) {
+                    let found = self.moment.node(Cid::from_digest(*node))?;
+                    found.map_or(Ok(()), |found| self.add(of, &found))?;
+                    if self.is_refused {
+                        break;
+                    }
+                }
+            }
+            ReadOp::Edges(edges) => {
+                for (of, edge) in (0..).zip(edges) {
+                    let Some(found) = self.moment.edge(Cid::from_digest(*edge))? else { continue };
+                    self.add_as_seen(of, &found)?;
+                    if self.is_refused {
+                        break;
+                    }
+                }
+            }
+            ReadOp::NodesLike(filters) => {
+                for (of, filter) in (0..).zip(filters).skip(self.begun()) {
+                    if self.lacks(of) || filter.labels.iter().any(|label| label.len() > LABEL_BYTES_MAX) {
+                        continue;
+                    }
+                    let prefix = self.nodes_like(filter);
+                    let rarest = self.rarest_value(of, filter)?;
+                    let source = rarest.as_ref().unwrap_or(&prefix);
+                    let flow = self.scan_via(of, &prefix, source, &mut |this, key, row| {
+                        this.node_like(of, filter, key, row)
+                    })?;
+                    if flow.is_break() {
+                        break;
+                    }
+                }
+            }
+            ReadOp::EdgesLike(labels) => {
+                let prefix = rows::key(self.group, OUT, &[]);
+                _ = self.scan(0, &prefix, &mut |this, key, row| this.edge_out(0, labels, key, row))?;
+            }
+            ReadOp::Out(ends) => {
+                self.edges_of(ends, OUT, |this, of, key, row| this.edge_out(of, &[], key, row))?;
+            }
+            ReadOp::In(ends) => {
+                self.edges_of(ends, rows::IN, |this, of, key, row| this.edge_in(of, key, row))?;
+            }
+            ReadOp::Names { of_edges: false } => {
+                let (everything, prefix) = (Filter::default(), rows::key(self.group, NODE, &[]));
+                _ = self.scan(0, &prefix, &mut |this, key, row| this.node_like(0, &everything, key, row))?;
+            }
+            ReadOp::Names { of_edges: true } => {
+                let prefix = rows::key(self.group, OUT, &[]);
+                _ = self.scan(0, &prefix, &mut |this, key, row| this.edge_out(0, &[], key, row))?;
+            }
+            ReadOp::Record(attempt) => {
+                self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
+            }
+            ReadOp::Changes(query) => self.changes(*query)?,
+            ReadOp::History(query) => self.history(*query)?,
+            ReadOp::NumericIds(query) => self.numeric_ids(query)?,
+            ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
+        }
+        Ok(())
+    }
+
+    /// The key prefix to scan for nodes that pass a filter.
+    fn nodes_like(&self, Filter { labels, equal }: &Filter) -> Vec<u8> {
+        let Some(label) = labels.first() else { return rows::key(self.group, NODE, &[]) };
+        let valued = equal.iter().find_map(|(name, value)| index::valued(self.group, name, value));
+        valued.unwrap_or_else(|| index::labelled(self.group, label))
+    }
+
+    /// The index prefix of the most selective of several values, if one has less than a page of rows.
+    fn rarest_value(&self, of: u32, filter: &Filter) -> Result<Option<Vec<u8>>, StoreError> {
+        let is_known = matches!(self.hints.only.get(of as usize), Some(Some(_)));
+        if is_known || filter.labels.is_empty() || filter.equal.len() < 2 {
+            return Ok(None);
+        }
+        // Growing limits keep the probes in proportion to the rows of the rarest value.
+        for limit in [4, 32, ROWS_AT_ONCE].map(|limit| limit.min(bound!(ROWS_AT_ONCE))) {
+            for prefix in
+                filter.equal.iter().filter_map(|(name, value)| index::valued(self.group, name, value))
+            {
+                let mut rows = 0;
+                self.view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |_, _| {
+                    rows += 1;
+                    if rows < limit { Flow::Continue(()) } else { Flow::Break(()) }
+                })?;
+                if rows < limit {
+                    return Ok(Some(prefix));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn node_like(&mut self, of: u32, filter: &Filter, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
+        let found = match rows::table_of(key) {
+            Some(LABELLED | VALUED) if !row.is_empty() => {
+                let node =
+                    Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?);
+                self.moment.seen(Stored::of_row(node, rows::node_key(self.group, node), row)?)?
+            }
+            Some(LABELLED | VALUED) => {
+                let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
+                self.moment.node(Cid::from_digest(*identity))?
+            }
+            _ => {
+                let identity = rows::parse_node_key(key)?;
+                self.moment.seen(Stored::of_row(identity, key.to_vec(), row)?)?
+            }
+        };
+        match found {
+            Some(found) if !found.head.deleted && passes(&found.block, std::slice::from_ref(filter))? => {
+                self.add(of, &found)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn edge_out(&mut self, of: u32, labels: &[String], key: &[u8], row: &Bytes) -> Result<(), StoreError> {
+        let (_, label, edge) = rows::parse_edge_key(key)?;
+        if !labels.is_empty() && labels.iter().all(|wanted| wanted != label) {
+            return Ok(());
+        }
+        let found = self.moment.seen(Stored::of_row(edge, key.to_vec(), row)?)?;
+        self.add_living_edge(of, found)
+    }
+
+    fn edge_in(&mut self, of: u32, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
+        let (_, label, edge) = rows::parse_edge_key(key)?;
+        let (source, _) = rows::parse_in_row(row)?;
+        let key = rows::out_key(self.group, source.node, label, edge);
+        let now = Stored::edge_at(edge, key, |key| self.view.get(key))?;
+        let found = now.map_or(Ok(None), |now| self.moment.seen(now))?;
+        self.add_living_edge(of, found)
+    }
+
+    fn add_living_edge(&mut self, of: u32, found: Option<Stored>) -> Result<(), StoreError> {
+        match found {
+            Some(found) if !found.head.deleted && self.source_lives(&found)? => self.add(of, &found),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether an edge's source is live, in the generation that the edge belongs to.
+    fn source_lives(&mut self, edge: &Stored) -> Result<bool, StoreError> {
+        let (source, ..) = rows::parse_edge_key(&edge.key)?;
+        let ends = edge.head.target.ok_or(StoreError::Damaged("an edge"))?;
+        let life = match self.source {
+            Some((last, life)) if last == source => life,
+            _ => {
+                let life = self.moment.node(source)?.and_then(|node| node.head.living());
+                self.source = Some((source, life));
+                life
+            }
+        };
+        Ok(life == Some(ends.source_generation))
+    }
+
+    fn add_names(&mut self, stored: &Stored) -> Result<(), StoreError> {
+        let (block, marks) =
+            Block::decode_with_marks(&stored.block).map_err(|_| StoreError::Damaged("a block"))?;
+        let names = &mut self.answer.names;
+        if stored.head.target.is_some() {
+            let (_, label, _) = rows::parse_edge_key(&stored.key)?;
+            if !names.labels.contains(label) {
+                names.labels.insert(label.to_owned());
+            }
+        }
+        names.labels.extend(marks.labels);
+        names.properties.extend(block.into_properties().into_keys());
+        Ok(())
+    }
+
+    fn add(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
+        if matches!(self.look.question, ReadOp::Names { .. }) {
+            return self.add_names(stored);
+        }
+        let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };
+        self.push(of, stored, block)
+    }
+
+    /// Adds a result with these bytes in the place of its block.
+    pub(super) fn push(&mut self, of: u32, stored: &Stored, block: Vec<u8>) -> Result<(), StoreError> {
+        let edge = match stored.head.target {
+            None => None,
+            Some(ends) => {
+                let (source, label, _) = rows::parse_edge_key(&stored.key)?;
+                Some(Edge {
+                    label: label.to_owned(),
+                    source: *source.digest(),
+                    target: *ends.node.digest(),
+                    target_generation: ends.target_generation.0,
+                })
+            }
+        };
+        self.bytes += stored.block.len().max(block.len()) + 128;
+        self.is_refused |= !(self.quota.reserve)(size_of::<Found>() + block.len());
+        self.answer.found.push(Found {
+            of,
+            identity: *stored.identity.digest(),
+            version: *stored.version().digest(),
+            generation: stored.head.generation.0,
+            deleted: stored.head.deleted,
+            edge,
+            block,
+        });
+        Ok(())
+    }
+
+    /// Adds an entity, deleted or not. An edge counts as deleted with its source.
+    pub(super) fn add_as_seen(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
+        let lives = stored.head.target.is_none() || self.source_lives(stored)?;
+        self.add(of, stored)?;
+        if let Some(found) = self.answer.found.last_mut() {
+            found.deleted |= !lives;
+        }
+        Ok(())
+    }
+
+    fn lacks(&self, of: u32) -> bool {
+        self.hints.lacking.get(of as usize) == Some(&true)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.look.until.is_none()
+            && (self.answer.found.len()
+                >= bound!(ANSWER_ENTITIES_MAX, 2).min(self.look.limit.max(1) as usize)
+                || self.bytes >= self.quota.page_bytes
+                || self.examined >= bound!(EXAMINED_MAX, 3))
+    }
+
+    /// The position of the filter or node at which the request resumes.
+    fn begun(&self) -> usize {
+        let begun = self.look.after.as_deref().and_then(|after| after.first_chunk());
+        begun.map_or(0, |of| u32::from_be_bytes(*of) as usize)
+    }
+
+    /// Scans the edges of each node in turn.
+    fn edges_of(
+        &mut self,
+        Ends { nodes, labels }: &Ends,
+        table: u8,
+        mut edge: impl FnMut(&mut Self, u32, &[u8], &Bytes) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        for (of, node) in (0..).zip(nodes).skip(self.begun()) {
+            if self.lacks(of) {
+                continue;
+            }
+            let mut prefixes: Vec<Vec<u8>> = labels
+                .iter()
+                .filter(|label| label.len() <= LABEL_BYTES_MAX)
+                .map(|label| rows::key(self.group, table, &[node, &label_part(label)]))
+                .collect();
+            // In key order, and each row once.
+            prefixes.sort_unstable();
+            prefixes.dedup();
+            if labels.is_empty() {
+                prefixes.push(rows::key(self.group, table, &[node]));
+            }
+            for prefix in prefixes {
+                let flow = self.scan(of, &prefix, &mut |this, key, row| edge(this, of, key, row))?;
+                if flow.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits the rows of a prefix, from the request's resume point, until the response is full.
+    fn scan(&mut self, of: u32, prefix: &[u8], show: Show<'_, Self>) -> Result<Flow, StoreError> {
+        self.scan_via(of, prefix, prefix, show)
+    }
+
+    /// Like [`Self::scan`], for the nodes under `source`, an index prefix with less than a page of rows. They get keys under `prefix`,
+    /// so that any replica can resume, whichever index it reads.
+    fn scan_via(
+        &mut self,
+        of: u32,
+        prefix: &[u8],
+        source: &[u8],
+        show: Show<'_, Self>,
+    ) -> Result<Flow, StoreError> {
+        let place = |key: &[u8]| [&of.to_be_bytes()[..], &key[KEY_PREFIX - 1..]].concat();
+        let mut range = KeyRange::prefix(prefix);
+        if let Some(after) = &self.look.after {
+            let after = after.get(4..).unwrap_or_default();
+            let key = [&rows::group_prefix(self.group)[..], after].concat();
+            // If the resume point is before this range, the whole range is scanned.
+            if key >= range.start && self.look.after.as_deref() >= Some(&of.to_be_bytes()[..]) {
+                range = range.after(&key);
+            }
+        }
+        let rows = self.source_of(of, prefix, source)?;
+        loop {
+            if range.is_empty() {
+                return Ok(Flow::Continue(()));
+            }
+            let Page { rows: mut page, is_last } = self.page(&rows, prefix, &range)?;
+            for (key, row) in &page {
+                if let Some(Until::Place(until)) = &self.look.until
+                    && place(key) > *until
+                {
+                    return Ok(Flow::Break(()));
+                }
+                self.examined += 1;
+                show(self, key, row)?;
+                if self.is_refused || self.is_full() {
+                    self.answer.resume = Some(place(key));
+                    return Ok(Flow::Break(()));
+                }
+            }
+            match page.pop() {
+                Some((last, _)) if !is_last => range = range.after(&last),
+                _ => return Ok(Flow::Continue(())),
+            }
+        }
+    }
+}

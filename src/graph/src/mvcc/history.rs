@@ -1,0 +1,202 @@
+//! Reads versions with their timestamps and predecessors: for the change feed, for an entity's history, and for erasure.
+
+use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Found, Identity, Until, executor::Executor};
+use crate::{
+    Cid, Kind,
+    changes::{self, ChangeRow, ChangeScan},
+    cursor::Cursor,
+    history::{Horizon, shared_values},
+    level,
+    rows::{self, IN, OUT, When},
+    stored::Stored,
+};
+
+/// A read of history below the reader's timestamp. From feature level 9.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryQuery {
+    /// Every version from a timestamp on, in the order of the change rows. Each result has a [`VersionChange`].
+    Changes {
+        /// The lowest timestamp.
+        since: Timestamp,
+        /// Edges, not nodes.
+        of_edges: bool,
+    },
+    /// The retained versions of an entity, oldest first. Each result has a [`VersionChange`] without a predecessor.
+    Versions(Identity),
+    /// Every stored edge of a node, in any direction and generation, deleted or not.
+    Edges(Identity),
+    /// The lowest `since` that the partition serves. It is the response's `resume`.
+    Earliest,
+}
+
+/// A version, in the place of a result's block.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionChange {
+    /// `None`: the version is older than feature level 9.
+    pub timestamp: Option<Timestamp>,
+    /// The log index of the version.
+    pub index: u64,
+    /// The block of the predecessor, unless that is a deletion.
+    pub before: Option<Vec<u8>>,
+    /// The block of the version.
+    pub after: Vec<u8>,
+    /// The version has predecessors that are gone.
+    pub is_truncated: bool,
+    /// For an edge, the generation of the source that it belongs to.
+    pub source_generation: u64,
+}
+
+impl Found {
+    /// Decodes the version of a result of a [`HistoryQuery`].
+    ///
+    /// # Errors
+    /// If it has none.
+    pub fn take_change(&mut self) -> Result<VersionChange, StoreError> {
+        postcard::from_bytes(&std::mem::take(&mut self.block)).map_err(|_| StoreError::Damaged("a change"))
+    }
+}
+
+impl HistoryQuery {
+    /// Reads the `resume` of a response to [`Self::Earliest`].
+    #[must_use]
+    pub fn earliest(resume: &[u8]) -> Option<Timestamp> {
+        resume.try_into().ok().map(u64::from_le_bytes).map(Timestamp)
+    }
+}
+
+impl<V: ReadView> Executor<'_, V> {
+    pub(super) fn history(&mut self, query: HistoryQuery) -> Result<(), StoreError> {
+        match query {
+            HistoryQuery::Changes { since, of_edges } => self.versions_since(since, of_edges),
+            HistoryQuery::Versions(identity) => self.versions_of(Cid::from_digest(identity)),
+            HistoryQuery::Edges(node) => self.stored_edges(&node),
+            HistoryQuery::Earliest => {
+                self.answer.resume = Some(self.earliest()?.0.to_le_bytes().to_vec());
+                Ok(())
+            }
+        }
+    }
+
+    /// A partition that began its change rows before any timestamp serves them from zero.
+    fn earliest(&self) -> Result<Timestamp, StoreError> {
+        let floor = level::activation_of(self.view, self.group)?.map(|activation| activation.floor);
+        let covered = match floor {
+            Some(Timestamp::ZERO) => Timestamp::ZERO,
+            Some(floor) => floor.including(),
+            None => self.look.timestamp,
+        };
+        Ok(covered.max(Horizon::of(self.view, self.group)?.oldest))
+    }
+
+    fn versions_since(&mut self, since: Timestamp, of_edges: bool) -> Result<(), StoreError> {
+        let (view, request, earliest) = (self.view, self.look, self.earliest()?);
+        // Collection may have gone on since the previous page, and is no loss up to where that ended.
+        let reached = request.after.as_deref().and_then(changes::timestamp_of).unwrap_or_default().max(since);
+        if reached < earliest && !mutant!(M375) {
+            return Err(StoreError::Expired { wanted: reached.0, oldest: earliest.0 });
+        }
+        let end = if mutant!(M380) { request.timestamp.including() } else { request.timestamp };
+        let range = changes::range(self.group, since, end);
+        let mut rows = ChangeScan::new(view, range, request.after.as_deref(), self.hints.changes.as_deref());
+        while let Some((key, row)) = rows.next()? {
+            if self.is_beyond_end(&key) {
+                break;
+            }
+            let change = ChangeRow::parse(&key, &row)?;
+            if (change.kind == Kind::Edge) == of_edges {
+                let get = &mut |key: &[u8]| view.get(key);
+                let entity = change.entity(self.group, get)?;
+                let before = change.predecessor.map(|index| entity.version_at(index, get)).transpose()?;
+                let (when, block) = entity.version_at(change.when.index, get)?;
+                let version = entity.rewound(when, block)?;
+                let is_truncated = before.is_none() && version.head.version.is_some();
+                let before = before.map(|(_, block)| block.to_vec()).filter(|block| !super::ends_life(block));
+                self.add_version(&version, before, is_truncated)?;
+            }
+            if self.ends_page_at(key) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn versions_of(&mut self, identity: Cid) -> Result<(), StoreError> {
+        let (view, request) = (self.view, self.look);
+        let Some(entity) = Stored::any(view, self.group, identity)? else { return Ok(()) };
+        let range = KeyRange::prefix(&rows::history_prefix(&entity.key));
+        let mut history =
+            Cursor::new(view, request.after.iter().fold(range, |range, after| range.after(after)));
+        let mut is_first = request.after.is_none();
+        loop {
+            let (key, version) = match history.next()? {
+                Some((key, row)) => {
+                    let (number, block) = shared_values::read(&entity.key, &row, &mut |key| view.get(key))?;
+                    let when = When { index: rows::parse_history_key(&key)?, number };
+                    (key, entity.clone().rewound(when, block)?)
+                }
+                None => (rows::history_key(&entity.key, entity.head.index), entity.clone()),
+            };
+            if !self.moment.sees(version.head.when()) || self.is_beyond_end(&key) {
+                return Ok(());
+            }
+            self.add_version(&version, None, std::mem::take(&mut is_first) && entity.head.is_truncated)?;
+            if version.head.index == entity.head.index || self.ends_page_at(key) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn stored_edges(&mut self, node: &Identity) -> Result<(), StoreError> {
+        let (view, group, request) = (self.view, self.group, self.look);
+        for table in [OUT, IN] {
+            let range = KeyRange::prefix(&rows::key(group, table, &[node]));
+            let mut edges =
+                Cursor::new(view, request.after.iter().fold(range, |range, after| range.after(after)));
+            while let Some((key, _)) = edges.next()? {
+                if self.is_beyond_end(&key) {
+                    return Ok(());
+                }
+                let edge = Stored::edge(group, rows::parse_edge_key(&key)?.2, |key| view.get(key))?;
+                self.push(0, &edge.ok_or(StoreError::Damaged("an edge that is missing"))?, Vec::new())?;
+                if self.ends_page_at(key) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_version(
+        &mut self,
+        version: &Stored,
+        before: Option<Vec<u8>>,
+        is_truncated: bool,
+    ) -> Result<(), StoreError> {
+        let change = VersionChange {
+            timestamp: version.head.number,
+            index: version.head.index.0,
+            before,
+            after: version.block.to_vec(),
+            is_truncated,
+            source_generation: version.head.target.map_or(0, |ends| ends.source_generation.0),
+        };
+        self.push(0, version, postcard::to_allocvec(&change).expect("plain data always encodes"))
+    }
+
+    pub(super) fn is_beyond_end(&self, key: &[u8]) -> bool {
+        matches!(&self.look.until, Some(Until::Place(last)) if key > &last[..])
+    }
+
+    /// Counts an examined row. Returns whether the response ends with it.
+    pub(super) fn ends_page_at(&mut self, key: Vec<u8>) -> bool {
+        self.examined += 1;
+        let has_limit = self.look.until.is_none() && self.examined >= self.look.limit as usize;
+        let is_end = self.is_refused || self.is_full() || has_limit;
+        self.answer.resume = is_end.then_some(key);
+        is_end
+    }
+}

@@ -1,0 +1,202 @@
+//! Numeric ids, which Cypher's `id()` returns.
+//!
+//! An entity's id is a function of its first block, so it never changes and every backup format keeps it. If the block's key was
+//! generated with an id in it, that is the *allocated* id. Any other entity has a *derived* id, the first 63 bits of its identity.
+//!
+//! | table | key behind it |
+//! |---|---|
+//! | `2f` by allocated id | id (u64), identity |
+
+use std::{
+    ops::{ControlFlow, Range},
+    sync::LazyLock,
+};
+
+use data_encoding::{Encoding, Specification};
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{Batch, GraphStore, KeyRange, Known, Order, ReadView, StoreError};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    Cid, Kind, NodeBlock,
+    cursor::Cursor,
+    rows::{self, EDGE, KEY_PREFIX, NODE, NUMERIC_ID, OUT},
+    stored::Stored,
+};
+
+/// Allocated ids are below this, so a double holds each exactly.
+const ID_LIMIT: i64 = 1 << 53;
+/// The ids that a node claims at a time.
+const RANGE_IDS: i64 = 1 << 20;
+/// A generated key has 8 random bytes, 7 of the id, and 5 of a checksum that tells it from a user's key.
+const KEY_BYTES: usize = 20;
+const CHECKED_BYTES: usize = 15;
+/// Index rows that are written in one batch.
+const BACKFILL_ROWS: usize = 4096;
+
+static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
+    let symbols = "abcdefghijklmnopqrstuvwxyz234567".to_owned();
+    Specification { symbols, ..Specification::new() }.encoding().expect("32 different symbols")
+});
+
+/// The ids for a claim. Different claims of a cluster get disjoint ranges. Each cluster begins at a place of its own, so the ids in
+/// another cluster's export are unlikely to be in use here.
+#[must_use]
+pub fn claimed_range(cluster_id: &str, claim: u64) -> Range<i64> {
+    let number = xxh3_64(cluster_id.as_bytes()).wrapping_add(claim) % (ID_LIMIT / RANGE_IDS).cast_unsigned();
+    let start = number.cast_signed() * RANGE_IDS;
+    start..start + RANGE_IDS
+}
+
+/// A key that carries an id. The random bytes keep it apart from the keys of other clusters.
+///
+/// # Panics
+/// If the id is not in a [`claimed_range`].
+#[must_use]
+pub fn generated_key(id: i64, random: [u8; 8]) -> String {
+    assert!((0..ID_LIMIT).contains(&id), "an allocated id has 53 bits");
+    let mut bytes = [0; KEY_BYTES];
+    bytes[..8].copy_from_slice(&random);
+    bytes[8..CHECKED_BYTES].copy_from_slice(&id.to_be_bytes()[1..]);
+    let checksum = checksum(&bytes);
+    bytes[CHECKED_BYTES..].copy_from_slice(&checksum);
+    BASE32.encode(&bytes)
+}
+
+/// The allocated id in the first block of a node or edge. A later version's block has none.
+#[must_use]
+pub fn in_block(block: &[u8]) -> Option<i64> {
+    // The key is the first entry of both kinds of block.
+    in_key(NodeBlock::key_of(block).ok()??)
+}
+
+/// The id of an entity that has no allocated one.
+#[must_use]
+pub fn derived(identity: &[u8; 32]) -> i64 {
+    (u64::from_be_bytes(std::array::from_fn(|place| identity[place])) >> 1).cast_signed()
+}
+
+pub(super) fn in_key(key: &str) -> Option<i64> {
+    let (mut bytes, mut id) = ([0; KEY_BYTES], [0; 8]);
+    if key.len() != BASE32.encode_len(KEY_BYTES) || BASE32.decode_mut(key.as_bytes(), &mut bytes).is_err() {
+        return None;
+    }
+    id[1..].copy_from_slice(&bytes[8..CHECKED_BYTES]);
+    Some(i64::from_be_bytes(id)).filter(|id| *id < ID_LIMIT && bytes[CHECKED_BYTES..] == checksum(&bytes))
+}
+
+fn checksum(key: &[u8; KEY_BYTES]) -> [u8; KEY_BYTES - CHECKED_BYTES] {
+    let hash = xxh3_64(&key[..CHECKED_BYTES]).to_be_bytes();
+    std::array::from_fn(|place| hash[place])
+}
+
+/// The allocated id of a stored entity.
+pub(super) fn allocated(view: &impl ReadView, entity: &Stored) -> Result<Option<i64>, StoreError> {
+    if entity.head.is_truncated || entity.head.kind() == Kind::Node && entity.head.version.is_some() {
+        return Ok(entity.head.key.as_deref().and_then(in_key));
+    }
+    Ok(in_block(&entity.first(view)?.1))
+}
+
+pub(super) fn row_key(group: GroupId, id: i64, entity: Cid) -> [u8; KEY_PREFIX + 40] {
+    rows::fixed_key(group, NUMERIC_ID, &[&id.to_be_bytes(), entity.digest()])
+}
+
+/// The identities that may belong to an entity of some kind with this id, each once.
+pub(super) fn candidates(
+    view: &impl ReadView,
+    group: GroupId,
+    kind: Kind,
+    id: i64,
+) -> Result<Vec<Cid>, StoreError> {
+    let mut found = Vec::new();
+    let Ok(bits) = u64::try_from(id) else { return Ok(found) };
+    let table = if kind == Kind::Node { NODE } else { EDGE };
+    // A derived id lacks the last bit of the identity's first eight bytes.
+    let by_identity = KeyRange {
+        start: rows::key(group, table, &[&(bits << 1).to_be_bytes()]),
+        ..KeyRange::prefix(&rows::key(group, table, &[&(bits << 1 | 1).to_be_bytes()]))
+    };
+    let by_id =
+        (id < ID_LIMIT).then(|| KeyRange::prefix(&rows::key(group, NUMERIC_ID, &[&bits.to_be_bytes()])));
+    for range in by_id.into_iter().chain([by_identity]) {
+        view.scan(&range, Order::Ascending, &mut |key, _| {
+            found.extend(key.last_chunk().copied().map(Cid::from_digest));
+            ControlFlow::Continue(())
+        })?;
+    }
+    found.sort_unstable();
+    found.dedup();
+    Ok(found)
+}
+
+/// An entity, live or deleted, whose allocated id is in a range.
+pub(super) fn any_in(
+    view: &impl ReadView,
+    group: GroupId,
+    ids: &Range<i64>,
+) -> Result<Option<Cid>, StoreError> {
+    let key = |id: i64| rows::key(group, NUMERIC_ID, &[&id.to_be_bytes()]);
+    let range = KeyRange { start: key(ids.start), ..KeyRange::prefix(&key(ids.end.saturating_sub(1))) };
+    let mut found = None;
+    if !range.is_empty() {
+        view.scan(&range, Order::Ascending, &mut |key, _| {
+            found = key.last_chunk().copied().map(Cid::from_digest);
+            ControlFlow::Break(())
+        })?;
+    }
+    Ok(found)
+}
+
+/// Writes the index rows that a released program has left out, when it restored or imported entities with allocated ids.
+pub(super) fn backfill<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
+    let (mut batch, mut pending) = (Batch::new(), 0);
+    for table in [NODE, OUT] {
+        let mut entities = Cursor::new(store, KeyRange::prefix(&rows::key(group, table, &[])));
+        while let Some((key, row)) = entities.next()? {
+            let Some(identity) = key.last_chunk().copied().map(Cid::from_digest) else { continue };
+            let id = match Stored::of_row(identity, key, &row).and_then(|entity| allocated(store, &entity)) {
+                Ok(Some(id)) => id,
+                // One damaged row must not keep the partition from opening. Its readers and `verify` report it.
+                Ok(None) | Err(StoreError::Damaged(_)) => continue,
+                Err(error) => return Err(error),
+            };
+            let key = row_key(group, id, identity);
+            if store.get(&key)?.is_none() {
+                batch.write(&key, &[], Known::Nothing);
+                pending += 1;
+            }
+            if pending == BACKFILL_ROWS {
+                store.commit(std::mem::replace(&mut batch, Batch::new()))?;
+                pending = 0;
+            }
+        }
+    }
+    if pending > 0 { store.commit(batch) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_generated_key_carries_an_id() {
+        for id in [0, 7, ID_LIMIT - 1] {
+            assert_eq!(in_key(&generated_key(id, [9; 8])), Some(id));
+        }
+        let changed = generated_key(7, [9; 8]).replacen('b', "c", 1);
+        for key in ["", "abcdefghijklmnopqrstuvwx", &"a".repeat(32), &"é".repeat(16), &changed] {
+            assert_eq!(in_key(key), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn claims_get_disjoint_ranges_below_the_limit() {
+        let ranges = (ID_LIMIT / RANGE_IDS).cast_unsigned();
+        let last = ranges - 1 - xxh3_64(b"cluster") % ranges;
+        assert_eq!(claimed_range("cluster", last), ID_LIMIT - RANGE_IDS..ID_LIMIT);
+        assert_eq!(claimed_range("cluster", last + 1), 0..RANGE_IDS);
+        assert_eq!(claimed_range("cluster", 1).end, claimed_range("cluster", 2).start);
+        assert_ne!(claimed_range("cluster", 1), claimed_range("other", 1));
+    }
+}

@@ -1,0 +1,788 @@
+//! Reading a group's graph, from the store or from a view of it.
+//!
+//! Everything here answers for one group. An edge lives with its source: whether the source's life is over
+//! is checked here, the target lives elsewhere and is the caller's to check: an edge is visible only while
+//! [`EdgeEnds::target_generation`] is the generation of the living target ([`living_generation`]).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
+
+use bytes::Bytes;
+use kotoba_base::{level::FeatureLevel, limits::LABEL_BYTES_MAX};
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+
+use crate::{
+    Block, Cid, Generation, Kind, Marks, Properties, Value,
+    cursor::Cursor,
+    dag_cbor,
+    history::shared_values,
+    keys,
+    level::level_of,
+    released::{self, Entities},
+    rows::{self, EDGE, FarEnd, Head, IN, KEY_PREFIX, NODE, OUT, VERSION, label_part},
+    stored::{Later, Stored},
+};
+
+/// A node or an edge as it is now.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entity {
+    /// Its identity.
+    pub cid: Cid,
+    /// Its current version; its identity while there is only the first.
+    pub version: Cid,
+    /// Whether its life is over: deleted, or an edge whose source's life is over.
+    pub deleted: bool,
+    /// Counts its lives.
+    pub generation: Generation,
+    /// What it is.
+    pub detail: Detail,
+    /// All its properties; none while deleted.
+    pub properties: Properties,
+    /// The log position of the current version.
+    pub index: Index,
+}
+
+/// What an entity is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// A node.
+    Node {
+        /// The key of its first block.
+        key: Option<String>,
+    },
+    /// An edge.
+    Edge(EdgeEnds),
+}
+
+/// What an edge connects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EdgeEnds {
+    /// What the edge means.
+    pub label: String,
+    /// The node it leaves.
+    pub source: Cid,
+    /// The node it enters.
+    pub target: Cid,
+    /// The source's life it belongs to.
+    pub source_generation: Generation,
+    /// The target's life it belongs to.
+    pub target_generation: Generation,
+}
+
+impl Entity {
+    /// Node or edge.
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        match self.detail {
+            Detail::Node { .. } => Kind::Node,
+            Detail::Edge(_) => Kind::Edge,
+        }
+    }
+}
+
+/// An edge as seen from one of its ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EdgeRef {
+    /// The edge's identity.
+    pub edge: Cid,
+    /// What it connects.
+    pub ends: EdgeEnds,
+}
+
+/// One version of an entity.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VersionRecord {
+    /// The CID of its block.
+    pub version: Cid,
+    /// Whether it ended a life.
+    pub deleted: bool,
+    /// Which life it belongs to.
+    pub generation: Generation,
+    /// All properties after the change.
+    pub properties: Properties,
+    /// The log position that brought it.
+    pub index: Index,
+}
+
+/// Where a paged read begins and how much it may do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// Opaque: what the page before said; `None` to begin.
+    pub after: Option<Vec<u8>>,
+    /// The most items to return.
+    pub limit: usize,
+    /// The most rows to look at; a selective read may return fewer items than `limit` and still not be at
+    /// the end.
+    pub examine: usize,
+    /// About how many bytes of properties, or of edges, to return at most; a page that is not the last has one item at
+    /// least, however large.
+    pub bytes: usize,
+}
+
+impl Page {
+    /// The first page, with at most `limit` items.
+    #[must_use]
+    pub fn first(limit: usize) -> Self {
+        Self { after: None, limit, examine: usize::MAX, bytes: usize::MAX }
+    }
+}
+
+/// What an edge without its label and properties counts for in a page's bytes: about two CIDs as text.
+pub const EDGE_BYTES: usize = 150;
+
+/// A page of items.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PageOf<T> {
+    /// The items, in key order.
+    pub items: Vec<T>,
+    /// Where the next page begins; `None`: there is none.
+    pub resume: Option<Vec<u8>>,
+}
+
+/// Whether this group holds the block, and so the entity it belongs to. An edge's or a version's CID does
+/// not tell its partition, so every node is asked this for its groups. Only collection and erasure turn it false.
+///
+/// # Errors
+/// Where the store fails.
+pub fn contains(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<bool, StoreError> {
+    for table in [NODE, EDGE, VERSION] {
+        if view.get(&rows::key(group, table, &[cid.digest()]))?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The group among these that holds the block.
+///
+/// # Errors
+/// Where the store fails.
+pub fn locate(
+    view: &impl ReadView,
+    groups: impl IntoIterator<Item = GroupId>,
+    cid: Cid,
+) -> Result<Option<GroupId>, StoreError> {
+    for group in groups {
+        if contains(view, group, cid)? {
+            return Ok(Some(group));
+        }
+    }
+    Ok(None)
+}
+
+/// The bytes of a block: first blocks and versions alike.
+///
+/// # Errors
+/// Where the store fails.
+pub fn block(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<Option<Bytes>, StoreError> {
+    if let Some(entity) = Stored::any(view, group, cid)? {
+        return (!entity.head.is_truncated).then(|| entity.first(view).map(|(_, block)| block)).transpose();
+    }
+    let place = view.get(&rows::version_key(group, cid))?;
+    place.map(|place| Later::at(view, group, &place).map(|version| version.block)).transpose()
+}
+
+/// An entity by its identity; `None` where the group has none of this identity.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn entity(view: &impl ReadView, group: GroupId, identity: Cid) -> Result<Option<Entity>, StoreError> {
+    let Some(Stored { key, head, block, .. }) = Stored::any(view, group, identity)? else { return Ok(None) };
+    let mut entity = entity_of(&key, head, &block)?;
+    if let Detail::Edge(ends) = &entity.detail {
+        entity.deleted |= !lives(view, group, ends.source, ends.source_generation)?;
+    }
+    Ok(Some(entity))
+}
+
+/// The current generation of a node that lives; `None` where it does not exist, is deleted or is an edge.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn living_generation(
+    view: &impl ReadView,
+    group: GroupId,
+    node: Cid,
+) -> Result<Option<Generation>, StoreError> {
+    let row = view.get(&rows::node_key(group, node))?;
+    row.map_or(Ok(None), |row| Head::parse(&row).map(|head| head.living()))
+}
+
+/// Whether a life goes on that a node of this group has begun. Costs less than [`living_generation`].
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn lives(
+    view: &impl ReadView,
+    group: GroupId,
+    node: Cid,
+    generation: Generation,
+) -> Result<bool, StoreError> {
+    let ended = view.get(&rows::ended_key(group, node))?;
+    Ok(ended.map_or(Ok(Generation::FIRST), |row| rows::parse_ended_row(&row))? == generation)
+}
+
+/// Lives from which on one pass over those that ended costs less than a look-up for each.
+#[cfg(any(feature = "node", test))]
+const MANY_LIVES: usize = 32;
+
+/// [`lives`] of several. Mostly few nodes have ever ended a life: then these are read, and nobody is looked up.
+#[cfg(any(feature = "node", test))]
+#[doc(hidden)]
+pub fn which_live(
+    view: &impl ReadView,
+    group: GroupId,
+    wanted: &[(Cid, u64)],
+) -> Result<Vec<bool>, StoreError> {
+    let one_by_one =
+        || wanted.iter().map(|&(node, life)| lives(view, group, node, Generation(life))).collect();
+    if wanted.len() < MANY_LIVES {
+        return one_by_one();
+    }
+    let (all, page) = (KeyRange::prefix(&rows::key(group, rows::ENDED, &[])), Page::first(wanted.len()));
+    let life = |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
+    let PageOf { items: ended, resume: None } = scan(view, &all, None, &mut Room::of(&page), |_| 0, life)?
+    else {
+        return one_by_one();
+    };
+    let now = |node| {
+        ended.binary_search_by_key(node, |&(node, _)| node).map_or(Generation::FIRST, |at| ended[at].1)
+    };
+    Ok(wanted.iter().map(|(node, life)| now(node) == Generation(*life)).collect())
+}
+
+/// All retained versions of an entity, oldest first; `None` where the group has none of this identity.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn history(
+    view: &impl ReadView,
+    group: GroupId,
+    identity: Cid,
+) -> Result<Option<Vec<VersionRecord>>, StoreError> {
+    Ok(history_page(view, group, identity, 0, usize::MAX)?.map(|page| page.versions))
+}
+
+/// Consecutive versions of an entity.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct HistoryPage<T> {
+    pub versions: Vec<T>,
+    /// How many versions the entity has.
+    pub total: u64,
+}
+
+/// About `bytes` of the versions after the first `skip`. The others are counted, not decoded.
+#[doc(hidden)]
+pub fn history_page(
+    view: &impl ReadView,
+    group: GroupId,
+    identity: Cid,
+    skip: u64,
+    mut bytes: usize,
+) -> Result<Option<HistoryPage<VersionRecord>>, StoreError> {
+    let Some(entity) = Stored::any(view, group, identity)? else { return Ok(None) };
+    let mut page = HistoryPage { versions: Vec::new(), total: 0 };
+    let mut note = |index: Index, block: &dyn Fn() -> Result<Bytes, StoreError>| -> Result<(), StoreError> {
+        page.total += 1;
+        if page.total <= skip || bytes == 0 {
+            return Ok(());
+        }
+        let block = &block()?;
+        bytes = bytes.saturating_sub(block.len());
+        let version = Cid::of(block);
+        let (deleted, generation, properties) = match decode(block)? {
+            Block::Version(block) => (block.deleted, block.generation, block.properties),
+            first => (false, Generation::FIRST, first.into_properties()),
+        };
+        page.versions.push(VersionRecord { version, deleted, generation, properties, index });
+        Ok(())
+    };
+    if entity.head.version.is_some() {
+        let (prefix, mut noted) = (rows::history_prefix(&entity.key), Ok(()));
+        view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, row| {
+            let block =
+                || shared_values::read(&entity.key, &Bytes::copy_from_slice(row), &mut |key| view.get(key));
+            noted = rows::parse_history_key(key).and_then(|index| note(index, &|| Ok(block()?.1)));
+            if noted.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        noted?;
+    }
+    note(entity.head.index, &|| Ok(entity.block.clone()))?;
+    Ok(Some(page))
+}
+
+/// The edges that leave a node, of one label or of any. Empty where the node does not live here.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn out_edges(
+    view: &impl ReadView,
+    group: GroupId,
+    node: Cid,
+    label: Option<&str>,
+    page: &Page,
+) -> Result<PageOf<EdgeRef>, StoreError> {
+    let Some(generation) = living_generation(view, group, node)? else {
+        return Ok(PageOf { items: Vec::new(), resume: None });
+    };
+    edges(view, group, OUT, Some((node, label)), page, |key, row| {
+        let (source, label, edge) = rows::parse_edge_key(key)?;
+        let head = Head::parse(row)?;
+        let lives = head.target.filter(|target| !head.deleted && target.source_generation == generation);
+        Ok(lives.map(|target| EdgeRef { edge, ends: ends(&target, label, source, target.node) }))
+    })
+}
+
+/// The edges that enter a node and live in this group (with their sources, which are checked here).
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn in_edges(
+    view: &impl ReadView,
+    group: GroupId,
+    node: Cid,
+    label: Option<&str>,
+    page: &Page,
+) -> Result<PageOf<EdgeRef>, StoreError> {
+    edges(view, group, IN, Some((node, label)), page, |key, row| {
+        let (target, label, edge) = rows::parse_edge_key(key)?;
+        let (source, deleted) = rows::parse_in_row(row)?;
+        let lives = !deleted && lives(view, group, source.node, source.source_generation)?;
+        Ok(lives.then(|| EdgeRef { edge, ends: ends(&source, label, source.node, target) }))
+    })
+}
+
+/// All edges of one label in this group whose sources live.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn edges_by_label(
+    view: &impl ReadView,
+    group: GroupId,
+    label: &str,
+    page: &Page,
+) -> Result<PageOf<EdgeRef>, StoreError> {
+    let mut sources = Sources::new(view, group);
+    edges(view, group, OUT, None, page, |key, row| {
+        let (source, found, edge) = rows::parse_edge_key(key)?;
+        if found != label {
+            return Ok(None);
+        }
+        let head = Head::parse(row)?;
+        let Some(target) = head.target.filter(|_| !head.deleted) else { return Ok(None) };
+        let lives = sources.lives(source, target.source_generation)?;
+        Ok(lives.then(|| EdgeRef { edge, ends: ends(&target, label, source, target.node) }))
+    })
+}
+
+/// Edges by one of their ends. What names a place between two pages is the key that release 0.1 has there: a reader may go
+/// from a node of that release to another one.
+fn edges(
+    view: &impl ReadView,
+    group: GroupId,
+    table: u8,
+    of: Option<(Cid, Option<&str>)>,
+    page: &Page,
+    edge: impl FnMut(&[u8], &[u8]) -> Result<Option<EdgeRef>, StoreError>,
+) -> Result<PageOf<EdgeRef>, StoreError> {
+    if of.and_then(|(_, label)| label).is_some_and(|label| label.len() > LABEL_BYTES_MAX) {
+        return Ok(PageOf { items: Vec::new(), resume: None });
+    }
+    let (range, old) = (edge_range(group, table, of), released::edge_table(table));
+    let within = |mut key: Vec<u8>, table| {
+        if let Some(at) = key.get_mut(KEY_PREFIX - 1) {
+            *at = table;
+        }
+        key
+    };
+    let after = page.after.clone().map(|key| within(key, table));
+    let found = scan(view, &range, after.as_deref(), &mut Room::of(page), size_of_edge, edge)?;
+    Ok(PageOf { resume: found.resume.map(|key| within(key, old)), ..found })
+}
+
+/// All living entities of this group, in the order of their identities' digests. [`living_of_kind`] is much faster.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn living(view: &impl ReadView, group: GroupId, page: &Page) -> Result<PageOf<Entity>, StoreError> {
+    living_by_identity(view, group, page, None, |_| true)
+}
+
+/// All living nodes, or edges, or both, in the order in which they lie in the store.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn living_of_kind(
+    view: &impl ReadView,
+    group: GroupId,
+    kind: Option<Kind>,
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    marked_of_kind(view, group, kind, page, &mut BTreeMap::new())
+}
+
+/// The same, and what the blocks say beside their properties, where they do.
+#[doc(hidden)]
+pub fn marked_of_kind(
+    view: &impl ReadView,
+    group: GroupId,
+    kind: Option<Kind>,
+    page: &Page,
+    marks: &mut BTreeMap<Cid, Marks>,
+) -> Result<PageOf<Entity>, StoreError> {
+    living_where(view, group, page, kind, &[], |_| true, marks)
+}
+
+/// The living nodes that have one of these keys.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn by_keys(
+    view: &impl ReadView,
+    group: GroupId,
+    wanted: &BTreeSet<String>,
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    let is_wanted = |node: &Entity| matches!(&node.detail, Detail::Node { key: Some(key) } if !node.deleted && wanted.contains(key));
+    let is_by_index = match &page.after {
+        Some(after) => rows::table_of(after) == Some(rows::KEYED),
+        None => level_of(view, group)? >= FeatureLevel::CATALOGUE,
+    };
+    if !is_by_index {
+        // A replica that does not know the question may go on, or has begun.
+        return living_where(view, group, page, Some(Kind::Node), &[], is_wanted, &mut BTreeMap::new());
+    }
+    let (mut room, mut items) = (Room::of(page), Vec::new());
+    for prefix in wanted.iter().map(|key| keys::prefix(group, key)).collect::<BTreeSet<_>>() {
+        if room.is_used_up() {
+            return Ok(PageOf { items, resume: Some(prefix) });
+        }
+        let after = page.after.as_deref().filter(|after| **after > *prefix);
+        let found = scan(view, &KeyRange::prefix(&prefix), after, &mut room, size_of_entity, |key, _| {
+            let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
+            Ok(entity(view, group, Cid::from_digest(*identity))?.filter(is_wanted))
+        })?;
+        items.extend(found.items);
+        if found.resume.is_some() {
+            return Ok(PageOf { items, resume: found.resume });
+        }
+    }
+    Ok(PageOf { items, resume: None })
+}
+
+/// The living entities whose property `name` equals `value`.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn by_property(
+    view: &impl ReadView,
+    group: GroupId,
+    name: &str,
+    value: &Value,
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    let trace = trace_of(name, value);
+    let has = |entity: &Entity| entity.properties.get(name) == Some(value);
+    living_where(view, group, page, None, &trace, has, &mut BTreeMap::new())
+}
+
+/// The same by the index, where only nodes with labels have the property. Pages end where those of a scan could.
+#[cfg(feature = "node")]
+pub(super) fn by_index(
+    view: &impl ReadView,
+    group: GroupId,
+    prefix: &[u8],
+    (name, value): (&str, &Value),
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    let after = page.after.as_ref().map(|after| [prefix, &after[KEY_PREFIX..]].concat());
+    let found = scan(
+        view,
+        &KeyRange::prefix(prefix),
+        after.as_deref(),
+        &mut Room::of(page),
+        size_of_entity,
+        |key, _| {
+            let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
+            Ok(entity(view, group, Cid::from_digest(*identity))?
+                .filter(|node| node.properties.get(name) == Some(value)))
+        },
+    )?;
+    let resume =
+        found.resume.map(|key| rows::key(group, NODE, &[key.get(prefix.len()..).unwrap_or_default()]));
+    Ok(PageOf { resume, ..found })
+}
+
+/// What a block with this property contains: blocks have one encoding.
+fn trace_of(name: &str, value: &Value) -> Vec<u8> {
+    let mut trace = dag_cbor::Writer::default();
+    trace.text(name);
+    let name = trace.bytes().to_vec();
+    // Two numbers are equal and not the same bytes.
+    if has_zero(value) || trace.value(value).is_err() { name } else { trace.finish() }
+}
+
+fn has_zero(value: &Value) -> bool {
+    match value {
+        Value::Float(number) => *number == 0.0,
+        Value::Array(values) => values.iter().any(has_zero),
+        Value::Map(entries) => entries.values().any(has_zero),
+        _ => false,
+    }
+}
+
+/// The living edges of a label, with their properties.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn edges_with_label(
+    view: &impl ReadView,
+    group: GroupId,
+    label: &str,
+    page: &Page,
+) -> Result<PageOf<Entity>, StoreError> {
+    let has = |entity: &Entity| matches!(&entity.detail, Detail::Edge(ends) if ends.label == label);
+    living_where(view, group, page, Some(Kind::Edge), &[], has, &mut BTreeMap::new())
+}
+
+/// Nodes lie by identity, edges by source. Only blocks that contain `trace` are decoded: most of a scan is spent on what
+/// nobody wants.
+fn living_where(
+    view: &impl ReadView,
+    group: GroupId,
+    page: &Page,
+    kind: Option<Kind>,
+    trace: &[u8],
+    wanted: impl Fn(&Entity) -> bool,
+    marked: &mut BTreeMap<Cid, Marks>,
+) -> Result<PageOf<Entity>, StoreError> {
+    let is_by_identity = match &page.after {
+        Some(after) => rows::table_of(after) == Some(released::FIRST),
+        None => level_of(view, group)? == FeatureLevel::FIRST,
+    };
+    if is_by_identity {
+        // Another replica, which may run release 0.1, has answered before or will go on.
+        return living_by_identity(view, group, page, kind, wanted);
+    }
+    let trace = memchr::memmem::Finder::new(trace);
+    let mut sources = Sources::new(view, group);
+    let mut visible = |key: &[u8], row: &[u8]| {
+        if trace.find(row).is_none() {
+            return Ok(None);
+        }
+        let (head, block) = Head::split(key, row)?;
+        if head.deleted {
+            return Ok(None);
+        }
+        let (entity, marks) = marked_entity_of(key, head, &block)?;
+        let is_visible = wanted(&entity)
+            && match &entity.detail {
+                Detail::Node { .. } => true,
+                Detail::Edge(ends) => sources.lives(ends.source, ends.source_generation)?,
+            };
+        if is_visible && !marks.is_empty() {
+            marked.insert(entity.cid, marks);
+        }
+        Ok(is_visible.then_some(entity))
+    };
+    let nodes = KeyRange::prefix(&rows::key(group, NODE, &[]));
+    let edges = KeyRange::prefix(&rows::key(group, OUT, &[]));
+    let (after, mut room) = (page.after.as_deref(), Room::of(page));
+    let is_among_edges = after.is_some_and(|after| after >= &edges.start[..]);
+    if kind == Some(Kind::Edge) || is_among_edges {
+        return scan(view, &edges, after, &mut room, size_of_entity, visible);
+    }
+    let mut found = scan(view, &nodes, after, &mut room, size_of_entity, &mut visible)?;
+    if kind.is_none() && found.resume.is_none() {
+        if room.is_used_up() {
+            found.resume = Some(edges.start);
+        } else {
+            let more = scan(view, &edges, None, &mut room, size_of_entity, visible)?;
+            found.items.extend(more.items);
+            found.resume = more.resume;
+        }
+    }
+    Ok(found)
+}
+
+/// Reads entities one by one.
+fn living_by_identity(
+    view: &impl ReadView,
+    group: GroupId,
+    page: &Page,
+    kind: Option<Kind>,
+    wanted: impl Fn(&Entity) -> bool,
+) -> Result<PageOf<Entity>, StoreError> {
+    let after = page.after.as_deref().map(|after| after.get(KEY_PREFIX..).unwrap_or_default());
+    let mut entities = Entities::new(view, group, after);
+    let mut room = Room::of(page);
+    let (mut items, mut last): (Vec<Entity>, Option<Cid>) = (Vec::new(), None);
+    while let Some(Stored { identity, key, head, block }) = entities.next()? {
+        if room.is_used_up() {
+            let resume = last.map(|last| rows::key(group, released::FIRST, &[last.digest()]));
+            return Ok(PageOf { items, resume });
+        }
+        room.examined += 1;
+        last = Some(identity);
+        if head.deleted || kind.is_some_and(|kind| kind != head.kind()) {
+            continue;
+        }
+        let entity = entity_of(&key, head, &block)?;
+        let is_visible = wanted(&entity)
+            && match &entity.detail {
+                Detail::Node { .. } => true,
+                Detail::Edge(ends) => lives(view, group, ends.source, ends.source_generation)?,
+            };
+        if is_visible {
+            room.note(size_of_entity(&entity));
+            items.push(entity);
+        }
+    }
+    Ok(PageOf { items, resume: None })
+}
+
+/// The lives of sources, for whoever reads edges in their order.
+struct Sources<'v, V> {
+    group: GroupId,
+    /// Nodes whose first life is over, in the same order.
+    ended: Cursor<'v, V>,
+}
+
+impl<'v, V: ReadView> Sources<'v, V> {
+    fn new(view: &'v V, group: GroupId) -> Self {
+        Self { group, ended: Cursor::new(view, KeyRange::prefix(&rows::key(group, rows::ENDED, &[]))) }
+    }
+
+    fn lives(&mut self, source: Cid, generation: Generation) -> Result<bool, StoreError> {
+        let key = rows::ended_key(self.group, source);
+        self.ended.skip_to(&key);
+        let ended = self.ended.peek()?.filter(|(found, _)| *found == key);
+        Ok(ended.map_or(Ok(Generation::FIRST), |(_, row)| rows::parse_ended_row(row))? == generation)
+    }
+}
+
+/// Edges are returned without their properties.
+fn size_of_edge(edge: &EdgeRef) -> usize {
+    edge.ends.label.len() + EDGE_BYTES
+}
+
+/// What an entity without its properties counts for in a page's bytes: about four CIDs as text.
+const ENTITY_BYTES: usize = 250;
+
+fn size_of_entity(entity: &Entity) -> usize {
+    ENTITY_BYTES + entity.properties.iter().map(|(name, value)| name.len() + value.size()).sum::<usize>()
+}
+
+/// Scans a range page by page; `item` turns a row into an item or skips it.
+fn scan<T>(
+    view: &impl ReadView,
+    range: &KeyRange,
+    after: Option<&[u8]>,
+    room: &mut Room<'_>,
+    size: impl Fn(&T) -> usize,
+    mut item: impl FnMut(&[u8], &[u8]) -> Result<Option<T>, StoreError>,
+) -> Result<PageOf<T>, StoreError> {
+    let range = match after {
+        Some(key) => range.clone().after(key),
+        None => range.clone(),
+    };
+    let (mut items, mut last) = (Vec::new(), Vec::new());
+    let (mut more, mut failure) = (false, None);
+    if range.is_empty() {
+        return Ok(PageOf { items, resume: None });
+    }
+    view.scan(&range, Order::Ascending, &mut |key, value| {
+        if room.is_used_up() {
+            more = true;
+            return ControlFlow::Break(());
+        }
+        room.examined += 1;
+        last.clear();
+        last.extend_from_slice(key);
+        match item(key, value) {
+            Ok(None) => {}
+            Ok(Some(found)) => {
+                room.note(size(&found));
+                items.push(found);
+            }
+            Err(error) => {
+                failure = Some(error);
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    match failure {
+        Some(error) => Err(error),
+        None => Ok(PageOf { items, resume: more.then_some(last) }),
+    }
+}
+
+/// What a page has done of what it may do.
+struct Room<'p> {
+    page: &'p Page,
+    items: usize,
+    examined: usize,
+    bytes: usize,
+}
+
+impl<'p> Room<'p> {
+    fn of(page: &'p Page) -> Self {
+        Self { page, items: 0, examined: 0, bytes: 0 }
+    }
+
+    fn note(&mut self, bytes: usize) {
+        self.items += 1;
+        self.bytes += bytes;
+    }
+
+    fn is_used_up(&self) -> bool {
+        self.items >= self.page.limit || self.examined >= self.page.examine || self.bytes >= self.page.bytes
+    }
+}
+
+/// An entity from its row. Whether an edge's source lives is not looked at.
+pub(super) fn entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<Entity, StoreError> {
+    marked_entity_of(key, head, block).map(|(entity, _)| entity)
+}
+
+fn marked_entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<(Entity, Marks), StoreError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+    let Head { deleted, generation, index, version, target, key: node_key, .. } = head;
+    let (cid, detail) = match (target, &block) {
+        (Some(target), _) => {
+            let (source, label, edge) = rows::parse_edge_key(key)?;
+            (edge, Detail::Edge(ends(&target, label, source, target.node)))
+        }
+        (None, Block::Node(node)) => (rows::parse_node_key(key)?, Detail::Node { key: node.key.clone() }),
+        (None, _) => (rows::parse_node_key(key)?, Detail::Node { key: node_key }),
+    };
+    let (version, properties) = (version.unwrap_or(cid), block.into_properties());
+    Ok((Entity { cid, version, deleted, generation, detail, properties, index }, marks))
+}
+
+fn edge_range(group: GroupId, table: u8, of: Option<(Cid, Option<&str>)>) -> KeyRange {
+    KeyRange::prefix(&match of {
+        None => rows::key(group, table, &[]),
+        Some((node, None)) => rows::key(group, table, &[node.digest()]),
+        Some((node, Some(label))) => rows::key(group, table, &[node.digest(), &label_part(label)]),
+    })
+}
+
+fn ends(row: &FarEnd, label: &str, source: Cid, target: Cid) -> EdgeEnds {
+    EdgeEnds {
+        label: label.to_owned(),
+        source,
+        target,
+        source_generation: row.source_generation,
+        target_generation: row.target_generation,
+    }
+}
+
+fn decode(block: &[u8]) -> Result<Block, StoreError> {
+    Block::decode(block).map_err(|_| StoreError::Damaged("a block"))
+}

@@ -1,0 +1,589 @@
+//! The rows of a group in the graph store. `docs/graph-format.md` is the table of them.
+//!
+//! A key is the group (four bytes, big-endian), one byte for the table, and what identifies the row. CIDs
+//! stand as their 32-byte digests. Numbers in values are little-endian; those in keys are big-endian, so
+//! that rows sort by them.
+
+use std::borrow::Cow;
+
+use bytes::{BufMut, Bytes};
+use kotoba_consensus::raft::{GroupId, Index, Position, Term};
+use kotoba_storage::graph_store::{Batch, Known, ReadView, StoreError};
+use kotoba_txn::Timestamp;
+
+use crate::{Cid, Generation, Kind, packed_edge};
+
+/// Position, digest: see [`Applied`].
+pub(crate) const APPLIED: u8 = 0x00;
+/// Present while an import is under way.
+pub(crate) const IMPORTING: u8 = 0x01;
+/// Figures of the whole group: see `session`.
+pub(crate) const COUNTERS: u8 = 0x02;
+/// The feature level, above the first one: see `level`.
+pub(crate) const LEVEL: u8 = 0x03;
+/// Says that the graph is in the tables below: see `state`.
+pub(crate) const LAYOUT: u8 = 0x04;
+/// How far history reaches back: see `history`.
+pub(crate) const HORIZON: u8 = 0x05;
+/// Nodes by identity.
+pub(crate) const NODE: u8 = 0x18;
+/// Versions that others have followed, by the entity's row and log index.
+pub(crate) const HISTORY: u8 = 0x19;
+/// Where an edge is, by identity.
+pub(crate) const EDGE: u8 = 0x1a;
+/// Where a version is, by CID.
+pub(crate) const VERSION: u8 = 0x1b;
+/// Nodes that were deleted once, by identity: a short list of what edges have to know.
+pub(crate) const ENDED: u8 = 0x1c;
+/// Large values of superseded versions: see `history`.
+pub(crate) const SHARED: u8 = 0x1d;
+/// Edges by source, label, identity.
+pub(crate) const OUT: u8 = 0x28;
+/// Where edges come from, by target, label, identity.
+pub(crate) const IN: u8 = 0x29;
+/// Nodes by label: see `index`.
+pub(crate) const LABELLED: u8 = 0x2a;
+/// Nodes with labels by the values of their properties.
+pub(crate) const VALUED: u8 = 0x2b;
+/// Nodes by their keys.
+pub(crate) const KEYED: u8 = 0x2c;
+/// Versions by timestamp: see `changes`.
+pub(crate) const CHANGE: u8 = 0x2d;
+/// Former rows of [`LABELLED`] and [`VALUED`]: see `index`.
+pub(crate) const RETIRED: u8 = 0x2e;
+/// Entities by their allocated ids: see `numeric_id`.
+pub(crate) const NUMERIC_ID: u8 = 0x2f;
+/// Sessions by client.
+pub(crate) const SESSION: u8 = 0x30;
+/// Outcomes by client and request.
+pub(crate) const OUTCOME: u8 = 0x31;
+/// The clock, by the log index that raised it to there: see `transaction`.
+pub(crate) const CLOCK: u8 = 0x32;
+/// What locked rows are to become.
+pub(crate) const INTENT: u8 = 0x33;
+/// Locked rows by who holds them.
+pub(crate) const HELD: u8 = 0x34;
+/// Transactions that are decided here.
+pub(crate) const RECORD: u8 = 0x35;
+/// What constraints there are: see `guard`.
+pub(crate) const GUARD: u8 = 0x36;
+
+/// Bytes of a key before what identifies the row.
+pub(crate) const KEY_PREFIX: usize = 5;
+
+pub(crate) fn key(group: GroupId, table: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let length = KEY_PREFIX + parts.iter().map(|part| part.len()).sum::<usize>();
+    let mut key = Vec::with_capacity(length);
+    key.extend_from_slice(&group.0.to_be_bytes());
+    key.push(table);
+    for part in parts {
+        key.extend_from_slice(part);
+    }
+    key
+}
+
+/// Like [`key`], for the tables whose keys all have one length.
+#[inline]
+pub(crate) fn fixed_key<const N: usize>(group: GroupId, table: u8, parts: &[&[u8]]) -> [u8; N] {
+    let mut key = [0; N];
+    let mut rest = &mut key[..];
+    rest.put_u32(group.0);
+    rest.put_u8(table);
+    parts.iter().for_each(|part| rest.put_slice(part));
+    assert!(rest.is_empty(), "the parts fill the key");
+    key
+}
+
+/// The key of a row by a CID alone.
+#[inline]
+pub(crate) fn cid_key(group: GroupId, table: u8, cid: Cid) -> [u8; KEY_PREFIX + 32] {
+    fixed_key(group, table, &[cid.digest()])
+}
+
+/// The table of a row.
+pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
+    key.get(KEY_PREFIX - 1).copied()
+}
+
+/// Whether a row is one of an entity's.
+pub(crate) fn is_of_graph(key: &[u8]) -> bool {
+    matches!(table_of(key), Some(NODE..=SHARED | OUT..=NUMERIC_ID))
+}
+
+/// Whether a row is a live one of the label or the property index.
+pub(crate) fn is_of_index(key: &[u8]) -> bool {
+    matches!(table_of(key), Some(LABELLED | VALUED))
+}
+
+/// The prefix of all rows of a group.
+#[must_use]
+pub fn group_prefix(group: GroupId) -> [u8; 4] {
+    group.0.to_be_bytes()
+}
+
+/// What a label adds to an edge's key: its length first, so that no label is a prefix of another.
+pub(crate) fn label_part(label: &str) -> Vec<u8> {
+    [&label_length(label), label.as_bytes()].concat()
+}
+
+fn label_length(label: &str) -> [u8; 2] {
+    u16::try_from(label.len()).expect("labels are bounded").to_be_bytes()
+}
+
+/// The row that says up to where a group's state has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Applied {
+    /// The last entry whose effects are in the state.
+    pub position: Position,
+    /// The state digest there.
+    pub digest: u128,
+}
+
+impl Applied {
+    const FORMAT: u8 = 1;
+
+    /// Its key.
+    #[must_use]
+    pub fn key(group: GroupId) -> Vec<u8> {
+        key(group, APPLIED, &[])
+    }
+
+    /// Its value.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.row())
+    }
+
+    /// Adds it to a batch.
+    pub(crate) fn write(&self, group: GroupId, batch: &mut Batch) {
+        batch.write(&fixed_key::<KEY_PREFIX>(group, APPLIED, &[]), &[&self.row()], Known::Nothing);
+    }
+
+    fn row(&self) -> [u8; 33] {
+        let mut row = [0; 33];
+        let mut out = &mut row[..];
+        out.put_u8(Self::FORMAT);
+        out.put_u64_le(self.position.index.0);
+        out.put_u64_le(self.position.term.0);
+        out.put_u128_le(self.digest);
+        row
+    }
+
+    /// Reads it back.
+    ///
+    /// # Errors
+    /// Where the row is damaged or of a later format.
+    pub fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
+        let damaged = StoreError::Damaged("a group's applied position");
+        let parse = || {
+            let (format, rest) = bytes.split_first()?;
+            let (index, rest) = rest.split_first_chunk()?;
+            let (term, rest) = rest.split_first_chunk()?;
+            let digest = rest.try_into().ok()?;
+            let position = Position::new(Index(u64::from_le_bytes(*index)), Term(u64::from_le_bytes(*term)));
+            (*format == Self::FORMAT).then_some(Self { position, digest: u128::from_le_bytes(digest) })
+        };
+        parse().ok_or(damaged)
+    }
+}
+
+/// Up to where a group's state has come in a store or view. `None`: it has none, or its import did not
+/// finish; it needs a snapshot.
+///
+/// # Errors
+/// Where the store fails or the row is damaged.
+pub fn applied(view: &impl ReadView, group: GroupId) -> Result<Option<Applied>, StoreError> {
+    view.get(&Applied::key(group))?.map(|row| Applied::decode(&row)).transpose()
+}
+
+/// The other end of an edge, and the lives of both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FarEnd {
+    pub(crate) node: Cid,
+    pub(crate) source_generation: Generation,
+    pub(crate) target_generation: Generation,
+}
+
+impl FarEnd {
+    pub(crate) fn put(&self, out: &mut impl BufMut) {
+        out.put_slice(self.node.digest());
+        out.put_u64_le(self.source_generation.0);
+        out.put_u64_le(self.target_generation.0);
+    }
+
+    pub(crate) fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (node, rest) = bytes.split_first_chunk()?;
+        let (source, rest) = rest.split_first_chunk()?;
+        let (target, rest) = rest.split_first_chunk()?;
+        let end = Self {
+            node: Cid::from_digest(*node),
+            source_generation: Generation(u64::from_le_bytes(*source)),
+            target_generation: Generation(u64::from_le_bytes(*target)),
+        };
+        Some((end, rest))
+    }
+}
+
+/// What the row of an entity says before its current block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    pub(crate) deleted: bool,
+    pub(crate) generation: Generation,
+    /// When the current version was written.
+    pub(crate) index: Index,
+    pub(crate) number: Option<Timestamp>,
+    /// The current version; `None`: there is only the first, whose CID is the identity.
+    pub(crate) version: Option<Cid>,
+    /// Where an edge leads; `None`: it is a node.
+    pub(crate) target: Option<FarEnd>,
+    /// The key in the first block of a node that has later ones, or of a truncated edge.
+    pub(crate) key: Option<String>,
+    /// The oldest versions, including the first, were collected or erased.
+    pub(crate) is_truncated: bool,
+}
+
+/// A head with everything, up to the text of its key.
+pub(crate) const HEAD_BYTES_MAX: usize = 17 + 48 + 40 + 4;
+
+const DELETED: u8 = 1;
+const HAS_TARGET: u8 = 2;
+const IS_CHANGED: u8 = 4;
+const HAS_KEY: u8 = 8;
+const IS_NUMBERED: u8 = 16;
+const IS_TRUNCATED: u8 = 32;
+
+/// When a version was written: a log index, and the number of its transaction where that is not the clock there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct When {
+    pub(crate) index: Index,
+    pub(crate) number: Option<Timestamp>,
+}
+
+impl When {
+    pub(crate) fn at(index: Index) -> Self {
+        Self { index, number: None }
+    }
+}
+
+impl Head {
+    /// Of an entity that has only its first version.
+    pub(crate) fn first(When { index, number }: When, target: Option<FarEnd>) -> Self {
+        let generation = Generation::FIRST;
+        Self {
+            deleted: false,
+            generation,
+            index,
+            number,
+            version: None,
+            target,
+            key: None,
+            is_truncated: false,
+        }
+    }
+
+    pub(crate) fn when(&self) -> When {
+        When { index: self.index, number: self.number }
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        if self.target.is_some() { Kind::Edge } else { Kind::Node }
+    }
+
+    /// The life that goes on.
+    pub(crate) fn living(&self) -> Option<Generation> {
+        (!self.deleted).then_some(self.generation)
+    }
+
+    /// The row with its block, in parts.
+    pub(crate) fn row<'r>(&'r self, block: &'r [u8], room: &'r mut [u8; HEAD_BYTES_MAX]) -> [&'r [u8]; 3] {
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        let mut out = &mut room[..];
+        out.put_u8(
+            flag(self.deleted, DELETED)
+                | flag(self.target.is_some(), HAS_TARGET)
+                | flag(self.version.is_some(), IS_CHANGED)
+                | flag(self.key.is_some(), HAS_KEY)
+                | flag(self.number.is_some(), IS_NUMBERED)
+                | flag(self.is_truncated, IS_TRUNCATED),
+        );
+        out.put_u64_le(self.index.0);
+        if let Some(number) = self.number {
+            out.put_u64_le(number.0);
+        }
+        if let Some(target) = &self.target {
+            target.put(&mut out);
+        }
+        if let Some(version) = &self.version {
+            out.put_u64_le(self.generation.0);
+            out.put_slice(version.digest());
+        }
+        if let Some(key) = &self.key {
+            out.put_u32_le(u32::try_from(key.len()).expect("keys are bounded"));
+        }
+        let bytes = HEAD_BYTES_MAX - out.len();
+        [&room[..bytes], self.key.as_deref().unwrap_or_default().as_bytes(), block]
+    }
+
+    /// The head of an entity's row.
+    pub(crate) fn parse(row: &[u8]) -> Result<Self, StoreError> {
+        match row.first() {
+            Some(&packed_edge::FLAG) => packed_edge::head(row),
+            _ => Self::split_unpacked(row).map(|(head, _)| head),
+        }
+    }
+
+    /// The head and the block of an entity's row.
+    pub(crate) fn split<'r>(key: &[u8], row: &'r [u8]) -> Result<(Self, Cow<'r, [u8]>), StoreError> {
+        match row.first() {
+            Some(&packed_edge::FLAG) => {
+                packed_edge::unpack(key, row).map(|(head, block)| (head, block.into()))
+            }
+            _ => Self::split_unpacked(row).map(|(head, block)| (head, block.into())),
+        }
+    }
+
+    fn split_unpacked(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
+        let parse = || {
+            let (&flags, rest) = row.split_first()?;
+            if flags & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED | IS_TRUNCATED) != 0 {
+                return None;
+            }
+            let (index, mut rest) = rest.split_first_chunk()?;
+            let mut head = Self::first(When::at(Index(u64::from_le_bytes(*index))), None);
+            if flags & IS_NUMBERED != 0 {
+                let (number, behind) = rest.split_first_chunk()?;
+                (head.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
+            }
+            (head.deleted, head.is_truncated) = (flags & DELETED != 0, flags & IS_TRUNCATED != 0);
+            if flags & HAS_TARGET != 0 {
+                let (target, behind) = FarEnd::split(rest)?;
+                (head.target, rest) = (Some(target), behind);
+            }
+            if flags & IS_CHANGED != 0 {
+                let (generation, behind) = rest.split_first_chunk()?;
+                let (version, behind) = behind.split_first_chunk()?;
+                head.generation = Generation(u64::from_le_bytes(*generation));
+                (head.version, rest) = (Some(Cid::from_digest(*version)), behind);
+            }
+            if flags & HAS_KEY != 0 {
+                let (length, behind) = rest.split_first_chunk()?;
+                let (key, behind) = behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+                (head.key, rest) = (Some(std::str::from_utf8(key).ok()?.to_owned()), behind);
+            }
+            Some((head, rest))
+        };
+        parse().ok_or(StoreError::Damaged("an entity"))
+    }
+}
+
+pub(crate) fn node_key(group: GroupId, node: Cid) -> Vec<u8> {
+    key(group, NODE, &[node.digest()])
+}
+
+pub(crate) fn out_key(group: GroupId, source: Cid, label: &str, edge: Cid) -> Vec<u8> {
+    key(group, OUT, &[source.digest(), &label_length(label), label.as_bytes(), edge.digest()])
+}
+
+pub(crate) fn in_key(group: GroupId, target: Cid, label: &str, edge: Cid) -> Vec<u8> {
+    key(group, IN, &[target.digest(), &label_length(label), label.as_bytes(), edge.digest()])
+}
+
+/// The near node, the label and the edge of a key by node, label and edge.
+pub(crate) fn parse_edge_key(key: &[u8]) -> Result<(Cid, &str, Cid), StoreError> {
+    let parse = || {
+        let (near, rest) = key.get(KEY_PREFIX..)?.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (label, edge) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        let edge = Cid::from_digest(edge.try_into().ok()?);
+        Some((Cid::from_digest(*near), std::str::from_utf8(label).ok()?, edge))
+    };
+    parse().ok_or(StoreError::Damaged("an edge's key"))
+}
+
+/// The node of a row by identity.
+pub(crate) fn parse_node_key(key: &[u8]) -> Result<Cid, StoreError> {
+    let digest = key.get(KEY_PREFIX..).and_then(|digest| digest.try_into().ok());
+    digest.map(Cid::from_digest).ok_or(StoreError::Damaged("an entity's key"))
+}
+
+/// A row [`IN`]: the edge's source, and whether the edge is deleted.
+pub(crate) fn in_row(source: &FarEnd, deleted: bool) -> [u8; 49] {
+    let mut row = [0; 49];
+    let mut out = &mut row[..];
+    source.put(&mut out);
+    out.put_u8(deleted.into());
+    row
+}
+
+pub(crate) fn parse_in_row(row: &[u8]) -> Result<(FarEnd, bool), StoreError> {
+    match FarEnd::split(row) {
+        Some((source, [deleted @ (0 | 1)])) => Ok((source, *deleted == 1)),
+        _ => Err(StoreError::Damaged("an edge's end")),
+    }
+}
+
+/// Where an edge is: a row [`EDGE`].
+pub(crate) fn edge_key(group: GroupId, edge: Cid) -> Vec<u8> {
+    key(group, EDGE, &[edge.digest()])
+}
+
+pub(crate) fn edge_row<'r>(source: &'r Cid, label: &'r str) -> [&'r [u8]; 2] {
+    [source.digest(), label.as_bytes()]
+}
+
+/// The key of an edge's row in [`OUT`], by what its row in [`EDGE`] says.
+pub(crate) fn out_key_of(group: GroupId, edge: Cid, row: &[u8]) -> Result<Vec<u8>, StoreError> {
+    let parse = || {
+        let (source, label) = row.split_first_chunk()?;
+        let label = std::str::from_utf8(label).ok().filter(|label| label.len() <= usize::from(u16::MAX))?;
+        Some(out_key(group, Cid::from_digest(*source), label, edge))
+    };
+    parse().ok_or(StoreError::Damaged("where an edge is"))
+}
+
+/// The key of a version that others have followed. `entity` is the key of the entity's row.
+pub(crate) fn history_key(entity: &[u8], index: Index) -> Vec<u8> {
+    [&history_prefix(entity)[..], &index.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn history_prefix(entity: &[u8]) -> Vec<u8> {
+    [&entity[..KEY_PREFIX - 1], &[HISTORY], &entity[KEY_PREFIX - 1..]].concat()
+}
+
+pub(crate) fn parse_history_key(key: &[u8]) -> Result<Index, StoreError> {
+    let index = key.last_chunk().ok_or(StoreError::Damaged("a version's key"))?;
+    Ok(Index(u64::from_be_bytes(*index)))
+}
+
+/// Flags of a version's row. Only snapshots have origins, and only stores share values.
+const HAS_TIMESTAMP: u8 = 1;
+const HAS_ORIGIN: u8 = 2;
+pub(crate) const HAS_SHARED_VALUES: u8 = 4;
+
+/// What a truncated entity still needs of its first block. A snapshot has it with the oldest retained version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub(crate) target: Option<FarEnd>,
+    pub(crate) key: Option<String>,
+}
+
+impl Origin {
+    pub(crate) fn of(head: &Head) -> Option<Self> {
+        head.is_truncated.then(|| Self { target: head.target, key: head.key.clone() })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        let mut out = vec![flag(self.target.is_some(), HAS_TARGET) | flag(self.key.is_some(), HAS_KEY)];
+        self.target.inspect(|target| target.put(&mut out));
+        out.extend(self.key.iter().flat_map(|key| key.bytes()));
+        out
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (&flags, mut rest) =
+            bytes.split_first().filter(|(flags, _)| *flags & !(HAS_TARGET | HAS_KEY) == 0)?;
+        let mut origin = Self { target: None, key: None };
+        if flags & HAS_TARGET != 0 {
+            let (target, behind) = FarEnd::split(rest)?;
+            (origin.target, rest) = (Some(target), behind);
+        }
+        if flags & HAS_KEY != 0 {
+            origin.key = Some(std::str::from_utf8(std::mem::take(&mut rest)).ok()?.to_owned());
+        }
+        rest.is_empty().then_some(origin)
+    }
+}
+
+/// A version as snapshots have it, and as history has one without shared values.
+pub(crate) fn put_history_row(out: &mut Vec<u8>, number: Option<Timestamp>, block: &[u8]) {
+    put_item(out, number, None, block);
+}
+
+/// A version as snapshots have it.
+pub(crate) fn put_item(out: &mut Vec<u8>, number: Option<Timestamp>, origin: Option<&Origin>, block: &[u8]) {
+    out.push(number.map_or(0, |_| HAS_TIMESTAMP) | origin.map_or(0, |_| HAS_ORIGIN));
+    if let Some(number) = number {
+        out.extend_from_slice(&number.0.to_le_bytes());
+    }
+    if let Some(origin) = origin.map(Origin::encode) {
+        out.put_u32_le(u32::try_from(origin.len()).expect("keys are bounded"));
+        out.extend(origin);
+    }
+    out.extend_from_slice(block);
+}
+
+/// The flags of a version's row, its explicit timestamp, and the rest.
+pub(crate) fn split_version_prefix(row: &[u8]) -> Result<(u8, Option<Timestamp>, &[u8]), StoreError> {
+    let parsed = match row.split_first() {
+        Some((&flags, _)) if flags & !(HAS_TIMESTAMP | HAS_ORIGIN | HAS_SHARED_VALUES) != 0 => None,
+        Some((&flags, rest)) if flags & HAS_TIMESTAMP == 0 => Some((flags, None, rest)),
+        Some((&flags, rest)) => rest
+            .split_first_chunk()
+            .map(|(number, rest)| (flags, Some(Timestamp(u64::from_le_bytes(*number))), rest)),
+        None => None,
+    };
+    parsed.ok_or(StoreError::Damaged("a version"))
+}
+
+/// Splits off bytes that begin with their length.
+pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(u32::from_le_bytes(*length) as usize)
+}
+
+/// A version in a snapshot.
+#[derive(Debug, Default)]
+pub(crate) struct VersionItem<'i> {
+    pub(crate) timestamp: Option<Timestamp>,
+    pub(crate) origin: Option<Origin>,
+    pub(crate) block: &'i [u8],
+}
+
+impl<'i> VersionItem<'i> {
+    pub(crate) fn parse(value: &'i [u8]) -> Result<Self, StoreError> {
+        let (flags, timestamp, rest) = split_version_prefix(value)?;
+        let parts = match flags & !HAS_TIMESTAMP {
+            0 => Some((None, rest)),
+            HAS_ORIGIN => {
+                split_counted(rest).and_then(|(origin, block)| Some((Some(Origin::parse(origin)?), block)))
+            }
+            _ => None,
+        };
+        let (origin, block) = parts.ok_or(StoreError::Damaged("a version"))?;
+        Ok(Self { timestamp, origin, block })
+    }
+}
+
+pub(crate) fn version_key(group: GroupId, version: Cid) -> Vec<u8> {
+    key(group, VERSION, &[version.digest()])
+}
+
+/// Where a version is: its log index, and the key of the entity's row without its group.
+pub(crate) fn version_row(entity: &[u8], index: Index) -> Bytes {
+    [&index.0.to_le_bytes()[..], &entity[KEY_PREFIX - 1..]].concat().into()
+}
+
+/// The log index of a version and the key of the entity's row.
+pub(crate) fn parse_version_row(group: GroupId, row: &[u8]) -> Result<(Index, Vec<u8>), StoreError> {
+    match row.split_first_chunk() {
+        Some((index, entity @ [NODE | OUT, ..])) => {
+            Ok((Index(u64::from_le_bytes(*index)), [&group_prefix(group)[..], entity].concat()))
+        }
+        _ => Err(StoreError::Damaged("where a version is")),
+    }
+}
+
+pub(crate) fn ended_key(group: GroupId, node: Cid) -> Vec<u8> {
+    key(group, ENDED, &[node.digest()])
+}
+
+/// The life in which a node is, or 0 between two.
+pub(crate) fn ended_row(living: Option<Generation>) -> Bytes {
+    Bytes::copy_from_slice(&living.unwrap_or(Generation::NONE).0.to_le_bytes())
+}
+
+pub(crate) fn parse_ended_row(row: &[u8]) -> Result<Generation, StoreError> {
+    let number = row.try_into().map(u64::from_le_bytes);
+    number.map(Generation).map_err(|_| StoreError::Damaged("a node's life"))
+}

@@ -1,0 +1,612 @@
+//! Entities as rows: which ones the first block writes, and which each later version.
+//!
+//! The state machine and whoever brings a whole state write through here, so that equal contents give equal rows.
+
+use std::{borrow::Cow, ops::ControlFlow};
+
+use bytes::Bytes;
+use kotoba_base::limits::LABEL_BYTES_MAX;
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError};
+
+use crate::{
+    Block, Cid, Generation, Kind,
+    block::{EdgeBlock, NodeBlock, VersionBlock},
+    changes::{Activation, ChangeRow, Getter},
+    digest::version_sum,
+    history::{Horizon, shared_values},
+    index, keys, level, numeric_id, packed_edge, released,
+    rows::{self, FarEnd, Head, Origin, VersionItem, When},
+};
+
+/// Where rows go, each in parts.
+pub(crate) trait Rows {
+    /// A row that is not there, and does not change from then on.
+    fn add(&mut self, key: &[u8], row: &[&[u8]]);
+    /// A row that later versions replace, as this one may do.
+    fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool);
+    /// Removes a row, if it is there.
+    fn unset(&mut self, key: &[u8]);
+}
+
+impl Rows for Batch {
+    fn add(&mut self, key: &[u8], row: &[&[u8]]) {
+        self.write(key, row, Known::Absent);
+    }
+
+    fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
+        self.write(key, row, Known::Nothing);
+    }
+
+    fn unset(&mut self, key: &[u8]) {
+        self.remove(key.to_vec());
+    }
+}
+
+/// What changes add to the digests of a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sums {
+    /// That of the contents.
+    pub(crate) content: u128,
+    /// That of release 0.1, where it is wanted.
+    pub(crate) released: Option<u128>,
+}
+
+impl Sums {
+    /// Nothing yet.
+    pub(crate) fn new(with_released: bool) -> Self {
+        Self { content: 0, released: with_released.then_some(0) }
+    }
+
+    /// Adds what both count alike.
+    pub(crate) fn add(&mut self, sum: u128) {
+        self.content = self.content.wrapping_add(sum);
+        self.add_released(|| sum);
+    }
+
+    fn add_released(&mut self, sum: impl FnOnce() -> u128) {
+        if let Some(released) = &mut self.released {
+            *released = released.wrapping_add(sum());
+        }
+    }
+}
+
+/// An entity as its row has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Stored {
+    pub(crate) identity: Cid,
+    /// The key of its row.
+    pub(crate) key: Vec<u8>,
+    pub(crate) head: Head,
+    /// The block of the current version.
+    pub(crate) block: Bytes,
+}
+
+/// A version that is not the first one of its entity.
+#[derive(Clone, Debug)]
+pub(crate) struct Later {
+    pub(crate) kind: Kind,
+    pub(crate) index: Index,
+    pub(crate) block: Bytes,
+}
+
+impl Later {
+    /// The version that a row of [`rows::VERSION`] leads to.
+    pub(crate) fn at(view: &impl ReadView, group: GroupId, place: &[u8]) -> Result<Self, StoreError> {
+        let (index, key) = rows::parse_version_row(group, place)?;
+        let row = view.get(&key)?.ok_or(StoreError::Damaged("the entity of a version"))?;
+        let identity = Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?);
+        let entity = Stored::of_row(identity, key, &row)?;
+        let (_, block) = entity.version_at(index, &mut |key| view.get(key))?;
+        Ok(Self { kind: entity.head.kind(), index, block })
+    }
+}
+
+/// What a version says beside its properties.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Next {
+    pub(crate) version: Cid,
+    pub(crate) generation: Generation,
+    pub(crate) deleted: bool,
+    pub(crate) when: When,
+    /// From when on the partition retires index rows.
+    pub(crate) activation: Option<Activation>,
+}
+
+impl Stored {
+    pub(crate) fn of_row(identity: Cid, key: Vec<u8>, row: &Bytes) -> Result<Self, StoreError> {
+        let (head, block) = Head::split(&key, row)?;
+        let block = match block {
+            Cow::Borrowed(block) => row.slice_ref(block),
+            Cow::Owned(block) => block.into(),
+        };
+        Ok(Self { identity, key, head, block })
+    }
+
+    /// A node, from whatever `get` reads rows.
+    pub(crate) fn node(
+        group: GroupId,
+        identity: Cid,
+        mut get: impl FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>,
+    ) -> Result<Option<Self>, StoreError> {
+        let key = rows::cid_key(group, rows::NODE, identity);
+        get(&key)?.map(|row| Self::of_row(identity, key.to_vec(), &row)).transpose()
+    }
+
+    /// An edge, likewise.
+    pub(crate) fn edge(
+        group: GroupId,
+        identity: Cid,
+        mut get: impl FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>,
+    ) -> Result<Option<Self>, StoreError> {
+        let Some(place) = get(&rows::edge_key(group, identity))? else { return Ok(None) };
+        let key = rows::out_key_of(group, identity, &place)?;
+        let row = get(&key)?.ok_or(StoreError::Damaged("an edge that is missing"))?;
+        Self::of_row(identity, key, &row).map(Some)
+    }
+
+    /// An edge whose source and label are known.
+    pub(crate) fn edge_at(
+        identity: Cid,
+        key: Vec<u8>,
+        mut get: impl FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>,
+    ) -> Result<Option<Self>, StoreError> {
+        get(&key)?.map(|row| Self::of_row(identity, key, &row)).transpose()
+    }
+
+    /// Either.
+    pub(crate) fn any(
+        view: &impl ReadView,
+        group: GroupId,
+        identity: Cid,
+    ) -> Result<Option<Self>, StoreError> {
+        match Self::node(group, identity, |key| view.get(key))? {
+            Some(node) => Ok(Some(node)),
+            None => Self::edge(group, identity, |key| view.get(key)),
+        }
+    }
+
+    /// The log index and the block of the first version. The entity must not be truncated.
+    pub(crate) fn first(&self, view: &impl ReadView) -> Result<(Index, Bytes), StoreError> {
+        if self.head.version.is_none() {
+            return Ok((self.head.index, self.block.clone()));
+        }
+        let (prefix, mut first) = (rows::history_prefix(&self.key), None);
+        view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, row| {
+            let index = key[prefix.len()..].try_into().map(u64::from_be_bytes);
+            first = index.ok().map(|index| (Index(index), Bytes::copy_from_slice(row)));
+            ControlFlow::Break(())
+        })?;
+        let (index, row) = first.ok_or(StoreError::Damaged("an entity's first version"))?;
+        Ok((index, shared_values::read(&self.key, &row, &mut |key| view.get(key))?.1))
+    }
+
+    /// The version with this log index, current or superseded.
+    pub(crate) fn version_at(&self, index: Index, get: Getter<'_>) -> Result<(When, Bytes), StoreError> {
+        if index == self.head.index {
+            return Ok((self.head.when(), self.block.clone()));
+        }
+        let row = get(&rows::history_key(&self.key, index))?
+            .ok_or(StoreError::Damaged("a version that is missing"))?;
+        let (number, block) = shared_values::read(&self.key, &row, get)?;
+        Ok((When { index, number }, block))
+    }
+
+    /// The entity as it was in one of its versions.
+    pub(crate) fn rewound(mut self, when: When, block: Bytes) -> Result<Self, StoreError> {
+        let head = &mut self.head;
+        if when.index == head.index {
+            return Ok(self);
+        }
+        (head.index, head.number) = (when.index, when.number);
+        (head.version, head.generation, head.deleted) = match Block::decode(&block) {
+            Ok(Block::Version(version)) => (
+                Some(Cid::of(&block)),
+                version.generation,
+                if mutant!(M264) { head.deleted } else { version.deleted },
+            ),
+            Ok(Block::Node(_) | Block::Edge(_)) => (None, Generation::FIRST, false),
+            Err(_) => return Err(StoreError::Damaged("a block")),
+        };
+        Ok(Self { block, ..self })
+    }
+
+    pub(crate) fn write_head(&self, rows: &mut impl Rows, is_new: bool) {
+        rows.set(&self.key, &self.head.row(&self.block, &mut [0; _]), is_new);
+    }
+
+    /// The keys of the rows that follow from the key in the entity's head.
+    pub(crate) fn key_rows(&self, group: GroupId) -> Vec<Vec<u8>> {
+        let Some(key) = &self.head.key else { return Vec::new() };
+        let by_key = (self.head.kind() == Kind::Node).then(|| keys::row_key(group, key, self.identity));
+        let by_id = numeric_id::in_key(key).map(|id| numeric_id::row_key(group, id, self.identity));
+        by_key.into_iter().chain(by_id).map(Vec::from).collect()
+    }
+
+    /// Removes the key of an erased entity, which may be personal data.
+    pub(crate) fn forget_key(&mut self, group: GroupId, rows: &mut impl Rows) {
+        self.key_rows(group).iter().for_each(|key| rows.unset(key));
+        self.head.key = None;
+        self.write_head(rows, false);
+    }
+
+    /// Gives an erased node the key of its first block back, when that is created again.
+    pub(crate) fn restore_key(&mut self, group: GroupId, first: &[u8], rows: &mut impl Rows) {
+        if let (None, Ok(Some(key))) = (&self.head.key, NodeBlock::key_of(first)) {
+            self.head.key = Some(key.to_owned());
+            self.key_rows(group).iter().for_each(|key| rows.set(key, &[], false));
+            self.write_head(rows, false);
+        }
+    }
+
+    /// The CID of the current version.
+    pub(crate) fn version(&self) -> Cid {
+        self.head.version.unwrap_or(self.identity)
+    }
+
+    /// Writes a new node.
+    pub(crate) fn begin_node(
+        group: GroupId,
+        identity: Cid,
+        block: Bytes,
+        when: When,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) -> Self {
+        Self::write_node(group, identity, &block, when, rows, sums);
+        Self { identity, key: rows::node_key(group, identity), head: Head::first(when, None), block }
+    }
+
+    /// The same, for whoever has nothing more to do with it.
+    pub(crate) fn write_node(
+        group: GroupId,
+        identity: Cid,
+        block: &[u8],
+        when: When,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) {
+        let key = rows::cid_key(group, rows::NODE, identity);
+        let head = Head::first(when, None);
+        rows.set(&key, &head.row(block, &mut [0; _]), true);
+        Self::begin(group, identity, &key, &head, block, rows, sums);
+        if let Ok(Some(key)) = NodeBlock::key_of(block) {
+            rows.add(&keys::row_key(group, key, identity), &[]);
+        }
+        for key in index::keys(group, identity, block) {
+            rows.set(&key, &[], true);
+        }
+    }
+
+    /// Writes a new edge.
+    pub(crate) fn begin_edge(
+        group: GroupId,
+        (identity, block): (Cid, Bytes),
+        edge: &EdgeBlock,
+        when: When,
+        activation: Option<Activation>,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) -> Self {
+        let target = FarEnd {
+            node: edge.target,
+            source_generation: edge.source_generation,
+            target_generation: edge.target_generation,
+        };
+        let head = Head::first(when, Some(target));
+        let key = rows::out_key(group, edge.source, &edge.label, identity);
+        Self::link(group, (edge.source, &edge.label, identity), target, false, rows);
+        let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
+        match timestamp.and_then(|_| packed_edge::pack(&key, &head, &block)) {
+            Some(packed) => rows.set(&key, &[&packed], true),
+            None => rows.set(&key, &head.row(&block, &mut [0; _]), true),
+        }
+        Self::begin(group, identity, &key, &head, &block, rows, sums);
+        Self { identity, key, head, block }
+    }
+
+    /// Writes the rows that lead to an edge from its identity and from its target.
+    fn link(
+        group: GroupId,
+        (source, label, identity): (Cid, &str, Cid),
+        target: FarEnd,
+        deleted: bool,
+        rows: &mut impl Rows,
+    ) {
+        rows.add(&rows::cid_key(group, rows::EDGE, identity), &rows::edge_row(&source, label));
+        let source = rows::in_row(&FarEnd { node: source, ..target }, deleted);
+        rows.set(&rows::in_key(group, target.node, label, identity), &[&source], true);
+    }
+
+    /// Writes a truncated entity in its oldest retained version.
+    fn write_truncated(
+        &self,
+        group: GroupId,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) -> Result<(), StoreError> {
+        let (head, identity) = (&self.head, self.identity);
+        if let Some(target) = head.target {
+            Self::link(group, rows::parse_edge_key(&self.key)?, target, head.deleted, rows);
+        } else {
+            index::keys(group, identity, &self.block).iter().for_each(|key| rows.set(key, &[], true));
+            if head.deleted || head.generation > Generation::FIRST {
+                rows.set(&rows::ended_key(group, identity), &[&rows::ended_row(head.living())], true);
+            }
+        }
+        self.write_head(rows, true);
+        self.key_rows(group).iter().for_each(|key| rows.add(key, &[]));
+        rows.add(&rows::version_key(group, self.version()), &[&rows::version_row(&self.key, head.index)]);
+        sums.content = sums.content.wrapping_add(version_sum(self.version(), head.when()));
+        Ok(())
+    }
+
+    /// Indexes a first version by its numeric id, and adds it to the digests.
+    fn begin(
+        group: GroupId,
+        identity: Cid,
+        key: &[u8],
+        head: &Head,
+        block: &[u8],
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) {
+        if let Some(id) = numeric_id::in_block(block) {
+            rows.add(&numeric_id::row_key(group, id, identity), &[]);
+        }
+        sums.content = sums.content.wrapping_add(version_sum(identity, head.when()));
+        sums.add_released(|| {
+            let (key, head, block) = (key.to_vec(), head.clone(), Bytes::copy_from_slice(block));
+            released::sum_of_first(&Self { identity, key, head, block })
+        });
+    }
+
+    /// Writes a later version. Both blocks must be sound.
+    ///
+    /// # Errors
+    /// Where a row is damaged.
+    pub(crate) fn append(
+        &mut self,
+        group: GroupId,
+        next: Next,
+        block: Bytes,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) -> Result<(), StoreError> {
+        let Next { version, generation, deleted, when, activation } = next;
+        let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
+        shared_values::write(&self.key, self.head.when(), &self.block, timestamp.is_some(), rows);
+        rows.add(&rows::version_key(group, version), &[&rows::version_row(&self.key, when.index)]);
+        if self.head.version.is_none() && self.head.kind() == Kind::Node {
+            let key =
+                NodeBlock::key_of(&self.block).map_err(|_| StoreError::Damaged("a node's first block"))?;
+            self.head.key = key.map(str::to_owned);
+        }
+        if self.head.kind() == Kind::Node {
+            let (old, new) =
+                (index::keys(group, self.identity, &self.block), index::keys(group, self.identity, &block));
+            for key in new.difference(&old) {
+                // It may be there from a version before the activation.
+                rows.set(key, &[], false);
+            }
+            if let Some(timestamp) = timestamp {
+                for key in old.difference(&new) {
+                    rows.unset(key);
+                    rows.set(&index::retired_key(key, timestamp), &[], false);
+                }
+            }
+        }
+        let before = self.head.clone();
+        (self.head.version, self.head.generation) = (Some(version), generation);
+        self.head.deleted = deleted;
+        (self.head.index, self.head.number) = (when.index, when.number);
+        self.block = block;
+        self.write_head(rows, false);
+        match self.head.target {
+            _ if before.deleted == deleted => {}
+            Some(target) => {
+                let (node, label, _) = rows::parse_edge_key(&self.key)?;
+                let key = rows::in_key(group, target.node, label, self.identity);
+                rows.set(&key, &[&rows::in_row(&FarEnd { node, ..target }, deleted)], false);
+            }
+            None => {
+                let is_new = deleted && generation == Generation::FIRST;
+                rows.set(
+                    &rows::ended_key(group, self.identity),
+                    &[&rows::ended_row(self.head.living())],
+                    is_new,
+                );
+            }
+        }
+        sums.content = sums.content.wrapping_add(version_sum(version, when));
+        sums.add_released(|| released::sum_of_change(&before, self));
+        Ok(())
+    }
+}
+
+/// Writes the entities of a state whose versions come one after the other, oldest first.
+#[derive(Debug)]
+pub(crate) struct Builder {
+    group: GroupId,
+    last: Option<Stored>,
+    activation: Option<Activation>,
+    pub(crate) horizon: Horizon,
+    pub(crate) sums: Sums,
+}
+
+impl Builder {
+    pub(crate) fn new(group: GroupId, with_released: bool) -> Self {
+        Self {
+            group,
+            last: None,
+            activation: None,
+            horizon: Horizon::default(),
+            sums: Sums::new(with_released),
+        }
+    }
+
+    /// Notes an item that is no version. The feature level and the horizon come before all versions, and say which have change rows.
+    pub(crate) fn note(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        match rows::table_of(key).filter(|_| key.len() == rows::KEY_PREFIX) {
+            Some(rows::LEVEL) => {
+                self.activation = level::parse_row(value).and_then(|(_, activation)| activation);
+            }
+            Some(rows::HORIZON) => self.horizon = Horizon::parse(value)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The entity whose version came last.
+    pub(crate) fn last(&self) -> Option<&Stored> {
+        self.last.as_ref()
+    }
+
+    /// Takes a version as a snapshot has it.
+    ///
+    /// # Errors
+    /// Like [`Builder::take`].
+    pub(crate) fn take_row(
+        &mut self,
+        key: &[u8],
+        index: Index,
+        row: &Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let VersionItem { timestamp, origin, block } = VersionItem::parse(row)?;
+        let (when, block) = (When { index, number: timestamp }, row.slice_ref(block));
+        let Some(origin) = origin else { return self.take(key, when, block, rows) };
+        self.begin_truncated(key, origin, when, block, rows)?;
+        self.log_change(when, None, rows);
+        Ok(())
+    }
+
+    fn begin_truncated(
+        &mut self,
+        key: &[u8],
+        Origin { target, key: own_key }: Origin,
+        when: When,
+        block: Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let damaged = StoreError::Damaged("a version that cannot begin a truncated entity");
+        let Block::Version(VersionBlock { identity, generation, deleted, properties, .. }) =
+            decode_storable(&block)?
+        else {
+            return Err(damaged);
+        };
+        let is_own_row = match (rows::table_of(key), target) {
+            (Some(rows::NODE), None) => rows::parse_node_key(key) == Ok(identity),
+            (Some(rows::OUT), Some(_)) => rows::parse_edge_key(key)
+                .is_ok_and(|(_, label, edge)| edge == identity && label.len() <= LABEL_BYTES_MAX),
+            _ => false,
+        };
+        // A partition without a horizon has its whole history.
+        let is_possible =
+            self.horizon != Horizon::default() && self.last.as_ref().is_none_or(|last| last.key != key);
+        // Each generation takes two log entries.
+        let has_generation = (Generation::FIRST.0..=when.index.0).contains(&generation.0);
+        if !is_own_row || !is_possible || !has_generation || (deleted && !properties.is_empty()) {
+            return Err(damaged);
+        }
+        let version = Some(Cid::of(&block));
+        let head = Head {
+            deleted,
+            generation,
+            version,
+            key: own_key,
+            is_truncated: true,
+            ..Head::first(when, target)
+        };
+        let entity = self.last.insert(Stored { identity, key: key.to_vec(), head, block });
+        entity.write_truncated(self.group, rows, &mut self.sums)
+    }
+
+    fn log_change(&self, when: When, predecessor: Option<Index>, rows: &mut impl Rows) {
+        let entity = self.last.as_ref().expect("a version was just written");
+        let change = ChangeRow { identity: entity.identity, kind: entity.head.kind(), when, predecessor };
+        let key = change.key(self.group, self.activation);
+        if let Some(key) = key.filter(|key| !self.horizon.has_collected(key) || mutant!(M374)) {
+            change.write(&key, rows);
+        }
+    }
+
+    /// Takes a version. Its entity's row must have this key.
+    ///
+    /// # Errors
+    /// Where it cannot be the next one there.
+    pub(crate) fn take(
+        &mut self,
+        key: &[u8],
+        when: When,
+        block: Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let predecessor = self.last.as_ref().filter(|last| last.key == key).map(|last| last.head.index);
+        self.write(key, when, block, rows)?;
+        self.log_change(when, predecessor, rows);
+        Ok(())
+    }
+
+    fn write(
+        &mut self,
+        key: &[u8],
+        when: When,
+        block: Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let damaged = StoreError::Damaged("a version that cannot follow the one before it");
+        let (group, sums) = (self.group, &mut self.sums);
+        let decoded = decode_storable(&block)?;
+        let version = Cid::of(&block);
+        // An entity has one first block. A second one would overwrite its row and lose the versions before it.
+        match (decoded, self.last.as_mut().filter(|last| last.key == key)) {
+            (Block::Version(next), Some(last)) => {
+                let VersionBlock { identity, previous, generation, deleted, properties } = next;
+                let (head, revives) = (&last.head, last.head.deleted && !deleted);
+                let expected = if revives { head.generation.next() } else { head.generation };
+                let follows =
+                    (identity, previous) == (last.identity, last.version()) && when.index > head.index;
+                if !follows
+                    || generation != expected
+                    || (head.deleted && deleted)
+                    || (deleted && !properties.is_empty())
+                {
+                    return Err(damaged);
+                }
+                let next = Next { version, generation, deleted, when, activation: self.activation };
+                last.append(group, next, block, rows, sums)
+            }
+            (Block::Node(_), None) if rows::node_key(group, version) == key => {
+                self.last = Some(Stored::begin_node(group, version, block, when, rows, sums));
+                Ok(())
+            }
+            (Block::Edge(edge), None) if rows::out_key(group, edge.source, &edge.label, version) == key => {
+                self.last = Some(Stored::begin_edge(
+                    group,
+                    (version, block),
+                    &edge,
+                    when,
+                    self.activation,
+                    rows,
+                    sums,
+                ));
+                Ok(())
+            }
+            _ => Err(damaged),
+        }
+    }
+}
+
+/// Decodes a block from a snapshot or a log entry. Its labels become parts of keys, so their length is checked.
+///
+/// # Errors
+/// If the block does not decode, or a label is too long.
+pub(super) fn decode_storable(block: &[u8]) -> Result<Block, StoreError> {
+    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+    let edge_label = if let Block::Edge(edge) = &block { Some(&edge.label) } else { None };
+    if marks.labels.iter().chain(edge_label).any(|label| label.len() > LABEL_BYTES_MAX) {
+        return Err(StoreError::Damaged("a label that is too long"));
+    }
+    Ok(block)
+}

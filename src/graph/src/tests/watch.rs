@@ -1,0 +1,247 @@
+//! A watched store beside plain looks at its rows, through random histories.
+
+use kotoba_txn::{Attempt, Holder, Timestamp};
+
+use super::*;
+use crate::{
+    mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
+    transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
+    watch::{CacheLoad, CachedTable, Watched},
+};
+
+const NODES: u8 = 3;
+
+struct History {
+    store: Watched<MemoryStore>,
+    machine: GraphMachine,
+    locked: Vec<Attempt>,
+}
+
+fn marks(label: u8) -> Marks {
+    Marks { labels: ["L".to_owned(), format!("L{label}")].into(), ..Marks::default() }
+}
+
+fn first(node: u8) -> Bytes {
+    NodeBlock { key: Some(node.to_string()), properties: Properties::new() }.encode_with(&marks(0)).unwrap()
+}
+
+fn having(x: u8) -> ReadOp {
+    let equal = vec![("x".to_owned(), brief(&Value::Int(x.into()), None).unwrap())];
+    ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal }])
+}
+
+fn questions() -> Vec<ReadOp> {
+    let mut all = vec![ReadOp::Names { of_edges: false }, ReadOp::Names { of_edges: true }];
+    all.extend([ReadOp::EdgesLike(Vec::new()), ReadOp::NodesLike(vec![Filter::default()])]);
+    for x in 0..NODES {
+        all.push(ReadOp::NodesLike(vec![Filter { labels: vec![format!("L{x}")], equal: Vec::new() }]));
+        let nodes = vec![*Cid::of(&first(x)).digest()];
+        let ends = Ends { nodes: nodes.clone(), labels: Vec::new() };
+        all.extend([having(x), ReadOp::Nodes(nodes), ReadOp::Out(ends.clone()), ReadOp::In(ends)]);
+    }
+    all
+}
+
+impl History {
+    fn new() -> Self {
+        Self::at_level(FeatureLevel::TRANSACTIONS)
+    }
+
+    fn at_level(level: FeatureLevel) -> Self {
+        let Bench { store, machine, .. } = Bench::at_level(level);
+        Self { store: Watched::new(store), machine, locked: Vec::new() }
+    }
+
+    fn asking(&self, question: &ReadOp, number: u64) -> ReadRequest {
+        let (number, admitted) = (Timestamp(number), self.machine.applied().index);
+        ReadRequest {
+            timestamp: number,
+            admitted,
+            question: question.clone(),
+            after: None,
+            until: None,
+            limit: 100,
+            ignored: Vec::new(),
+        }
+    }
+
+    fn plain(&self, question: &ReadOp, number: u64) -> ReadResponse {
+        look(&self.store.view(), GROUP, &self.asking(question, number)).unwrap()
+    }
+
+    /// Creates, changes, deletes or revives node `a`, or its edge to `b`.
+    fn write(&self, is_edge: bool, a: u8, b: u8, x: u8) -> Write {
+        let [source, target] = [a, b].map(|node| Cid::of(&first(node)));
+        let (label, life) = (format!("E{b}"), Generation::FIRST);
+        let edge = EdgeBlock {
+            label,
+            source,
+            target,
+            source_generation: life,
+            target_generation: life,
+            properties: Properties::new(),
+        };
+        let is_edge = is_edge && read::entity(&self.store, GROUP, source).unwrap().is_some();
+        let block = if is_edge { edge.encode().unwrap() } else { first(a) };
+        let identity = Cid::of(&block);
+        let (place, question) = match is_edge {
+            true => (Place::edge(source, &edge.label, identity), ReadOp::Edges(vec![*identity.digest()])),
+            false => (Place::node(identity), ReadOp::Nodes(vec![*identity.digest()])),
+        };
+        let next = |now: Found| {
+            let deleted = x == NODES;
+            let properties = (!deleted).then(|| ("x".to_owned(), Value::Int(x.into()))).into_iter().collect();
+            let (previous, generation) =
+                (Cid::from_digest(now.version), Generation(now.generation + u64::from(now.deleted)));
+            let marks = if is_edge || deleted { Marks::default() } else { marks(x) };
+            VersionBlock { identity, previous, generation, deleted, properties }.encode_with(&marks).unwrap()
+        };
+        Write {
+            place,
+            block: self.plain(&question, u64::MAX).found.pop().map_or(block, next).to_vec(),
+            then: None,
+        }
+    }
+
+    fn step(&mut self, number: u64, what: u8, write: Write) {
+        let at = Timestamp(number);
+        let entry = match (what, self.locked.first().copied()) {
+            (0, _) => {
+                let attempt = Attempt { age: at, coordinator: 1, number };
+                self.locked.push(attempt);
+                Entry::Lock { holder: Holder { attempt, primary: GroupId(8) }, writes: vec![write] }
+            }
+            (1 | 2, Some(attempt)) => {
+                Entry::Finish { attempt: self.locked.remove(0), decision: (what == 1).then_some(attempt.age) }
+            }
+            _ => Entry::Write { write, after: at },
+        };
+        let payload = entry_bytes("coordinator", RequestId(number), RequestId(0), &entry);
+        self.machine
+            .apply_batch(&self.store, &[(self.machine.applied().index.next(), Term(1), &payload)])
+            .unwrap();
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn a_watch_changes_no_answer(
+        steps in proptest::collection::vec((0..5_u8, any::<bool>(), 0..NODES, 0..NODES, 0..=NODES), 30),
+        unwatched in 0..15_u64,
+        level in proptest::sample::select(vec![FeatureLevel::TRANSACTIONS, FeatureLevel::CURRENT]),
+    ) {
+        let (mut history, questions) = (History::at_level(level), questions());
+        for (number, (what, is_edge, a, b, x)) in (1..).zip(steps) {
+            let before: Vec<_> = questions.iter().map(|question| history.plain(question, number)).collect();
+            let was_locked = !left_of(&history.store, GROUP).unwrap().1.is_empty();
+            history.step(number, what, history.write(is_edge, a, b, x));
+            if number <= unwatched {
+                continue;
+            }
+            let table = CachedTable::ALL[usize::from(x)];
+            if number % 4 == 0 && history.store.cached_bytes(GROUP, table).is_none() {
+                prop_assert!(matches!(history.store.cache(GROUP, table, 1 << 20), Ok(CacheLoad::Done(_))));
+            }
+            let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(number)).unwrap();
+            prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
+            prop_assert!(is_unchanged || history.machine.clock().0 >= number || !history.store.left(GROUP).unwrap().1.is_empty());
+            for (question, before) in questions.iter().zip(before) {
+                for reader in [number + 1, number / 2] {
+                    let plain = history.plain(question, reader);
+                    prop_assert!(!history.store.finds_nothing(GROUP, question, Timestamp(u64::MAX)) || plain == ReadResponse::default());
+                    prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
+                }
+                prop_assert!(!is_unchanged || was_locked || history.plain(question, number + 1) == before);
+            }
+        }
+    }
+}
+
+#[test]
+fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
+    let mut history = History::at_level(FeatureLevel::CURRENT);
+    let labelled = ReadOp::NodesLike(vec![Filter { labels: vec!["L1".to_owned()], equal: Vec::new() }]);
+    let questions = [having(1), labelled];
+    let found = |history: &History, question, number| {
+        let (mut request, mut found) =
+            (ReadRequest { limit: 2, ..history.asking(question, number) }, Vec::new());
+        loop {
+            let page = history.store.look(GROUP, &request.borrowed(), Quota::UNLIMITED).unwrap();
+            found.extend(page.found);
+            request.after = page.resume;
+            if request.after.is_none() {
+                return found;
+            }
+        }
+    };
+    // Seven nodes get the value, lose it, get it again and are deleted. The watch begins only after that.
+    let mut expected = Vec::new();
+    for (number, (x, node)) in
+        (1..).zip([0, 1, 2, 1, NODES].into_iter().flat_map(|x| (0..7).map(move |node| (x, node))))
+    {
+        history.step(number, 3, history.write(false, node, 0, x));
+        let number = history.machine.clock().0 + 1;
+        expected.push((number, history.plain(&questions[0], number).found));
+    }
+    assert_eq!(expected.iter().map(|(_, found)| found.len()).max(), Some(7));
+    assert!(!rows_of(&history.store).keys().any(|key| crate::rows::is_of_index(key)));
+    for (number, expected) in expected.iter().rev() {
+        questions
+            .iter()
+            .for_each(|question| assert_eq!(found(&history, question, *number), *expected, "at {number}"));
+    }
+}
+
+#[test]
+fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
+    let mut history = History::new();
+    let lacks = |history: &History| {
+        [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x), Timestamp(u64::MAX)))
+    };
+    history.store.look(GROUP, &history.asking(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
+    assert_eq!(lacks(&history), [true, true]);
+    (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
+    assert_eq!(lacks(&history), [false, true]);
+    assert_eq!(history.store.left(GROUP), Ok(Left::default()));
+    history.store.end_group(GROUP).unwrap();
+    assert!(history.store.left(GROUP).is_err());
+    assert_eq!(lacks(&history), [false, false]);
+    assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed(), Quota::UNLIMITED).is_err());
+}
+
+#[test]
+fn a_seek_finds_a_second_node_with_a_value_that_only_one_had() {
+    let mut history = History::new();
+    let found = |history: &History, at| {
+        history
+            .store
+            .look(GROUP, &history.asking(&having(1), at).borrowed(), Quota::UNLIMITED)
+            .unwrap()
+            .found
+            .len()
+    };
+    (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
+    assert_eq!([found(&history, 3), found(&history, 3)], [1, 1]);
+    (3..=4).for_each(|number| history.step(number, 3, history.write(false, 1, 0, 1)));
+    assert_eq!(found(&history, 5), 2);
+}
+
+#[test]
+fn a_tidy_partition_is_not_read_again_until_a_transaction_leaves_something() {
+    let Bench { store, mut machine, .. } = Bench::at_level(FeatureLevel::TRANSACTIONS);
+    let watched = Watched::new(store.clone());
+    let attempt = |number| Attempt { age: Timestamp(1), coordinator: 1, number };
+    // A record, and no locked row.
+    let begin = |number| {
+        let entry =
+            Entry::Lock { holder: Holder { attempt: attempt(number), primary: GROUP }, writes: Vec::new() };
+        entry_bytes("coordinator", RequestId(number), RequestId(0), &entry)
+    };
+    assert_eq!(watched.left(GROUP), Ok(Left::default()));
+    machine.apply_batch(&store, &[(machine.applied().index.next(), Term(1), &begin(1))]).unwrap();
+    assert_eq!(watched.left(GROUP), Ok(Left::default()), "it would see that only by reading");
+    machine.apply_batch(&watched, &[(machine.applied().index.next(), Term(1), &begin(2))]).unwrap();
+    assert_eq!(watched.left(GROUP).unwrap().0.len(), 2);
+}

@@ -1,0 +1,212 @@
+//! A partition's side of read validation: it checks a transaction's predicates against the change rows since
+//! the start timestamp, and against the intents of other transactions.
+//!
+//! Both checks use one view of the store. Otherwise an intent could become a version between them, and escape both.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_txn::{Holder, ReadKeys, Timestamp, Validity, WriteKeys};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Cid,
+    changes::{self, ChangeRow, ChangeScan, Getter},
+    conflict::Subject,
+    cursor::Cursor,
+    level,
+    machine::Applying,
+    mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until},
+    rows::{self, HELD, KEY_PREFIX},
+    stored::Stored,
+    transaction::{Intent, all_holders, attempt_part, split_held_key},
+};
+
+/// Change rows that one response covers.
+const PAGE_ROWS: usize = 16_384;
+/// Change rows and intents that a one-phase commit examines while it is applied. Part of the log format.
+const ONE_PHASE_ROWS_MAX: usize = 1024;
+/// So many bytes of the blocks that are read count as one more row, in both limits. Part of the log format.
+const ROW_BYTES: usize = 2048;
+
+/// A request to validate reads. The response has a `found` entry if there is a conflict.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConflictQuery {
+    /// The transaction's start timestamp. Versions at it were not read, so they count.
+    pub since: Timestamp,
+    /// What it has read.
+    pub reads: ReadKeys,
+    /// Whether a matching intent counts as a conflict, and is not reported for lock resolution.
+    pub is_probe: bool,
+}
+
+/// Answers one page of a query.
+pub(super) fn validate(
+    view: &impl ReadView,
+    group: GroupId,
+    request: &ReadRequest<&ReadOp>,
+    query: &ConflictQuery,
+    hints: &Hints,
+) -> Result<ReadResponse, StoreError> {
+    if !level::has_changes_since(view, group, query.since)? && !mutant!(M321) {
+        return Ok(conflict(Identity::default()));
+    }
+    let met = conflicting_holders(view, group, request, &query.reads, hints.locked.as_ref())?;
+    match met.is_empty() {
+        true => scan_changes(view, group, request, query, hints.changes.as_deref()),
+        false if query.is_probe => Ok(conflict(Identity::default())),
+        false => Ok(ReadResponse { met, ..ReadResponse::default() }),
+    }
+}
+
+fn scan_changes(
+    view: &impl ReadView,
+    group: GroupId,
+    request: &ReadRequest<&ReadOp>,
+    query: &ConflictQuery,
+    known: Option<&[Vec<u8>]>,
+) -> Result<ReadResponse, StoreError> {
+    let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(M329))));
+    let range = changes::range(group, since, request.timestamp);
+    let (mut rows, mut examined) = (ChangeScan::new(view, range, request.after.as_deref(), known), 0);
+    while let Some((key, row)) = rows.next()? {
+        if matches!(&request.until, Some(Until::Place(last)) if key > *last) {
+            break;
+        }
+        let change = ChangeRow::parse(&key, &row)?;
+        examined += 1;
+        if query.reads.conflicts(&change.write_keys(group, &mut |key| counted(view.get(key), &mut examined))?)
+        {
+            return Ok(conflict(*change.identity.digest()));
+        }
+        if request.until.is_none() && examined >= bound!(PAGE_ROWS).min(request.limit as usize) {
+            return Ok(ReadResponse { resume: Some(key), ..ReadResponse::default() });
+        }
+    }
+    Ok(ReadResponse::default())
+}
+
+/// The transactions with an intent that conflicts, and that was locked before the validator's admission.
+fn conflicting_holders(
+    view: &impl ReadView,
+    group: GroupId,
+    request: &ReadRequest<&ReadOp>,
+    reads: &ReadKeys,
+    intents: Option<&BTreeSet<Vec<u8>>>,
+) -> Result<Vec<Holder>, StoreError> {
+    let mut met = BTreeSet::new();
+    let mut is_met = |key: &[u8]| -> Result<bool, StoreError> {
+        let Some(row) = view.get(key)? else { return Ok(false) };
+        let intent = Intent::parse(&row)?;
+        let is_met = intent.since <= request.admitted.0
+            && !request.ignored.contains(&intent.holder.attempt)
+            && !met.contains(&intent.holder)
+            && reads.conflicts(&intent_keys(group, key, &intent, &mut |key| view.get(key))?);
+        Ok(is_met && met.insert(intent.holder))
+    };
+    if let Some(intents) = intents {
+        intents.iter().try_for_each(|key| is_met(key).map(drop))?;
+        return Ok(met.into_iter().collect());
+    }
+    for holder in
+        all_holders(view, group, None)?.iter().filter(|holder| !request.ignored.contains(&holder.attempt))
+    {
+        let prefix = rows::key(group, HELD, &[&attempt_part(holder.attempt)]);
+        let mut held = Cursor::new(view, KeyRange::prefix(&prefix));
+        while let Some((key, _)) = held.next()? {
+            let (.., intent) = split_held_key(group, &key).ok_or(StoreError::Damaged("a lock"))?;
+            if is_met(&intent)? {
+                break;
+            }
+        }
+    }
+    Ok(met.into_iter().collect())
+}
+
+/// The keys of the version that an intent would become. Its lock keeps the predecessor current.
+pub(super) fn intent_keys(
+    group: GroupId,
+    key: &[u8],
+    intent: &Intent,
+    get: Getter<'_>,
+) -> Result<WriteKeys, StoreError> {
+    let identity: &Identity = key.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
+    let row = [&rows::group_prefix(group)[..], &key[KEY_PREFIX..]].concat();
+    let after = intent.then.as_ref().unwrap_or(&intent.block);
+    match Stored::edge_at(Cid::from_digest(*identity), row, get)? {
+        Some(current) => Subject::of_row(&current)?.write_keys(Some(&current.block), after),
+        None => Subject::of_first_block(identity, &intent.block)?.write_keys(None, after),
+    }
+}
+
+/// Adds the cost of a large row to the work of a validation.
+fn counted(row: Result<Option<Bytes>, StoreError>, rows: &mut usize) -> Result<Option<Bytes>, StoreError> {
+    row.inspect(|row| *rows += row.as_ref().map_or(0, |row| row.len() / ROW_BYTES))
+}
+
+fn conflict(identity: Identity) -> ReadResponse {
+    let found = Found {
+        of: 0,
+        identity,
+        version: identity,
+        generation: 0,
+        deleted: false,
+        edge: None,
+        block: Vec::new(),
+    };
+    ReadResponse { found: vec![found], ..ReadResponse::default() }
+}
+
+impl<S: ReadView> Applying<'_, S> {
+    /// Validates a one-phase commit against the state before its entry, in bounded work.
+    pub(super) fn validate_one_phase(
+        &mut self,
+        since: Timestamp,
+        reads: &ReadKeys,
+    ) -> Result<Validity, StoreError> {
+        let group = self.group;
+        if reads.predicates.is_empty() {
+            return Ok(Validity::Valid);
+        }
+        if self.activation.is_none_or(|activation| since <= activation.floor && !mutant!(M321))
+            || !self.horizon.keeps_changes_since(since)
+        {
+            return Ok(Validity::Conflict);
+        }
+        let (rows_max, mut examined) = (bound!(ONE_PHASE_ROWS_MAX), 0);
+        if self.clock >= since {
+            let changes =
+                self.overlay.scan(&changes::range(group, since, Timestamp(u64::MAX)), rows_max + 1)?;
+            examined += changes.len();
+            for (key, row) in changes {
+                if examined > rows_max {
+                    return Ok(Validity::Unknown);
+                }
+                let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);
+                if reads.conflicts(&ChangeRow::parse(&key, &row)?.write_keys(group, get)?) {
+                    return Ok(Validity::Conflict);
+                }
+            }
+        }
+        if *self.locked == 0 || mutant!(M330) {
+            return Ok(Validity::Valid);
+        }
+        examined = examined.saturating_add(usize::try_from(*self.locked).unwrap_or(usize::MAX));
+        if examined > rows_max {
+            return Ok(Validity::Unknown);
+        }
+        for (held, _) in self.held(&KeyRange::prefix(&rows::key(group, HELD, &[])), rows_max)? {
+            let damaged = || StoreError::Damaged("a lock");
+            let (.., key) = split_held_key(group, &held).ok_or_else(damaged)?;
+            let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);
+            let intent = Intent::parse(&get(&key)?.ok_or_else(damaged)?)?;
+            // Only a reader can ask the primary whether that transaction commits.
+            if reads.conflicts(&intent_keys(group, &key, &intent, get)?) || examined > rows_max {
+                return Ok(Validity::Unknown);
+            }
+        }
+        Ok(Validity::Valid)
+    }
+}

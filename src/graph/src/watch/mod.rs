@@ -1,0 +1,577 @@
+//! What a node knows of its partitions from memory, because it sees every batch on its way into the store.
+//!
+//! A range scan looks into every table of the store, also where it finds nothing, and most scans of a transaction find nothing:
+//! no later clock, no intent, no node with that value in this partition. A *watch* spares them. It begins when a transaction
+//! first reads a partition, so batches cost only its lock until then, and nothing of it is ever stored.
+//!
+//! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
+
+mod membership;
+mod names;
+mod recent;
+mod row_cache;
+#[cfg(feature = "node")]
+mod search;
+
+use std::{
+    collections::BTreeSet,
+    ops::ControlFlow,
+    sync::{
+        Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use bytes::Bytes;
+use kotoba_consensus::raft::{GroupId, GroupMap, Index};
+use kotoba_storage::graph_store::{
+    Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
+};
+use kotoba_txn::{self as txn, Attempt, Holder, Timestamp};
+
+pub use self::row_cache::{CacheLoad, CachedTable};
+use self::{
+    membership::MembershipFilters,
+    names::NameCatalogue,
+    recent::RecentChanges,
+    row_cache::{CachedView, RowCache, TableCopy},
+};
+use super::{
+    Applied, applied, changes, cut,
+    history::Horizon,
+    level::activation_of,
+    mvcc::{ChangeQuery, Hints, HistoryQuery, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
+    rows::{self, APPLIED, CHANGE, CLOCK, HELD, HORIZON, IMPORTING, INTENT, LEVEL, RECORD},
+    transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
+    validation::ConflictQuery,
+};
+
+/// Intents that are read one by one. More are found faster by a scan.
+const LOCKED_MAX: usize = 256;
+
+/// A store whose batches are watched. Nothing may write to the inner store directly.
+#[derive(Clone, Debug)]
+pub struct Watched<S> {
+    store: S,
+    posts: Arc<RwLock<Posts>>,
+    versions: Arc<AtomicU64>,
+}
+
+type Posts = GroupMap<Arc<Mutex<Post>>>;
+
+/// The state of one group, which all its batches pass through.
+#[derive(Debug, Default)]
+struct Post {
+    /// Batches that have passed, and may not be in the store yet. A watch that began now would miss them.
+    under_way: u32,
+    /// How many watches have begun here.
+    begun: u64,
+    watch: Option<Watch>,
+    /// How many batches have changed intents or transaction records.
+    lockings: u64,
+    /// The value of `lockings` when a reader last found no intent.
+    unlocked_at: Option<u64>,
+    /// The value of `lockings` when there was last neither an intent nor a record.
+    clean_at: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Watch {
+    clock: Timestamp,
+    /// No version has a higher timestamp. Without change rows this is the clock.
+    newest: Timestamp,
+    has_change_rows: bool,
+    /// No version was collected that this snapshot or a later one needs.
+    retained: Timestamp,
+    /// The highest timestamp at which the store was seen closed.
+    closed: Timestamp,
+    /// The [`HELD`] keys of all intents, which sort by transaction.
+    locked: BTreeSet<Vec<u8>>,
+    /// The last log entry that it has seen.
+    applied: Index,
+    recent: RecentChanges,
+    filters: MembershipFilters,
+    catalogue: Option<NameCatalogue>,
+    cache: RowCache,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder of this lock panics")
+}
+
+impl<S: GraphStore> Watched<S> {
+    /// Wraps a store.
+    pub fn new(store: S) -> Self {
+        Self { store, posts: Arc::default(), versions: Arc::default() }
+    }
+
+    /// How many versions with change rows were written through this store.
+    pub fn versions_written(&self) -> u64 {
+        self.versions.load(Relaxed)
+    }
+
+    /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
+    pub fn finds_nothing(&self, group: GroupId, question: &ReadOp, timestamp: Timestamp) -> bool {
+        let lacks = |watch: &Watch| {
+            (watch.locked.is_empty() || mutant!(M265))
+                && match question {
+                    ReadOp::Conflicts(query) => watch.newest < query.since,
+                    ReadOp::Changes(ChangeQuery { since, .. })
+                    | ReadOp::History(HistoryQuery::Changes { since, .. }) => watch.newest < *since,
+                    _ => timestamp >= watch.retained && watch.filters.lack_all(question),
+                }
+        };
+        self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
+    }
+
+    /// Whether even a small read may pass very many rows or tombstones: to begin the watch, to fill a membership filter, or among the
+    /// intents of a large commit.
+    pub fn may_scan_long(&self, group: GroupId, question: Option<&ReadOp>) -> bool {
+        let is_long = |watch: &Watch| {
+            question
+                .is_some_and(|question| watch.locked.len() > LOCKED_MAX || watch.filters.would_read(question))
+        };
+        self.posts().get(&group).is_none_or(|post| lock(post).watch.as_ref().is_none_or(is_long))
+    }
+
+    /// Executes an admitted reader's request, like [`look`](super::mvcc::look).
+    pub fn look(
+        &self,
+        group: GroupId,
+        look: &ReadRequest<&ReadOp>,
+        quota: Quota<'_>,
+    ) -> Result<ReadResponse, StoreError> {
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let view = self.store.group_view(group);
+        held.begin(&view, group)?;
+        let (is_still, begun) = (held.under_way == 0, held.begun);
+        let Some(watch) = &mut held.watch else {
+            drop(held);
+            applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+            return read_with(&view, group, look, &Hints::default(), quota);
+        };
+        let view = if is_still { watch.cache.before(view) } else { CachedView::uncached(view) };
+        let wants_names = matches!(look.question, ReadOp::Names { .. });
+        if is_still {
+            watch.filters.begin_for(group, look.question);
+            if wants_names {
+                watch.catalogue.get_or_insert_with(|| NameCatalogue::new(group));
+            }
+        }
+        let mut hints = Hints {
+            closed: watch.closed,
+            retained: Some(watch.retained),
+            sees_all: watch.newest < look.timestamp,
+            locked: watch.intents(group, &look.ignored),
+            first_locks: matches!(look.question, ReadOp::Changes(_) | ReadOp::History(_))
+                .then(|| watch.first_locks(group))
+                .flatten(),
+            lacking: watch.filters.lacking(look.question),
+            only: match look.question {
+                ReadOp::NodesLike(filters) => {
+                    filters.iter().map(|filter| watch.filters.only(filter)).collect()
+                }
+                _ => Vec::new(),
+            },
+            names: None,
+            changes: match look.question {
+                ReadOp::Conflicts(ConflictQuery { since, .. })
+                | ReadOp::Changes(ChangeQuery { since, .. })
+                | ReadOp::History(HistoryQuery::Changes { since, .. }) => {
+                    watch.recent.between(group, *since, look.timestamp)
+                }
+                _ => None,
+            },
+        };
+        let pending = watch.filters.unread_for(look.question);
+        let (catalogue, clock) = (watch.catalogue.as_ref().filter(|_| wants_names).cloned(), watch.clock);
+        // Batches do not wait for the disk that a reader needs.
+        drop(held);
+        let learn = |learn: &dyn Fn(&mut Watch)| {
+            let mut post = lock(&post);
+            let is_same = post.begun == begun;
+            post.watch.iter_mut().filter(|_| is_same).for_each(learn);
+        };
+        if let Some(pending) = pending {
+            let scanned = pending.read(&view)?;
+            learn(&|watch| watch.filters.take(&scanned));
+        }
+        if let (Some(mut catalogue), ReadOp::Names { of_edges }) = (catalogue, look.question) {
+            if catalogue.read_on(&view, group, clock)? {
+                learn(&|watch| watch.catalogue.iter_mut().for_each(|known| known.take(&catalogue)));
+            }
+            let wants_all = look.after.is_none() && !matches!(look.until, Some(Until::Place(_)));
+            if wants_all && catalogue.covers(look.timestamp) {
+                hints.names = catalogue.names(&view, group, look.timestamp, *of_edges)?;
+                if hints.names.is_none() && hints.sees_all {
+                    // A name may be gone. Readers that are still scanning must not add to the next catalogue.
+                    let mut post = lock(&post);
+                    post.begun += 1;
+                    post.watch.iter_mut().for_each(|watch| watch.catalogue = None);
+                }
+            }
+        }
+        read_with(&view, group, look, &hints, quota)
+    }
+
+    /// Whether an admitted reader would meet no intent, and find no version from a timestamp on. `false` if that is not known.
+    pub fn is_unchanged(&self, group: GroupId, since: Timestamp) -> Result<bool, StoreError> {
+        let post = self.post(group);
+        let mut post = lock(&post);
+        if post.watch.is_none() {
+            post.begin(&self.store.group_view(group), group)?;
+        }
+        Ok(post
+            .watch
+            .as_ref()
+            .is_some_and(|watch| (watch.locked.is_empty() || mutant!(M339)) && watch.newest < since))
+    }
+
+    /// A timestamp at which the replica is [closed](txn::closed_timestamp): `wanted` or above, or else the highest.
+    pub fn closed(&self, group: GroupId, wanted: Timestamp) -> Result<Timestamp, StoreError> {
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let is_still = held.under_way == 0;
+        if let Some(watch) = &mut held.watch {
+            let is_known = is_still && watch.locked.is_empty();
+            if is_known {
+                watch.closed = txn::closed_timestamp(watch.clock, []);
+            }
+            if is_known || watch.closed >= wanted {
+                return Ok(watch.closed);
+            }
+        }
+        let view = self.store.group_view(group);
+        held.begin(&view, group)?;
+        let (begun, first) = (held.begun, held.watch.as_ref().and_then(|watch| watch.first_locks(group)));
+        drop(held);
+        applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+        let closed = cut::closed_timestamp(&view, group, first.as_ref())?;
+        let mut held = lock(&post);
+        let is_same = held.begun == begun;
+        held.watch.iter_mut().filter(|_| is_same).for_each(|watch| watch.closed = watch.closed.max(closed));
+        Ok(closed)
+    }
+
+    /// A timestamp that no version is above, if the replica is watched.
+    pub fn newest_version(&self, group: GroupId) -> Option<Timestamp> {
+        lock(self.posts().get(&group)?).watch.as_ref().map(|watch| watch.newest)
+    }
+
+    /// Loads a table into the row cache. Loads of one group must not overlap.
+    pub fn cache(
+        &self,
+        group: GroupId,
+        table: CachedTable,
+        bytes_max: usize,
+    ) -> Result<CacheLoad, StoreError> {
+        let post = self.post(group);
+        let mut held = lock(&post);
+        let (view, is_still) = (self.store.group_view(group), held.under_way == 0);
+        held.begin(&view, group)?;
+        let Some(watch) = held.watch.as_mut().filter(|_| is_still) else { return Ok(CacheLoad::Busy) };
+        watch.cache.begin_load(table);
+        drop(held);
+        let copy = TableCopy::read(&view, group, table, bytes_max)?;
+        Ok(lock(&post).watch.as_mut().map_or(CacheLoad::Busy, |watch| watch.cache.end_load(copy)))
+    }
+
+    /// The size of a table, if it is in the row cache.
+    pub fn cached_bytes(&self, group: GroupId, table: CachedTable) -> Option<usize> {
+        lock(self.posts().get(&group)?).watch.as_ref()?.cache.bytes(table)
+    }
+
+    /// Removes a table from the row cache.
+    pub fn evict(&self, group: GroupId, table: CachedTable) {
+        let post = self.post(group);
+        // Freed after the lock is released.
+        let _copy = lock(&post).watch.as_mut().map(|watch| watch.cache.evict(table));
+    }
+
+    /// The transactions whose locks may hide something from a reader.
+    pub fn holders(&self, group: GroupId, concern: Concern<'_>) -> Result<BTreeSet<Holder>, StoreError> {
+        let post = self.post(group);
+        let held = lock(&post);
+        if held.unlocked_at == Some(held.lockings) {
+            return Ok(BTreeSet::new());
+        }
+        let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
+        let first = held.watch.as_ref().and_then(|watch| watch.first_locks(group));
+        drop(held);
+        applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+        let holders = holders_of(&view, group, concern, first.as_ref())?;
+        if holders.is_none() {
+            lock(&post).unlocked_at = still_at;
+        }
+        Ok(holders.unwrap_or_default())
+    }
+
+    /// The records and lock holders that cleanup looks for. Every leader asks twice a second, and nearly always there are none.
+    pub fn left(&self, group: GroupId) -> Result<Left, StoreError> {
+        let post = self.post(group);
+        let held = lock(&post);
+        if held.clean_at == Some(held.lockings) {
+            return Ok(Left::default());
+        }
+        let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
+        let first = held.watch.as_ref().and_then(|watch| watch.first_locks(group));
+        drop(held);
+        applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+        let (records, holders) = left_from(&view, group, first.as_ref())?;
+        if first.is_none() && !holders.is_empty() {
+            // A large commit that has read nothing has begun no watch.
+            let mut post = lock(&post);
+            post.begin(&self.store.group_view(group), group)?;
+        }
+        if records.is_empty() && holders.is_empty() {
+            lock(&post).clean_at = still_at;
+        }
+        Ok((records, holders))
+    }
+
+    fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
+        let known = self.posts().get(&group).cloned();
+        known.unwrap_or_else(|| {
+            let mut posts = self.posts.write().expect("no holder of this lock panics");
+            Arc::clone(posts.get_or_insert_with(group, Arc::default))
+        })
+    }
+
+    fn posts(&self) -> RwLockReadGuard<'_, Posts> {
+        self.posts.read().expect("no holder of this lock panics")
+    }
+}
+
+impl Post {
+    /// Begins to watch, if that is possible now. The view was taken under the post's lock.
+    fn begin(&mut self, view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
+        if self.watch.is_some() || self.under_way > 0 {
+            return Ok(());
+        }
+        let index = applied(view, group)?.ok_or(StoreError::NoState(group.0))?.position.index;
+        let mut locked = BTreeSet::new();
+        view.scan(&KeyRange::prefix(&rows::key(group, HELD, &[])), Order::Ascending, &mut |key, _| {
+            locked.insert(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        let clock = clock_of(view, group)?;
+        let activation = activation_of(view, group)?;
+        let horizon = Horizon::of(view, group)?;
+        let newest = match activation {
+            Some(activation) => activation
+                .floor
+                .max(changes::newest(view, group)?.unwrap_or_default())
+                .max(horizon.last_removed()),
+            None => clock,
+        };
+        self.watch = Some(Watch {
+            clock,
+            newest,
+            has_change_rows: activation.is_some(),
+            retained: horizon.oldest,
+            closed: Timestamp::ZERO,
+            locked,
+            applied: index,
+            recent: RecentChanges::new(clock),
+            filters: MembershipFilters::default(),
+            catalogue: None,
+            cache: RowCache::default(),
+        });
+        self.begun += 1;
+        Ok(())
+    }
+
+    /// Notes a batch. Returns the intents that it removes.
+    fn pass<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> BTreeSet<Vec<u8>> {
+        self.under_way += 1;
+        let is_of_transaction =
+            |change: Change<'_>| matches!(rows::table_of(change.key), Some(INTENT | RECORD));
+        self.lockings += u64::from(changes.clone().any(is_of_transaction));
+        let unlocked = self.watch.as_mut().and_then(|watch| watch.note(changes));
+        if unlocked.is_none() {
+            self.watch = None;
+        }
+        unlocked.unwrap_or_default()
+    }
+}
+
+impl Watch {
+    fn first_locks(&self, group: GroupId) -> Option<FirstLocks> {
+        let (mut first, mut rest) = (Vec::new(), self.locked.range::<Vec<u8>, _>(..));
+        while let Some(key) = rest.next() {
+            rest = self.locked.range(KeyRange::prefix(split_held_key(group, key)?.0).end?..);
+            first.push(key.clone());
+        }
+        Some(first)
+    }
+
+    /// The keys of the intents of all other transactions; `None` if they are too many. A commit validates each of its reads, and
+    /// must not pass all its own locks each time.
+    fn intents(&self, group: GroupId, ignored: &[Attempt]) -> Option<BTreeSet<Vec<u8>>> {
+        let (mut intents, mut rest) = (BTreeSet::new(), self.locked.range::<Vec<u8>, _>(..));
+        while let Some(key) = rest.next() {
+            let (prefix, attempt, intent) = split_held_key(group, key)?;
+            if ignored.contains(&attempt) {
+                rest = self.locked.range(KeyRange::prefix(prefix).end?..);
+            } else if intents.insert(intent) && intents.len() > bound!(LOCKED_MAX) {
+                return None;
+            }
+        }
+        Some(intents)
+    }
+
+    /// Notes a batch. `None`: it is not that of the log's next entries, and the watch is invalid.
+    fn note<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> Option<BTreeSet<Vec<u8>>> {
+        let applied = changes.clone().filter(|change| rows::table_of(change.key) == Some(APPLIED)).last()?;
+        self.applied = Some(Applied::decode(applied.value?).ok()?.position.index)
+            .filter(|index| *index > self.applied)?;
+        let mut unlocked = BTreeSet::new();
+        for change @ Change { key, value, .. } in changes {
+            self.cache.note(change);
+            match (rows::table_of(key)?, value) {
+                (IMPORTING | LEVEL, _) => return None,
+                (CLOCK, Some(row)) => {
+                    self.clock = self.clock.max(Timestamp(u64::from_le_bytes(row[..].try_into().ok()?)));
+                    self.newest = if self.has_change_rows { self.newest } else { self.clock };
+                }
+                (CHANGE, Some(_)) => {
+                    self.newest = self.newest.max(changes::timestamp_of(key)?);
+                    self.recent.note(key);
+                }
+                (HORIZON, Some(row)) => {
+                    // A change row may have come and gone within the batch.
+                    let horizon = Horizon::parse(row).ok()?;
+                    self.retained = horizon.oldest;
+                    self.newest =
+                        self.newest.max(if mutant!(M382) { Timestamp::ZERO } else { horizon.last_removed() });
+                }
+                (INTENT, _) => {}
+                (HELD, Some(_)) => {
+                    unlocked.remove(key);
+                    self.locked.insert(key.to_vec());
+                }
+                (HELD, None) => drop(unlocked.insert(key.to_vec())),
+                (_, Some(row)) => {
+                    self.filters.note(key);
+                    self.catalogue.as_mut().map_or(Ok(()), |catalogue| catalogue.note(key, row)).ok()?;
+                }
+                (_, None) => {}
+            }
+        }
+        Some(unlocked)
+    }
+}
+
+impl<S: GraphStore> ReadView for Watched<S> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.store.get(key)
+    }
+
+    fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+        self.store.scan(range, order, visit)
+    }
+}
+
+impl<S: GraphStore> GraphStore for Watched<S> {
+    type View = S::View;
+
+    fn view(&self) -> S::View {
+        self.store.view()
+    }
+
+    fn group_view(&self, group: GroupId) -> S::View {
+        self.store.group_view(group)
+    }
+
+    fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        let group_at =
+            |at| batch.change(at).key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
+        // Nearly always there is one group, which needs no list.
+        let (mut earlier, mut last, mut start) = (Vec::new(), None, 0);
+        while start < batch.len() {
+            let group = group_at(start);
+            let end = (start + 1..batch.len()).find(|&at| group_at(at) != group).unwrap_or(batch.len());
+            if let Some(group) = group {
+                let post = self.post(group);
+                let unlocked = lock(&post).pass((start..end).map(|at| batch.change(at)));
+                earlier.extend(last.replace((post, unlocked)));
+            }
+            start = end;
+        }
+        let is_version =
+            |change: &Change<'_>| change.value.is_some() && rows::table_of(change.key) == Some(CHANGE);
+        let versions = batch.changes().filter(is_version).count();
+        let committed = self.store.commit(batch);
+        self.versions.fetch_add(versions as u64, Relaxed);
+        for (post, unlocked) in earlier.into_iter().chain(last) {
+            let mut post = lock(&post);
+            post.under_way -= 1;
+            match &mut post.watch {
+                Some(watch) if committed.is_ok() => {
+                    unlocked.iter().for_each(|key| _ = watch.locked.remove(key));
+                }
+                watch => *watch = None,
+            }
+        }
+        committed
+    }
+
+    fn persist(&self) -> Result<(), StoreError> {
+        self.store.persist()
+    }
+
+    fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
+        let post = self.post(group);
+        {
+            let mut post = lock(&post);
+            post.under_way += 1;
+            post.lockings += 1;
+            post.watch = None;
+        }
+        let ended = self.store.end_group(group);
+        lock(&post).under_way -= 1;
+        ended
+    }
+
+    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+        self.store.begin_persist(all)
+    }
+
+    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
+        self.store.scrub(request)
+    }
+
+    fn is_full(&self) -> bool {
+        self.store.is_full()
+    }
+
+    fn figures(&self) -> StoreFigures {
+        self.store.figures()
+    }
+}
+
+/// Visits the first rows of a range. Returns the rest of the range, if any.
+fn read_some(
+    view: &impl ReadView,
+    range: &KeyRange,
+    mut rows: usize,
+    mut show: impl FnMut(&[u8], &[u8]),
+) -> Result<Option<KeyRange>, StoreError> {
+    let mut rest = None;
+    view.scan(range, Order::Ascending, &mut |key, row| {
+        if rows == 0 {
+            rest = Some(KeyRange { start: key.to_vec(), end: range.end.clone() });
+            return ControlFlow::Break(());
+        }
+        rows -= 1;
+        show(key, row);
+        ControlFlow::Continue(())
+    })?;
+    Ok(rest)
+}
+
+/// The range that is left after two scans from the same start. `None`: nothing is left.
+fn shorter(one: Option<&KeyRange>, other: Option<&KeyRange>) -> Option<KeyRange> {
+    one.zip(other).map(|(one, other)| if one.start > other.start { one } else { other }).cloned()
+}

@@ -1,0 +1,103 @@
+//! What a host asks of the application.
+
+use alloc::{boxed::Box, string::String, vec::Vec};
+use core::fmt;
+
+use kotoba_consensus::raft::{Configuration, GroupId, Index, ReplicaId, RoleReport};
+
+use super::{ReplicaError, RequestError, StateMachine, Task};
+
+/// Something to do. `T` is the application's tag of a request; `To` is the address of a packet.
+#[must_use]
+pub enum Action<M: StateMachine, T, To = ReplicaId> {
+    /// Send a packet. It may be lost, duplicated or delayed; reordering only costs throughput.
+    Send {
+        /// The recipient, which passes it to `receive`.
+        to: To,
+        /// Its bytes, at most [`PACKET_BYTES_MAX`](super::PACKET_BYTES_MAX).
+        packet: Vec<u8>,
+    },
+    /// Run a task on the [`Storage`](super::Storage) and pass its result to `complete`. Tasks may run on any thread, in any
+    /// order and concurrently, but none may be dropped.
+    Task(Task<M>),
+    /// A proposal or a read has ended.
+    Reply {
+        /// The request's tag.
+        tag: T,
+        /// Its outcome.
+        result: Result<Response<M::Reply>, RequestError>,
+    },
+    /// A membership change or a leadership transfer has ended.
+    Reconfigured {
+        /// The request's tag.
+        tag: T,
+        /// Its outcome.
+        result: Result<(), RequestError>,
+    },
+    /// Something worth logging.
+    Event(Box<Event>),
+}
+
+/// The result of a proposal or a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response<R> {
+    /// The command's log index, or the applied index at which the query ran.
+    pub index: Index,
+    /// The state machine's reply.
+    pub value: R,
+}
+
+/// A change in a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// The role, the term or the known leader changed.
+    Role(GroupId, RoleReport),
+    /// The membership changed; it may not be committed yet.
+    Members(GroupId, Configuration),
+    /// The log was compacted up to this entry.
+    Compacted(GroupId, Index),
+    /// The state was replaced by a peer's snapshot at this entry.
+    SnapshotInstalled(GroupId, Index),
+    /// This many log entries are damaged and are being fetched from peers.
+    Repairing(GroupId, usize),
+    /// A disk operation failed for this reason. The replica continues.
+    Warning(GroupId, String),
+    /// The disk is full (`true`) or has space again. Writes are retried.
+    DiskFull(bool),
+    /// The replica serves no more requests. [`Member::poll`](super::Member::poll) returns this as an error.
+    Failed(GroupId, ReplicaError),
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Role(group, RoleReport { role, term, leader }) => {
+                write!(f, "{group}: {role:?} in term {}", term.0)?;
+                leader.map_or(Ok(()), |leader| write!(f, ", the leader is {}", leader.0))
+            }
+            Self::Members(group, members) => write!(f, "{group}: the members are {members:?}"),
+            Self::Compacted(group, index) => write!(f, "{group}: compacted the log up to entry {}", index.0),
+            Self::SnapshotInstalled(group, index) => {
+                write!(f, "{group}: installed a snapshot at entry {}", index.0)
+            }
+            Self::Repairing(group, count) => write!(f, "{group}: repairing damaged log entries: {count}"),
+            Self::Warning(group, reason) => write!(f, "{group}: {reason}"),
+            Self::DiskFull(true) => f.write_str("the disk is full"),
+            Self::DiskFull(false) => f.write_str("the disk has space again"),
+            Self::Failed(group, error) => write!(f, "{group}: {error}"),
+        }
+    }
+}
+
+impl<M: StateMachine, T, To: fmt::Debug> fmt::Debug for Action<M, T, To> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Send { to, packet } => write!(f, "Send({to:?}, {} bytes)", packet.len()),
+            Self::Task(task) => task.fmt(f),
+            Self::Reply { result, .. } => write!(f, "Reply({:?})", result.as_ref().map(|done| done.index)),
+            Self::Reconfigured { result, .. } => write!(f, "Reconfigured({result:?})"),
+            Self::Event(event) => event.fmt(f),
+        }
+    }
+}

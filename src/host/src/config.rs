@@ -1,0 +1,149 @@
+//! Settings of a host and of its groups.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use kotoba_consensus::{
+    multiraft::Routes,
+    raft::{GroupId, Limits, ReplicaId, Timing},
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::StartError;
+
+/// Identifies a cluster. Directories and packets of another cluster are refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ClusterId(pub u64);
+
+impl ClusterId {
+    /// The id of the cluster with this name.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        Self(xxh3_64(name.as_bytes()))
+    }
+}
+
+/// Settings of a host. Begin with [`Config::new`], then change fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Config {
+    /// The same on all members.
+    pub cluster: ClusterId,
+    /// Heartbeat interval, election timeout, leases.
+    pub timing: Timing,
+    /// Flow control.
+    pub limits: Limits,
+    /// Seeds the election timeouts. Any value works: the replica id is mixed in.
+    pub seed: u64,
+    /// A request without a result ends with an error after this time. Default: 10 s.
+    pub request_timeout: Duration,
+    /// How long `add_voter` waits for the new member to catch up. Default: 10 minutes.
+    pub catch_up_timeout: Duration,
+    /// The log is compacted after this many bytes were applied, or the size of the last snapshot up to 1 GiB, so that
+    /// snapshots cost a bounded share of the writes. An entry counts as its command plus 64 bytes. Default: 16 MiB.
+    pub compact_after_bytes: u64,
+    /// Bytes of log that a leader keeps for lagging followers when it compacts. Default: 16 MiB.
+    pub retain_bytes: u64,
+    /// Bytes of applied entries that stay cached. Default: 4 MiB.
+    pub cache_bytes: u64,
+    /// Size of a log file, at least 20 KiB. Default: 16 MiB.
+    pub segment_bytes: u64,
+    /// The most entries in one call of `apply_batch`. Default: 1,024.
+    pub apply_batch: usize,
+}
+
+impl Config {
+    /// The defaults, for the cluster with this name.
+    #[must_use]
+    pub fn new(cluster: &str) -> Self {
+        Self {
+            cluster: ClusterId::named(cluster),
+            timing: Timing::default(),
+            limits: Limits::default(),
+            seed: 0,
+            request_timeout: Duration::from_secs(10),
+            catch_up_timeout: Duration::from_secs(600),
+            compact_after_bytes: 16 << 20,
+            retain_bytes: 16 << 20,
+            cache_bytes: 4 << 20,
+            segment_bytes: 16 << 20,
+            apply_batch: 1024,
+        }
+    }
+
+    pub(super) fn validate(&self) -> Result<(), StartError> {
+        let (Self { timing, limits, .. }, most) = (self, Limits::default());
+        let windows = [limits.inflight_messages, limits.reads_waiting, limits.writes_outstanding];
+        let rules = [
+            (!timing.heartbeat.is_zero(), "timing.heartbeat must not be zero"),
+            (timing.heartbeat < timing.election, "timing.election must be longer than timing.heartbeat"),
+            (!self.request_timeout.is_zero(), "request_timeout must not be zero"),
+            (self.apply_batch > 0, "apply_batch must not be zero"),
+            (
+                (1..=most.append_entries).contains(&limits.append_entries),
+                "limits.append_entries must be between 1 and its default",
+            ),
+            (
+                (1..=most.snapshot_chunk_bytes).contains(&limits.snapshot_chunk_bytes),
+                "limits.snapshot_chunk_bytes must be between 1 and its default",
+            ),
+            (limits.append_bytes <= most.append_bytes, "limits.append_bytes must not exceed its default"),
+            (
+                limits.uncommitted_bytes <= most.uncommitted_bytes,
+                "limits.uncommitted_bytes must not exceed its default",
+            ),
+            (
+                !windows.contains(&0) && limits.snapshot_chunks_in_flight > 0,
+                "limits must allow at least one message, chunk, read and write at a time",
+            ),
+        ];
+        rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, rule)| Err(StartError::Config(rule)))
+    }
+}
+
+/// What a replica does if its storage is empty. With stored data, all three resume from it.
+///
+/// A replica whose storage was lost has forgotten its votes and acknowledgements. It must [`Join`](Self::Join) under a new
+/// id; [`Resume`](Self::Resume) guards against starting it under the old one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// Creates a new group with these voters. All of them must pass the same list and the same initial state.
+    Bootstrap(Vec<ReplicaId>),
+    /// Waits until the leader of an existing group adds it.
+    Join,
+    /// Refuses to start.
+    Resume,
+}
+
+/// One replica on a [`Host`](super::Host).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GroupConfig<M> {
+    /// The group.
+    pub group: GroupId,
+    /// The replica's id: the same at every start, and never reused after its data is lost.
+    pub replica: ReplicaId,
+    /// What to do if nothing of the group is stored.
+    pub start: Start,
+    /// The state machine; `None` for a witness.
+    pub machine: Option<M>,
+    /// The peer of each replica. With `None`, replica `n` is on peer `n`.
+    pub routes: Option<Routes>,
+    /// Deletes what is stored of the group. Set it for one start only, with a new replica id and routes,
+    /// to replace a damaged replica.
+    pub danger_discard: bool,
+}
+
+impl<M> GroupConfig<M> {
+    /// A full replica in a group whose replica ids equal their peers' ids.
+    #[must_use]
+    pub fn new(group: GroupId, replica: ReplicaId, start: Start, machine: M) -> Self {
+        Self { machine: Some(machine), ..Self::witness(group, replica, start) }
+    }
+
+    /// A witness: it votes, and has neither commands nor a state machine.
+    #[must_use]
+    pub fn witness(group: GroupId, replica: ReplicaId, start: Start) -> Self {
+        Self { group, replica, start, machine: None, routes: None, danger_discard: false }
+    }
+}

@@ -1,0 +1,45 @@
+//! A replicated state machine for any runtime: the place to start embedding. It must not own a thread, a socket or a clock,
+//! nor depend on the graph database.
+//!
+//! You supply a [`StateMachine`], move packets, run disk tasks and pass the time. A [`Member`] does the rest: recovery, log
+//! repair, snapshots, compaction, membership changes and linearizable reads. [`Host`] does the same for many groups. Neither
+//! has a thread, a socket or a clock, and the simulator runs this code under all its faults.
+//!
+//! `docs/embedding.md` in the repository is the guide: real files and threads, outcomes, members, failures and formats.
+#![cfg_attr(not(feature = "std"), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+#[macro_use]
+extern crate kotoba_base;
+#[cfg(all(test, not(feature = "std")))]
+extern crate std;
+
+mod action;
+mod config;
+#[doc(hidden)]
+pub mod engine;
+mod envelope;
+mod error;
+mod machine;
+mod member;
+mod scheduler;
+mod storage;
+
+pub use action::{Action, Event, Response};
+#[doc(no_inline)]
+pub use bytes::Bytes;
+pub use config::{ClusterId, Config, GroupConfig, Start};
+pub use envelope::PACKET_BYTES_MAX;
+pub use error::{PacketError, ReplicaError, RequestError, StartError};
+#[doc(no_inline)]
+pub use kotoba_consensus::raft::{ConfigurationChange, Index, Position, ReplicaId};
+pub use machine::{ApplyError, Snapshot, SnapshotError, StateMachine};
+pub use member::Member;
+pub use scheduler::Host;
+#[cfg(feature = "disk")]
+pub use storage::SharedStorage;
+pub use storage::{
+    Completion, Disks, LogStore, LogTask, SnapshotReader, SnapshotStore, SnapshotTask, SnapshotWriter,
+    Storage, Task, restore_from_slice, snapshot_to_vec,
+};

@@ -1,0 +1,324 @@
+//! [`Host`]: the engine under a first-in, first-out schedule.
+
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
+use core::{fmt, mem};
+
+use bytes::Bytes;
+use kotoba_consensus::{
+    multiraft::{NodeInput, Routes},
+    raft::{ConfigurationChange, GroupId, Instant, Now, PeerId, ReadMode, Replica, ReplicaId, Restored},
+};
+use kotoba_storage::disk::AppendDisk;
+
+use super::{
+    Action, Completion, Config, Disks, Event, GroupConfig, PacketError, ReplicaError, Start, StartError,
+    StateMachine, Storage, Task,
+    engine::{self, Effect, Engine, Envelope, Step},
+};
+
+/// Pieces of work in one round of polls, beyond a few for each that was queued when it began. Then the caller gets its turn, so
+/// that replaying a long log delays neither packets nor the flush.
+const ROUND_WORK: usize = 64;
+
+/// The replicas of many groups on one peer. They share one log, one flush and one heartbeat packet per peer.
+///
+/// The methods are those of [`Member`](super::Member), which documents them, with a group as their first argument. A group
+/// that cannot start or continue is reported as [`Event::Failed`], and the others go on.
+pub struct Host<M: StateMachine, T> {
+    peer: PeerId,
+    engine: Engine<M, T>,
+    /// Groups that could not start, until they are reported.
+    pub(super) failures: VecDeque<(GroupId, ReplicaError)>,
+    work: VecDeque<Work<M, T>>,
+    /// The open batch of proposals of each group.
+    batches: BTreeMap<GroupId, Batch<T>>,
+    timers: BTreeMap<Instant, Vec<Step>>,
+    /// The latest time seen. The core must never see it go back.
+    clock: Instant,
+    /// When a tick was last queued in this round.
+    ticked: Option<Instant>,
+    /// The work left in this round; `None` between rounds.
+    budget: Option<usize>,
+}
+
+enum Work<M: StateMachine, T> {
+    Step(Step),
+    Packet(Envelope),
+    Completion(Completion<M>),
+    Propose(GroupId, Batch<T>),
+    Read(GroupId, M::Query, ReadMode, T),
+    Reconfigure(GroupId, ConfigurationChange, T),
+    AddVoter(GroupId, ReplicaId, T),
+    Transfer(GroupId, Option<ReplicaId>, T),
+    ShutDown,
+}
+
+struct Batch<T> {
+    commands: Vec<Bytes>,
+    tags: Vec<T>,
+    bytes: u64,
+}
+
+impl<T> Default for Batch<T> {
+    fn default() -> Self {
+        Self { commands: Vec::new(), tags: Vec::new(), bytes: 0 }
+    }
+}
+
+impl<M: StateMachine, T> Host<M, T> {
+    /// Recovers or creates the groups on these disks. Waits for the disks.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or the disks fail or belong to another peer or cluster.
+    pub fn open<D: AppendDisk>(
+        config: Config,
+        peer: PeerId,
+        groups: Vec<GroupConfig<M>>,
+        disks: Disks<D>,
+        now: impl Into<Now>,
+    ) -> Result<(Self, Storage<D>), StartError> {
+        config.validate()?;
+        let mut first_states = BTreeMap::new();
+        for group in &groups {
+            if first_states.insert(group.group, first_state(peer, group)?).is_some() {
+                return Err(StartError::Config("a group must be listed only once"));
+            }
+        }
+        let (now, seed) = (now.into(), config.seed);
+        let mut recovered =
+            engine::open(config, peer, disks, &groups, |group| first_states[&group.group].clone())?;
+        let start = |group: GroupConfig<M>| {
+            let id = group.group;
+            recovered.start(now, group, seed.wrapping_add(id.0.into())).err().map(|error| (id, error))
+        };
+        let host = Self {
+            peer,
+            failures: groups.into_iter().filter_map(start).collect(),
+            engine: recovered.engine,
+            work: VecDeque::new(),
+            batches: BTreeMap::new(),
+            timers: BTreeMap::new(),
+            clock: now.monotonic,
+            ticked: None,
+            budget: None,
+        };
+        Ok((host, recovered.storage))
+    }
+
+    /// Proposes a command.
+    pub fn propose(&mut self, group: GroupId, command: impl Into<Bytes>, tag: T) {
+        let (command, limits) = (command.into(), &self.engine.config().limits);
+        let batch = self.batches.entry(group).or_default();
+        let bytes = command.len() as u64;
+        let is_full = batch.commands.len() as u64 == limits.append_entries
+            || batch.bytes + bytes > limits.append_bytes.min(limits.uncommitted_bytes);
+        if is_full && !batch.commands.is_empty() {
+            self.work.push_back(Work::Propose(group, mem::take(batch)));
+        }
+        batch.commands.push(command);
+        batch.tags.push(tag);
+        batch.bytes += bytes;
+    }
+
+    /// Begins a linearizable read.
+    pub fn read(&mut self, group: GroupId, query: M::Query, mode: ReadMode, tag: T) {
+        self.work.push_back(Work::Read(group, query, mode, tag));
+    }
+
+    /// Adds a voter.
+    pub fn add_voter(&mut self, group: GroupId, replica: ReplicaId, tag: T) {
+        self.after_proposals(Work::AddVoter(group, replica, tag));
+    }
+
+    /// Changes the membership.
+    pub fn reconfigure(&mut self, group: GroupId, change: ConfigurationChange, tag: T) {
+        self.after_proposals(Work::Reconfigure(group, change, tag));
+    }
+
+    /// Transfers leadership.
+    pub fn transfer_leadership(&mut self, group: GroupId, to: Option<ReplicaId>, tag: T) {
+        self.after_proposals(Work::Transfer(group, to, tag));
+    }
+
+    /// Compacts a group's log now.
+    pub fn compact(&mut self, group: GroupId) {
+        let retention = self.engine.retention(group);
+        self.engine.compact(group, retention);
+    }
+
+    /// Says on which peers a group's replicas are.
+    pub fn set_routes(&mut self, group: GroupId, routes: Routes) {
+        self.engine.set_routes(group, routes);
+    }
+
+    /// Takes a packet, and returns its sender.
+    ///
+    /// # Errors
+    /// If it is malformed or misdirected; it is dropped.
+    pub fn receive(&mut self, packet: impl Into<Bytes>) -> Result<PeerId, PacketError> {
+        let envelope = Envelope::decode(packet.into(), self.engine.config().cluster, self.peer)?;
+        let from = envelope.from;
+        self.work.push_back(Work::Packet(envelope));
+        Ok(from)
+    }
+
+    /// Reports that a peer's connection was closed.
+    pub fn disconnected(&mut self, peer: PeerId) {
+        self.input(NodeInput::PeerClosed(peer));
+    }
+
+    /// Takes the result of a task.
+    pub fn complete(&mut self, completion: Completion<M>) {
+        self.work.push_back(Work::Completion(completion));
+    }
+
+    /// Stops all replicas.
+    pub fn shut_down(&mut self) {
+        self.after_proposals(Work::ShutDown);
+    }
+
+    /// Does the pending work up to the next action.
+    pub fn poll(&mut self, now: impl Into<Now>) -> Option<Action<M, T, PeerId>> {
+        let mut now = now.into();
+        self.clock = self.clock.max(now.monotonic);
+        now.monotonic = self.clock;
+        loop {
+            match self.engine.next_effect() {
+                Some(Effect::Action(action)) => return Some(action),
+                Some(Effect::Send(envelope)) => {
+                    let packet = envelope.encode(self.engine.config().cluster);
+                    return Some(Action::Send { to: envelope.to, packet });
+                }
+                Some(Effect::Step(step)) => self.work.push_back(Work::Step(step)),
+                Some(Effect::Timer(at, step)) => self.timers.entry(at).or_default().push(*step),
+                None if self.advance(now) => {}
+                None => break,
+            }
+        }
+        if let Some((group, error)) = self.failures.pop_front() {
+            return Some(Action::Event(Box::new(Event::Failed(group, error))));
+        }
+        // The flush comes last, so that it covers all that was pending.
+        let batch = self.engine.take_batch();
+        self.budget = self.budget.filter(|_| batch.is_some());
+        batch.map(|task| Action::Task(Task::Log(task)))
+    }
+
+    /// When to poll again if nothing else happens.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        if self.has_work() {
+            return Some(self.clock);
+        }
+        self.engine.node().deadline().into_iter().chain(self.timers.keys().next().copied()).min()
+    }
+
+    /// A group's replica, unless it is stopped.
+    #[must_use]
+    pub fn replica(&self, group: GroupId) -> Option<&Replica> {
+        self.engine.node().replica(group)
+    }
+
+    /// A group's local state, which may be stale.
+    #[must_use]
+    pub fn machine(&self, group: GroupId) -> Option<&M> {
+        self.engine.group(group)?.machine()
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.work.is_empty() || !self.batches.is_empty()
+    }
+
+    fn close_batches(&mut self) {
+        while let Some((group, batch)) = self.batches.pop_first() {
+            self.work.push_back(Work::Propose(group, batch));
+        }
+    }
+
+    /// Queues work that must not overtake earlier proposals.
+    fn after_proposals(&mut self, work: Work<M, T>) {
+        self.close_batches();
+        self.work.push_back(work);
+    }
+
+    fn input(&mut self, input: NodeInput) {
+        self.work.push_back(Work::Step(Step::Input(Box::new(input))));
+    }
+
+    /// Does one piece of work. Returns whether there was one.
+    fn advance(&mut self, now: Now) -> bool {
+        self.engine.excuse_lateness(now);
+        if let Some(due) = self.timers.first_entry().filter(|first| *first.key() <= now.monotonic) {
+            self.work.extend(due.remove().into_iter().map(Work::Step));
+        }
+        self.close_batches();
+        // The tick queues behind the packets that have arrived, and ahead of later ones: neither starves the other.
+        if self.engine.node().deadline().is_some_and(|due| due <= now.monotonic && self.ticked < Some(due)) {
+            self.ticked = Some(now.monotonic);
+            self.input(NodeInput::Tick);
+        }
+        let budget = self.budget.get_or_insert(ROUND_WORK + 4 * self.work.len());
+        let Some(work) = self.work.pop_front_if(|_| *budget > 0) else {
+            self.ticked = None;
+            return false;
+        };
+        *budget -= 1;
+        if let Some(input) = self.prepare(now, work) {
+            self.engine.handle(now, input);
+            while let Some(output) = self.engine.next_output() {
+                self.engine.process(now, output);
+            }
+        }
+        true
+    }
+
+    fn prepare(&mut self, now: Now, work: Work<M, T>) -> Option<NodeInput> {
+        match work {
+            Work::Step(step) => return self.engine.step(now, step),
+            Work::Packet(envelope) => return self.engine.receive(envelope),
+            Work::Propose(group, Batch { commands, tags, .. }) => {
+                return self.engine.propose(group, commands, tags);
+            }
+            Work::Read(group, query, mode, tag) => return self.engine.read(now, group, (query, mode), tag),
+            Work::Reconfigure(group, change, tag) => return self.engine.reconfigure(group, change, tag),
+            Work::Transfer(group, to, tag) => return self.engine.transfer(group, to, tag),
+            Work::ShutDown => self.engine.shut_down(),
+            Work::AddVoter(group, replica, tag) => self.engine.add_voter(now, group, replica, tag),
+            Work::Completion(completion) => self.engine.complete(now, completion),
+        }
+        None
+    }
+}
+
+/// What a replica begins with if its storage is empty.
+fn first_state<M>(peer: PeerId, group: &GroupConfig<M>) -> Result<Option<Restored>, StartError> {
+    if group.routes.is_none() && group.replica.0 != peer.0 {
+        return Err(StartError::Config("a replica whose id differs from its peer's needs routes"));
+    }
+    match &group.start {
+        Start::Bootstrap(voters) if !voters.contains(&group.replica) => {
+            Err(StartError::Config("Start::Bootstrap must list this member; a later member uses Start::Join"))
+        }
+        Start::Bootstrap(_) if group.machine.is_none() => {
+            Err(StartError::Config("a witness must use Start::Join"))
+        }
+        Start::Bootstrap(_) | Start::Resume if group.danger_discard => {
+            Err(StartError::Config("danger_discard needs Start::Join"))
+        }
+        Start::Bootstrap(voters) => {
+            Restored::founder(voters.iter().copied()).map(Some).map_err(StartError::Voters)
+        }
+        Start::Join => Ok(Some(Restored::default())),
+        Start::Resume => Ok(None),
+    }
+}
+
+impl<M: StateMachine, T> fmt::Debug for Host<M, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("peer", &self.peer).field("groups", &self.engine).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,138 @@
+//! Tasks on snapshot files.
+
+use alloc::{
+    boxed::Box,
+    string::{String, ToString as _},
+    vec::Vec,
+};
+use core::{fmt, ops::Range};
+
+use bytes::Bytes;
+use kotoba_consensus::raft::{BuiltSnapshot, GroupId, PeerId};
+use kotoba_storage::disk::{AppendDisk, DiskError};
+
+use super::{
+    Completion, FileName, FileWriter, Origin, Outcome, SnapshotFile, SnapshotReader, SnapshotWriter,
+};
+use crate::{ClusterId, SnapshotError, StateMachine};
+
+/// A task for the [`SnapshotStore`].
+pub struct SnapshotTask<M: StateMachine> {
+    #[doc(hidden)]
+    pub origin: Origin,
+    #[doc(hidden)]
+    pub group: GroupId,
+    #[doc(hidden)]
+    pub job: Box<SnapshotJob<M, M::Snapshot>>,
+}
+
+impl<M: StateMachine> fmt::Debug for SnapshotTask<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SnapshotTask").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+/// The contents of a [`SnapshotTask`].
+#[derive(Clone, Debug)]
+pub enum SnapshotJob<M, S> {
+    /// Write a frozen view to a file.
+    Save(FileWriter, S),
+    /// Read the chunk of the first queued message to a peer.
+    ReadChunk(SnapshotFile, Range<u64>, PeerId),
+    /// Append received chunks, and finish the file after the last one.
+    StoreChunks(FileWriter, Vec<Bytes>, BuiltSnapshot),
+    /// Replace a machine's state.
+    Restore(SnapshotFile, M),
+    /// Delete a file, complete or not.
+    Remove(FileName),
+}
+
+/// The result of a [`SnapshotJob`].
+#[derive(Clone, Debug)]
+pub enum SnapshotOutcome<M> {
+    /// Of `Save`.
+    Saved(Result<SnapshotFile, String>),
+    /// Of `ReadChunk`.
+    ChunkRead(SnapshotFile, PeerId, Result<Bytes, DiskError>),
+    /// Of `StoreChunks`.
+    ChunksStored(FileName, Result<Progress, DiskError>),
+    /// Of `Restore`.
+    Restored(Result<M, String>),
+    /// Of `Remove`.
+    Removed(FileName, Result<(), DiskError>),
+}
+
+/// How far a received snapshot is stored.
+#[derive(Clone, Debug)]
+pub enum Progress {
+    /// More chunks must follow.
+    Partial(FileWriter),
+    /// It is verified and durable.
+    Complete(SnapshotFile),
+}
+
+/// The snapshot files of a host.
+#[derive(Clone, Debug)]
+pub struct SnapshotStore<D> {
+    #[doc(hidden)]
+    pub disk: D,
+    pub(crate) cluster: ClusterId,
+    pub(crate) origin: Origin,
+}
+
+impl<D: AppendDisk> SnapshotStore<D> {
+    /// Runs a task, waiting for the disk.
+    ///
+    /// # Panics
+    /// If the task belongs to another host.
+    pub fn run<M: StateMachine>(&mut self, task: SnapshotTask<M>) -> Completion<M> {
+        self.origin.expect(task.origin);
+        let outcome = match *task.job {
+            SnapshotJob::Save(writer, view) => SnapshotOutcome::Saved(guarded(|| {
+                SnapshotWriter::save(&mut self.disk, writer, self.cluster, view)
+            })),
+            SnapshotJob::ReadChunk(file, range, peer) => {
+                SnapshotOutcome::ChunkRead(file, peer, file.read_range(&self.disk, range))
+            }
+            SnapshotJob::StoreChunks(writer, chunks, whole) => {
+                SnapshotOutcome::ChunksStored(writer.file.name, self.store(writer, &chunks, whole))
+            }
+            SnapshotJob::Restore(file, mut machine) => {
+                let restored = guarded(|| SnapshotReader::restore(&self.disk, file, &mut machine));
+                SnapshotOutcome::Restored(restored.map(|()| machine))
+            }
+            SnapshotJob::Remove(name) => SnapshotOutcome::Removed(name, self.remove(name)),
+        };
+        Completion { origin: task.origin, outcome: Box::new(Outcome::Snapshot(task.group, outcome)) }
+    }
+
+    fn store(
+        &mut self,
+        mut writer: FileWriter,
+        chunks: &[Bytes],
+        whole: BuiltSnapshot,
+    ) -> Result<Progress, DiskError> {
+        chunks.iter().try_for_each(|chunk| writer.write(&mut self.disk, chunk))?;
+        if writer.length() < whole.bytes {
+            return Ok(Progress::Partial(writer));
+        }
+        writer.finish(&mut self.disk, self.cluster, Some(whole.id)).map(Progress::Complete)
+    }
+
+    fn remove(&mut self, name: FileName) -> Result<(), DiskError> {
+        self.disk.remove(&name.partial())?;
+        self.disk.remove(&name.complete())
+    }
+}
+
+/// Runs the application's code. A panic would only end a worker thread and leave the host waiting, so it becomes an error.
+fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
+    #[cfg(feature = "std")]
+    let work = || {
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+            Err(format!("the state machine panicked: {}", text.unwrap_or("no message")).into())
+        })
+    };
+    work().map_err(|error| error.to_string())
+}

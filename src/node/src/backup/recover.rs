@@ -1,0 +1,499 @@
+//! What is left of a cluster that lost a majority of its nodes for good, as a backup.
+//!
+//! The data directories that are left are read, never continued: a [`Plan`] says for each partition which of them goes
+//! furthest, and whether anything acknowledged can be missing; carried out, it gives a backup from which a new cluster
+//! begins (`backup`). So nobody votes who may have promised something to a node that comes back after all.
+//!
+//! Of the logs that are left, the one with the latest term, and among those the longest, has everything that was committed,
+//! if a majority is left: it could have been elected (Ongaro's thesis, 3.6). All of its entries are applied: the last of
+//! them may never have been acknowledged, which no client can tell from an answer that got lost.
+
+mod consistent;
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+};
+
+use kotoba_consensus::{
+    placement::{MetaGroup, MetaState, PartitionId, Registers},
+    raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
+};
+use kotoba_graph::{self as graph, GraphMachine, snapshot, watch::Watched};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::config::StoreTuning,
+};
+use kotoba_storage::{
+    graph_store::{GraphStore as _, TablesOptions, TablesStore},
+    wal::{
+        DataDirLock, Entry, EntryKind, GatherError, LogId, LogIndex, LogReader, OsDisk, RecoveredGroup,
+        Recovery, WalOptions, WalWriter,
+        commits::{CommitFiles, CommitPoints},
+    },
+};
+use serde::{Deserialize, Serialize};
+
+use super::{MANIFEST, Manifest, SavedPartition, Unfinished, file_name, inspect};
+use crate::{
+    data_dir::identity::Identity,
+    state::{
+        finish_installs,
+        first_state::GENESIS,
+        graph_dir,
+        machine::{self, Machine},
+        snapshots::write_snapshot,
+    },
+};
+
+/// As a node has it: for another type of store the whole graph would be compiled again.
+type Store = Watched<TablesStore>;
+
+const FORMAT: u32 = 1;
+/// Payload bytes of the log that are read at a time.
+const READ_BYTES: u64 = 4 << 20;
+/// Where logs are applied, beside the backup's files until it is finished.
+const WORKSHOP: &str = "applying";
+
+/// What a recovery would give, for somebody to look at before it is carried out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    format: u32,
+    cluster_id: String,
+    replication_factor: u32,
+    /// What is left.
+    directories: Vec<PathBuf>,
+    /// In order of their numbers.
+    pub partitions: Vec<PlannedPartition>,
+    /// What whoever carries it out has to repeat.
+    pub confirm: String,
+}
+
+/// Where the state of one partition comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedPartition {
+    pub(crate) partition: u32,
+    /// The directory whose copy goes furthest; none where no sound one is left: the partition begins empty.
+    pub from: Option<PathBuf>,
+    term: u64,
+    index: u64,
+    /// Sound copies that are left of voters, …
+    copies: usize,
+    /// … and how many voters there were.
+    voters: usize,
+    /// Whether everything that was acknowledged must be there.
+    pub complete: bool,
+}
+
+impl PlannedPartition {
+    /// The same for people.
+    pub fn sentence(&self) -> String {
+        let Self { partition, term, index, copies, voters, .. } = self;
+        match &self.from {
+            Some(from) if *copies == 0 => format!(
+                "partition {partition}: none of {voters} voters is left; the learner in {} goes to entry {index} of term {term}",
+                from.display()
+            ),
+            Some(from) => format!(
+                "partition {partition}: {copies} of {voters} copies are left; the one in {} goes to entry {index} of \
+                 term {term}",
+                from.display()
+            ),
+            None => format!("partition {partition}: no sound copy of {voters} is left, it begins empty"),
+        }
+    }
+}
+
+/// A data directory that is left.
+struct Survivor {
+    dir: PathBuf,
+    _lock: DataDirLock,
+    peer: PeerId,
+    meta: MetaState,
+    registers: Registers,
+    store: Store,
+    recovery: Recovery,
+    commits: CommitPoints,
+}
+
+impl Survivor {
+    /// Opens a data directory as its node would, which must not run.
+    fn open(dir: &Path) -> Result<Self, ClusterError> {
+        let identity = Identity::of(dir)?;
+        let lock = DataDirLock::acquire(dir)?;
+        let Some(membership) = identity.membership() else {
+            let what = format!("{} was never in a cluster", dir.display());
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        };
+        let store = Watched::new(graph_dir::open(dir, &StoreTuning::default())?);
+        let options = WalOptions::new(LogId(identity.incarnation().0));
+        let (writer, recovery) = WalWriter::open(OsDisk::open(&dir.join("wal"))?, options)?;
+        let (_, commits) = CommitFiles::open(&writer.close()?, recovery.log_id);
+        finish_installs(&store, &recovery, &dir.join("snapshots"))?;
+        let meta = machine::stored_meta(&store)?.map_or_else(|| membership.first_state(), Ok)?;
+        let mut survivor = Self {
+            dir: dir.into(),
+            _lock: lock,
+            peer: membership.peer,
+            meta: meta.state().clone(),
+            registers: meta.registers().clone(),
+            store,
+            recovery,
+            commits,
+        };
+        survivor.replay_registers(meta)?;
+        Ok(survivor)
+    }
+
+    /// Brings constraints and users up to the commit index. The map stays as stored: it describes the replicas in the directory.
+    fn replay_registers(&mut self, mut meta: MetaGroup) -> Result<(), ClusterError> {
+        let group = GroupId::META;
+        let Some(committed) = self.committed(group)? else { return Ok(()) };
+        self.read(group, self.applied(group)?.next()..=committed, |entries| {
+            for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Normal) {
+                let _outcome = meta.apply(&entry.payload);
+            }
+            Ok(())
+        })?;
+        self.registers = meta.registers().clone();
+        Ok(())
+    }
+
+    fn applied(&self, group: GroupId) -> Result<Index, ClusterError> {
+        Ok(graph::applied(&self.store, group)?.map_or(Index::ZERO, |applied| applied.position.index))
+    }
+
+    /// The commit index of its replica of a group, where that is sound.
+    fn committed(&self, group: GroupId) -> Result<Option<Index>, ClusterError> {
+        let Some((replica, log)) = self.sound(group)? else { return Ok(None) };
+        let stored = self.commits.get(&group).and_then(|point| point.within(replica, log));
+        Ok(Some(self.applied(group)?.max(stored.unwrap_or_default().index)))
+    }
+
+    /// Its replica of a group and the end of its log, where nothing of that is damaged.
+    fn sound(&self, group: GroupId) -> Result<Option<(ReplicaId, &RecoveredGroup)>, ClusterError> {
+        let replica = self.meta.map.living_at(self.peer).find(|(living, _)| *living == group);
+        let Some(((_, replica), recovered)) = replica.zip(self.recovery.groups.get(&group)) else {
+            return Ok(None);
+        };
+        let applied = graph::applied(&self.store, group)?.map(|applied| applied.position.index);
+        let is_whole = recovered.damage.is_none()
+            && recovered.unreadable.is_empty()
+            && applied.is_some_and(|applied| applied >= recovered.start.position.index);
+        Ok(is_whole.then_some((replica, recovered)))
+    }
+
+    /// Hands over a range of entries, a few MiB at a time.
+    fn read(
+        &self,
+        group: GroupId,
+        range: RangeInclusive<Index>,
+        mut take: impl FnMut(&[Entry]) -> Result<(), ClusterError>,
+    ) -> Result<(), ClusterError> {
+        let log = LogIndex::of_recovery(&self.recovery, 0);
+        let reader = LogReader::new(OsDisk::open(&self.dir.join("wal"))?, self.recovery.log_id);
+        let unreadable = |problem: &dyn std::fmt::Display| {
+            let what = format!("the log in {} cannot be read: {problem}", self.dir.display());
+            ClusterError::new(ErrorCode::DataDirDamaged, what)
+        };
+        let (mut first, last) = range.into_inner();
+        while first <= last {
+            let entries = match log.entries(group, first, last, READ_BYTES) {
+                Ok(entries) => entries,
+                Err(GatherError::OnDisk(plan)) => reader.read(&plan).map_err(|error| unreadable(&error))?,
+                Err(error) => return Err(unreadable(&error)),
+            };
+            let Some(read) = entries.last() else { return Err(unreadable(&"it ends too early")) };
+            first = read.index.next();
+            take(&entries)?;
+        }
+        Ok(())
+    }
+}
+
+/// The members of a group as the end of a log has them.
+fn members(recovered: &RecoveredGroup) -> &Configuration {
+    recovered.configurations.last().map_or(&recovered.start.configuration, |entry| &entry.configuration)
+}
+
+/// Whether a majority is among these: then they could have elected whoever has the furthest log, and it would have had
+/// everything. The members at a log's end may not be committed, so that nothing less will do.
+fn is_majority(configuration: &Configuration, left: &[ReplicaId]) -> bool {
+    [&configuration.voters, &configuration.outgoing].into_iter().filter(|half| !half.is_empty()).all(|half| {
+        let left = half.iter().filter(|voter| left.contains(voter)).count();
+        left > half.len() / 2
+    })
+}
+
+struct Survivors(Vec<Survivor>);
+
+impl Survivors {
+    fn open(directories: &[PathBuf]) -> Result<Self, ClusterError> {
+        let survivors = directories.iter().map(|dir| Survivor::open(dir)).collect::<Result<Vec<_>, _>>()?;
+        let clusters: BTreeMap<_, _> =
+            survivors.iter().map(|survivor| (survivor.meta.cluster_id, &survivor.dir)).collect();
+        let mut clusters = clusters.values();
+        if let (Some(one), Some(other)) = (clusters.next(), clusters.next()) {
+            let what = format!("{} and {} are of different clusters", one.display(), other.display());
+            return Err(ClusterError::new(ErrorCode::DataDirOfOtherCluster, what));
+        }
+        Ok(Self(survivors))
+    }
+
+    /// What the cluster decided last, as far as it is known here.
+    fn meta(&self) -> Result<&MetaState, ClusterError> {
+        let metas = self.0.iter().map(|survivor| &survivor.meta);
+        metas
+            .max_by_key(|meta| meta.map.epoch)
+            .ok_or_else(|| ClusterError::new(ErrorCode::Usage, "there is no data directory to recover from"))
+    }
+
+    /// The latest constraints and users.
+    fn registers(&self) -> Registers {
+        self.0
+            .iter()
+            .map(|survivor| survivor.registers.clone())
+            .max_by_key(Registers::version)
+            .unwrap_or_default()
+    }
+
+    fn plan_for(&self, partition: PartitionId) -> Result<PlannedPartition, ClusterError> {
+        let mut sound = Vec::new();
+        for survivor in &self.0 {
+            if let Some((replica, recovered)) = survivor.sound(partition.group())? {
+                sound.push((recovered.last(), replica, survivor, recovered));
+            }
+        }
+        let left: Vec<ReplicaId> = sound.iter().map(|(_, replica, ..)| *replica).collect();
+        let key = |last: &Position| (last.term, last.index);
+        let furthest = sound.into_iter().max_by_key(|(last, ..)| key(last));
+        let Some((last, _, survivor, recovered)) = furthest else {
+            let voters = self.meta()?.map.group(partition.group()).map_or(0, |group| group.replicas.len());
+            let nothing = PlannedPartition {
+                partition: partition.0,
+                from: None,
+                term: 0,
+                index: 0,
+                copies: 0,
+                voters,
+                complete: false,
+            };
+            return Ok(nothing);
+        };
+        let configuration = members(recovered);
+        Ok(PlannedPartition {
+            partition: partition.0,
+            from: Some(survivor.dir.clone()),
+            term: last.term.0,
+            index: last.index.0,
+            copies: configuration.voters.iter().filter(|voter| left.contains(voter)).count(),
+            voters: configuration.voters.len(),
+            complete: is_majority(configuration, &left),
+        })
+    }
+
+    fn plan(&self) -> Result<Plan, ClusterError> {
+        let meta = self.meta()?;
+        let partitions = (0..meta.map.partition_count).map(|number| self.plan_for(PartitionId(number)));
+        let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
+        Ok(Plan {
+            format: FORMAT,
+            cluster_id: meta.cluster_id.to_string(),
+            replication_factor: meta.replication_factor,
+            directories: self.0.iter().map(|survivor| survivor.dir.clone()).collect(),
+            confirm: confirmation(&partitions),
+            partitions,
+        })
+    }
+}
+
+fn confirmation(partitions: &[PlannedPartition]) -> String {
+    let lost = partitions.iter().filter(|planned| planned.from.is_none()).count();
+    let doubtful = partitions.iter().filter(|planned| !planned.complete).count() - lost;
+    match (lost, doubtful) {
+        (0, 0) => "nothing is missing".to_owned(),
+        (0, doubtful) => format!("{doubtful} partitions may lack their latest writes"),
+        (lost, 0) => format!("{lost} partitions are lost"),
+        (lost, doubtful) => {
+            format!("{lost} partitions are lost and {doubtful} may lack their latest writes")
+        }
+    }
+}
+
+/// Looks at the data directories that are left, whose nodes must not run.
+///
+/// # Errors
+/// Where one cannot be used, or they are of different clusters.
+pub fn plan(directories: &[PathBuf]) -> Result<Plan, ClusterError> {
+    let absolute = |dir: &PathBuf| {
+        let failed = |problem: String| {
+            ClusterError::new(ErrorCode::File, format!("cannot read {}: {problem}", dir.display()))
+        };
+        let found = fs::canonicalize(dir).map_err(|error| failed(error.to_string()))?;
+        match found.to_str() {
+            Some(_) => Ok(found),
+            None => Err(failed("a plan can only name paths that are UTF-8".to_owned())),
+        }
+    };
+    let directories = directories.iter().map(absolute).collect::<Result<Vec<_>, _>>()?;
+    Survivors::open(&directories)?.plan()
+}
+
+impl Plan {
+    /// Reads a plan that was written as JSON.
+    ///
+    /// # Errors
+    /// Where the file is none.
+    pub fn read(path: &Path) -> Result<Self, ClusterError> {
+        let failed =
+            |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
+        let bytes = fs::read(path).map_err(|error| failed(error.to_string()))?;
+        let plan: Self = serde_json::from_slice(&bytes).map_err(|error| failed(error.to_string()))?;
+        if plan.format == FORMAT { Ok(plan) } else { Err(failed(format!("it has format {}", plan.format))) }
+    }
+
+    fn survivors(&self) -> Result<Survivors, ClusterError> {
+        let survivors = Survivors::open(&self.directories)?;
+        if survivors.plan()? != *self {
+            let what = "the data directories are not as they were when the plan was made";
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
+        Ok(survivors)
+    }
+
+    /// Makes a backup of what is left. `progress` hears of each partition.
+    ///
+    /// # Errors
+    /// Where the directories are not as they were when it was made, or the backup cannot be written.
+    pub fn carry_out(&self, backup: &Path, progress: impl Fn()) -> Result<(), ClusterError> {
+        let survivors = self.survivors()?;
+        let unfinished = Unfinished::begin(backup)?;
+        let workbench = Workbench::open(unfinished.path())?;
+        let mut saved = Vec::new();
+        for planned in &self.partitions {
+            let partition = PartitionId(planned.partition);
+            let survivor = survivors.0.iter().find(|survivor| planned.from.as_ref() == Some(&survivor.dir));
+            let source = survivor.map(|survivor| (survivor, Index(planned.index)));
+            saved.push(save(partition, source, &workbench.store, unfinished.path())?.0);
+            progress();
+        }
+        workbench.remove()?;
+        Manifest::new(self.cluster_id.clone(), self.replication_factor, saved)
+            .with(None, &survivors.registers())
+            .write(unfinished.path())?;
+        unfinished.finish(None, MANIFEST)
+    }
+}
+
+/// A temporary store in which logs are applied, so that the survivors' stores stay as they are.
+struct Workbench {
+    dir: PathBuf,
+    store: Store,
+}
+
+impl Workbench {
+    fn open(backup: &Path) -> Result<Self, ClusterError> {
+        let dir = backup.join(WORKSHOP);
+        Ok(Self { store: Watched::new(TablesStore::open(&dir, &TablesOptions::default())?), dir })
+    }
+
+    fn remove(self) -> Result<(), ClusterError> {
+        let Self { dir, store } = self;
+        drop(store);
+        fs::remove_dir_all(&dir)
+            .map_err(|error| ClusterError::new(ErrorCode::File, format!("{}: {error}", dir.display())))
+    }
+}
+
+/// Saves a partition's state with a survivor's log applied up to an index, or an empty one where nothing is left of it. Also
+/// returns the store that holds this state.
+fn save<'a>(
+    partition: PartitionId,
+    source: Option<(&'a Survivor, Index)>,
+    workbench: &'a Store,
+    dir: &Path,
+) -> Result<(SavedPartition, &'a Store), ClusterError> {
+    let (group, path) = (partition.group(), dir.join(file_name(partition)));
+    let failed =
+        |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
+    let write = |store: &Store| write_snapshot(store.group_view(group), group, &path).map_err(failed);
+    let store = match source {
+        Some((survivor, last)) => {
+            let (applied, _) = write(&survivor.store)?;
+            if applied < last {
+                let mut file = fs::File::open(&path).map_err(|error| failed(error.to_string()))?;
+                snapshot::import(workbench, group, &mut file).map_err(|error| failed(error.to_string()))?;
+                let mut machine = Machine::open(group, workbench.clone())?;
+                survivor.read(group, applied.next()..=last, |mut entries| {
+                    while !entries.is_empty() {
+                        let (applied, _) = machine.apply(entries, |_, _| ())?;
+                        entries = &entries[applied..];
+                    }
+                    Ok(())
+                })?;
+                write(workbench)?;
+                workbench
+            } else {
+                &survivor.store
+            }
+        }
+        None => {
+            GraphMachine::create(workbench, group, GENESIS)?;
+            write(workbench)?;
+            workbench
+        }
+    };
+    let synced = fs::File::open(&path).and_then(|file| file.sync_all());
+    synced.map_err(|error| failed(error.to_string()))?;
+    Ok((inspect(dir, partition)?, store))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replicas(ids: impl IntoIterator<Item = u64>) -> Vec<ReplicaId> {
+        ids.into_iter().map(ReplicaId).collect()
+    }
+
+    #[test]
+    fn only_a_majority_has_everything() {
+        let of = |voters| Configuration::of_voters(replicas(voters)).expect("voters");
+        let complete = |voters, left| is_majority(&of(voters), &replicas(left));
+        assert!(complete(1..=3, 1..=2) && !complete(1..=3, 1..=1));
+        assert!(complete(1..=5, 1..=3) && !complete(1..=5, 1..=2));
+        // That there are four may be known to these two alone: the others may have gone on as three.
+        assert!(complete(1..=4, 1..=3) && !complete(1..=4, 1..=2));
+        assert!(complete(1..=1, 1..=1) && !complete(1..=3, 4..=6));
+        // Both halves of a change that is under way decide.
+        let joint = Configuration { outgoing: replicas(3..=5), ..of(1..=3) };
+        assert!(is_majority(&joint, &replicas(2..=4)));
+        assert!(!is_majority(&joint, &replicas(1..=3)));
+    }
+
+    #[test]
+    fn the_confirmation_says_what_is_missing() {
+        let planned = |from: Option<&str>, complete| PlannedPartition {
+            partition: 0,
+            from: from.map(PathBuf::from),
+            term: 1,
+            index: 1,
+            copies: 1,
+            voters: 3,
+            complete,
+        };
+        let (sure, doubtful, lost) =
+            (planned(Some("a"), true), planned(Some("a"), false), planned(None, false));
+        let text = |partitions: &[&PlannedPartition]| {
+            confirmation(&partitions.iter().copied().cloned().collect::<Vec<_>>())
+        };
+        assert_eq!(text(&[&sure]), "nothing is missing");
+        assert_eq!(text(&[&sure, &doubtful]), "1 partitions may lack their latest writes");
+        assert_eq!(text(&[&lost, &sure]), "1 partitions are lost");
+        assert_eq!(text(&[&lost, &doubtful]), "1 partitions are lost and 1 may lack their latest writes");
+    }
+}

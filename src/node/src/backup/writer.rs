@@ -1,0 +1,116 @@
+//! Writing the partitions of a backup from items in any order.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{PartitionId, partition_of},
+    raft::{GroupId, Position},
+};
+use kotoba_graph::{
+    Cid,
+    bulk::{Item, SnapshotWriter},
+    group_prefix,
+};
+use kotoba_rpc::error::ClusterError;
+use kotoba_storage::sort::{Sorted, Sorter};
+
+use super::{SavedPartition, file_name, unwritable};
+
+/// What all partitions of a new backup have in common.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    pub partitions: u32,
+    /// No version may have a later log index.
+    pub position: Position,
+    pub level: FeatureLevel,
+}
+
+impl Shape {
+    /// The group that holds a node and the edges that leave it.
+    pub fn group_of(&self, node: Cid) -> GroupId {
+        partition_of(&node.to_bytes(), self.partitions).group()
+    }
+
+    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        (0..self.partitions).map(|partition| PartitionId(partition).group())
+    }
+}
+
+/// Sorts items into one snapshot for each partition. Its runs are spilled beside them.
+#[derive(Debug)]
+pub struct BackupWriter {
+    dir: PathBuf,
+    shape: Shape,
+    items: Sorter,
+}
+
+/// What a [`BackupWriter`] has made durable.
+#[derive(Debug)]
+pub struct Written {
+    pub partitions: Vec<SavedPartition>,
+    /// Items that were left out because an earlier one had their key.
+    pub duplicates: u64,
+}
+
+impl BackupWriter {
+    pub fn new(dir: &Path, shape: Shape) -> Self {
+        Self { dir: dir.into(), shape, items: Sorter::new(dir) }
+    }
+
+    /// # Errors
+    /// If a run cannot be spilled.
+    pub fn add(&mut self, item: &Item) -> Result<(), ClusterError> {
+        let pushed = self.items.push(&[&item.key], &[&item.sum.to_le_bytes(), &item.value]);
+        pushed.map_err(|error| unwritable(&self.dir, &error))
+    }
+
+    /// Writes the files, and tells `progress` of each. The backup still lacks its manifest.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn finish(mut self, progress: &dyn Fn()) -> Result<Written, ClusterError> {
+        let shape = self.shape;
+        shape.groups().try_for_each(|group| self.add(&Item::level(group, shape.level)))?;
+        let mut items = self.items.finish().map_err(|error| unwritable(&self.dir, &error))?;
+        let mut written = Written { partitions: Vec::new(), duplicates: 0 };
+        for partition in (0..shape.partitions).map(PartitionId) {
+            let path = self.dir.join(file_name(partition));
+            written.write(&path, partition, shape, &mut items).map_err(|error| unwritable(&path, &error))?;
+            progress();
+        }
+        assert!(items.peek().is_none(), "every item belongs to a partition");
+        Ok(written)
+    }
+}
+
+impl Written {
+    fn write(
+        &mut self,
+        path: &Path,
+        partition: PartitionId,
+        shape: Shape,
+        items: &mut Sorted,
+    ) -> io::Result<()> {
+        let (file, prefix, mut last) = (File::create(path)?, group_prefix(partition.group()), Vec::new());
+        let mut snapshot = SnapshotWriter::new(&file, partition.group(), shape.position)?;
+        while let Some((key, record)) = items.peek().filter(|(key, _)| key.starts_with(&prefix)) {
+            if key == last {
+                self.duplicates += 1;
+            } else {
+                let (sum, value) = record.split_first_chunk().expect("a record begins with its sum");
+                snapshot.push((key, value), u128::from_le_bytes(*sum))?;
+                key.clone_into(&mut last);
+            }
+            items.advance()?;
+        }
+        let header = snapshot.finish()?;
+        file.sync_all()?;
+        self.partitions.push(SavedPartition::new(partition, file.metadata()?.len(), &header, shape.level));
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! Room on the disk.
+//!
+//! The log can wait on a full disk and go on; the graph store below the state machines cannot, and stops
+//! for good. So the last bytes of a disk are not used: with less than a reserve free, the log begins no
+//! segment, and the applier does nothing until there is room again. Meanwhile the node leads nothing: the driver
+//! looks at the disk too, and hands leaderships over while the applier still answers the writes that were under way.
+
+use std::{
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use kotoba_runtime::{fs, thread};
+use tokio::time::Instant;
+
+/// Jobs between two looks at a disk that had room.
+const JOBS_PER_LOOK: u32 = 16;
+/// How long jobs still pass once the reserve is touched. The store keeps what they change in memory if it must.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Watches the room on the disk of a directory.
+#[derive(Debug)]
+pub(crate) struct Room {
+    directory: PathBuf,
+    reserve_bytes: u64,
+    poll_interval: Duration,
+    /// Nobody waits for room any more.
+    given_up: AtomicBool,
+}
+
+impl Room {
+    pub(crate) fn new(directory: PathBuf, reserve_bytes: u64, poll_interval: Duration) -> Self {
+        Self { directory, reserve_bytes, poll_interval, given_up: AtomicBool::new(false) }
+    }
+
+    /// Bytes to keep free.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.reserve_bytes
+    }
+
+    /// Lets everything pass: the node stops, whatever the disk says.
+    pub(crate) fn give_up(&self) {
+        self.given_up.store(true, Relaxed);
+    }
+
+    /// Where it cannot be told, there is room: using it will tell.
+    pub(crate) fn is_there(&self) -> bool {
+        self.given_up.load(Relaxed)
+            || fs::free_bytes(&self.directory).map_or(true, |free| free >= self.reserve_bytes)
+    }
+}
+
+/// Stands before a thread's jobs and waits for room.
+pub(crate) struct Gate<F, B> {
+    room: std::sync::Arc<Room>,
+    /// Whether what was done before still waits for room, whatever the disk says: a user may have used up a quota.
+    is_blocked: B,
+    /// Hears that there is no room (`true`), and that there is again (`false`).
+    full: F,
+    jobs: u32,
+    /// Since when it has found no room.
+    short_since: Option<Instant>,
+}
+
+impl<F: Fn(bool), B: Fn() -> bool> Gate<F, B> {
+    pub(crate) fn new(room: std::sync::Arc<Room>, is_blocked: B, full: F) -> Self {
+        Self { room, is_blocked, full, jobs: 0, short_since: None }
+    }
+
+    fn is_open(&self) -> bool {
+        self.room.is_there() && (!(self.is_blocked)() || self.room.given_up.load(Relaxed))
+    }
+
+    /// Returns when the next job may be done.
+    pub(crate) async fn pass(&mut self) {
+        self.jobs = (self.jobs + 1) % JOBS_PER_LOOK;
+        let is_blocked = (self.is_blocked)();
+        if (self.jobs != 1 && !is_blocked && self.short_since.is_none()) || self.is_open() {
+            self.short_since = None;
+            return;
+        }
+        if !is_blocked && self.short_since.get_or_insert_with(Instant::now).elapsed() < GRACE {
+            return;
+        }
+        (self.full)(true);
+        while !self.is_open() {
+            thread::sleep(self.room.poll_interval).await;
+        }
+        self.short_since = None;
+        (self.full)(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, mpsc};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn jobs_wait_for_room_and_whoever_cares_is_told() {
+        let directory = tempfile::tempdir().expect("there is room for a directory");
+        let poll = Duration::from_millis(1);
+        let room = Arc::new(Room::new(directory.path().to_owned(), u64::MAX, poll));
+        let (told, hears) = mpsc::channel();
+        let gives_up = Arc::clone(&room);
+        let mut gate = Gate::new(
+            room,
+            || false,
+            move |full| {
+                gives_up.give_up();
+                told.send(full).expect("it is heard");
+            },
+        );
+        gate.pass().await;
+        assert!(hears.try_recv().is_err(), "what is under way is still answered");
+        gate.short_since = gate.short_since.map(|since| since - GRACE);
+        gate.pass().await;
+        assert_eq!(hears.try_iter().collect::<Vec<_>>(), [true, false]);
+
+        let room = Arc::new(Room::new(directory.path().to_owned(), 1, poll));
+        let mut open = Gate::new(room, || false, |_| panic!("there is room"));
+        for _ in 0..100 {
+            open.pass().await;
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The replicas a node holds when it starts: those that live on it by the map it knew last.
+//!
+//! Three kinds of them are told apart by what the log holds. One whose log is there goes on. One that
+//! the map gave this node shortly before it stopped may have no log yet: it promised nothing, and begins.
+//! One that is known to have begun and is missing from the log was lost with it: it is out of service, for
+//! what it promised is not known any more.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    multiraft::Node,
+    placement::{MemberStatus, MetaState},
+    raft::{GroupId, Index, PeerId, Replica, ReplicaId, Restored},
+};
+use kotoba_graph as graph;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_storage::{
+    graph_store::{GraphStore, StoreError},
+    wal::{
+        GroupWrite, OsDisk, RecoveredGroup, Recovery, WalWriter,
+        commits::{CommitFiles, CommitPoint, CommitPoints},
+    },
+};
+use kotoba_txn::Timestamp;
+
+use super::{Clock, HeldGroup, ReplicaSettings, routes_of};
+use crate::{
+    driver::watcher,
+    handle::status::{GroupFault, name_of},
+    state::machine,
+};
+
+/// What a node knows of its replicas before it looks at the log.
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(crate) peer: PeerId,
+    /// Those it began with: their logs were durable before it took part in anything.
+    pub(crate) begun: BTreeMap<GroupId, ReplicaId>,
+    /// The meta group's state as this node knew it last.
+    pub(crate) meta: MetaState,
+    /// The cluster's feature level there.
+    pub(crate) level: FeatureLevel,
+    /// Up to where numbers for transactions are reserved there.
+    pub(crate) numbers: u64,
+    /// Its registers there.
+    pub(crate) registers: kotoba_consensus::placement::Registers,
+}
+
+impl Held {
+    /// Finishes what an earlier life was about when it ended: forgetting replicas that live here no more.
+    pub(crate) fn forget_ended<S: GraphStore>(
+        &self,
+        store: &S,
+        writer: &mut WalWriter<OsDisk>,
+        recovery: &mut Recovery,
+    ) -> Result<(), ClusterError> {
+        let member = self.meta.members.get(&self.peer);
+        if member.is_none_or(|member| member.status != MemberStatus::Active) {
+            // The node is about to hear that it does not count; what it holds may be looked at.
+            return Ok(());
+        }
+        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).collect();
+        let ended: Vec<_> =
+            recovery.groups.keys().copied().filter(|group| !living.contains_key(group)).collect();
+        if !ended.is_empty() {
+            let remove = |group: &GroupId| GroupWrite { remove: true, ..GroupWrite::of(*group) };
+            let writes: Vec<_> = ended.iter().map(remove).collect();
+            watcher::forgets(&writes);
+            let removed = writer.write(&writes);
+            watcher::completed(&[watcher::AT_START], &removed);
+            removed?;
+            recovery.groups.retain(|group, _| living.contains_key(group));
+        }
+        for group in self.meta.map.groups.iter().map(|group| group.group) {
+            let begins = living.get(&group).is_some_and(|id| self.begins(recovery, group, *id));
+            if begins || !living.contains_key(&group) {
+                machine::forget(store, group)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a replica has no log because it never wrote to it.
+    fn begins(&self, recovery: &Recovery, group: GroupId, id: ReplicaId) -> bool {
+        let known = recovery.groups.contains_key(&group) || self.begun.get(&group) == Some(&id);
+        // Where bytes of the log are lost, its records may have been among them.
+        !known && recovery.damage.is_empty()
+    }
+
+    /// Reads the stored commit points, and keeps what they prove of the logs of this node's replicas.
+    pub(crate) fn commit_points(&self, disk: &OsDisk, recovery: &Recovery) -> (CommitFiles, CommitPoints) {
+        let (files, stored) = CommitFiles::open(disk, recovery.log_id);
+        let checked = self.meta.map.living_at(self.peer).filter_map(|(group, replica)| {
+            let position = stored.get(&group)?.within(replica, recovery.groups.get(&group)?)?;
+            Some((group, CommitPoint { replica, position }))
+        });
+        (files, checked.collect())
+    }
+
+    /// Restarts every replica of this node from what its disk holds.
+    pub(crate) fn recover<S: GraphStore>(
+        &self,
+        store: &S,
+        writer: &mut WalWriter<OsDisk>,
+        recovery: &Recovery,
+        commits: &CommitPoints,
+        settings: &ReplicaSettings,
+        clock: Clock,
+    ) -> Result<(Node, Vec<HeldGroup>), ClusterError> {
+        let mut node = Node::new();
+        let mut groups = Vec::new();
+        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).collect();
+        if recovery.groups.is_empty() {
+            let what = format!("the log is empty, but this node took part in {} groups", living.len());
+            return Err(ClusterError::new(ErrorCode::DataDirDamaged, what));
+        }
+        for (group, id) in living {
+            let mut held = HeldGroup {
+                group,
+                id,
+                applied: Index::ZERO,
+                digest: 0,
+                level: if group == GroupId::META { self.level } else { FeatureLevel::FIRST },
+                clock: Timestamp::ZERO,
+                fault: None,
+            };
+            let damage = match read_state(store, &mut held) {
+                Ok(()) => None,
+                Err(error @ StoreError::Damaged(_)) => Some(error.to_string()),
+                Err(error) => return Err(error.into()),
+            };
+            let restored = if let Some(what) = damage {
+                Err(GroupFault::new(ErrorCode::DataDirDamaged, what))
+            } else if self.begins(recovery, group, id) {
+                Ok((Restored::default(), BTreeSet::new()))
+            } else {
+                usable(recovery, writer, group).map(|(recovered, lacking)| {
+                    (Restored { damaged: false, ..recovered.restored(held.applied) }, lacking)
+                })
+            };
+            let replica = restored.and_then(|(restored, lacking)| {
+                let settings = settings.settings(group, id);
+                let recovered = Replica::recover_lacking(settings, restored, lacking, clock.now());
+                recovered.map_err(|error| GroupFault::new(ErrorCode::DataDirDamaged, error.to_string()))
+            });
+            // The log takes no write of a damaged group, and a submission that holds one is refused
+            // whole: the replica must not run beside the sound ones.
+            held.fault = match replica {
+                Ok(mut replica) => {
+                    if let Some(point) = commits.get(&group) {
+                        replica.restore_commit(point.position.index);
+                    }
+                    if let Some(fault) = GroupFault::of_lacking(&replica) {
+                        kotoba_runtime::warn!("{}: {fault}", name_of(group));
+                    }
+                    node.add_group(group, replica, routes_of(&self.meta, group));
+                    None
+                }
+                Err(fault) => {
+                    kotoba_runtime::error!("{}", fault.error(group).report());
+                    Some(fault)
+                }
+            };
+            groups.push(held);
+        }
+        Ok((node, groups))
+    }
+}
+
+/// Notes how far the store has a replica's state.
+fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), StoreError> {
+    let group = held.group;
+    if let Some(applied) = graph::applied(store, group)? {
+        (held.applied, held.digest) = (applied.position.index, applied.digest);
+    }
+    if group != GroupId::META {
+        (held.level, held.clock) = (graph::level_of(store, group)?, graph::clock_of(store, group)?);
+    }
+    if graph::is_of_old_release(store, group)? {
+        // Nothing can be read from it, and it would look empty.
+        return Err(StoreError::Damaged("its state of release 0.1 cannot be brought into today's order"));
+    }
+    Ok(())
+}
+
+/// What the log holds of a group, and entries whose bytes are lost: others may have them. None where more is lost.
+fn usable<'a>(
+    recovery: &'a Recovery,
+    writer: &mut WalWriter<OsDisk>,
+    group: GroupId,
+) -> Result<(&'a RecoveredGroup, BTreeSet<Index>), GroupFault> {
+    let damaged = |what: String| GroupFault::new(ErrorCode::DataDirDamaged, what);
+    let recovered = recovery.groups.get(&group);
+    let recovered = recovered.ok_or_else(|| damaged("the log holds nothing of it any more".to_owned()))?;
+    let newest = recovered.configurations.last().map(|entry| &entry.configuration);
+    let is_alone = newest.unwrap_or(&recovered.start.configuration).members().len() == 1;
+    let lacking = writer.mend(group).filter(|lacking| lacking.is_empty() || !is_alone);
+    match (lacking, &recovered.damage) {
+        (Some(lacking), _) => Ok((recovered, lacking)),
+        (None, Some(damage)) => Err(damaged(format!("{damage}, in the log in wal/"))),
+        (None, None) => Err(damaged("the log takes no writes of it".to_owned())),
+    }
+}

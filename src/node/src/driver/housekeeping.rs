@@ -1,0 +1,196 @@
+//! What is looked after now and then: members as the map wants them, the log's length.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use kotoba_consensus::raft::{GroupId, Index, Input, ReplicaId};
+use kotoba_rpc::error::ErrorCode;
+use tokio::time::Instant;
+
+use super::{
+    Driver,
+    lag::{LagTracker, Progress},
+};
+use crate::{
+    handle::status::{GroupFault, GroupStatus},
+    state::applier::Job,
+};
+
+/// So many times its budget the log may take while followers that answer are sent the state: what follows that must stay
+/// until they have it.
+const BUDGETS_MAX: u64 = 4;
+
+/// With so many bytes of the log it is asked how far the state is durable. Segments that are free soon are used again, and new
+/// ones would have to be filled with zeros.
+const ASKED_EVERY_BYTES: u64 = 4 << 20;
+
+/// When what was last done.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    persisted: Option<Instant>,
+    /// The bytes that the log had written by then.
+    persisted_bytes: u64,
+    /// A request to the applier is under way.
+    persisting: bool,
+    /// The log's segment when the whole state was made durable last because the log was long.
+    persisted_all: u64,
+    /// The log's newest segment when its length was last looked at.
+    segment: u64,
+    /// As counted when it was last told.
+    promises_broken: u64,
+    lags: LagTracker,
+    /// Until then the logs keep nothing for followers, because they hold erased data.
+    pub(super) purges_until: Option<Instant>,
+}
+
+impl<V: Send + 'static> Driver<V> {
+    pub(super) fn keep_house(&mut self) {
+        self.full.reserve = !self.room.is_there();
+        self.on_room_changed();
+        self.inspect_replicas();
+        self.change_members();
+        self.evacuate_if_unfit();
+        self.spread_leaderships();
+        self.raise_partitions();
+        self.retry_read_trackers();
+        self.persist_when_due();
+        self.record_commits();
+    }
+
+    /// One pass over the replicas, for their lag and their counters.
+    fn inspect_replicas(&mut self) {
+        let (mut previous, mut lost) = (std::mem::take(&mut self.housekeeping.lags), 0);
+        for (group, replica) in self.node.groups() {
+            let status = replica.status();
+            lost += status.counters.acknowledged_lost;
+            self.housekeeping.lags.sample(
+                &mut previous,
+                group,
+                Progress::of(&self.meta, group, replica, &status),
+            );
+        }
+        self.tell_of_broken_promises(lost);
+    }
+
+    /// A follower that lost entries it had acknowledged is sent them again; whoever keeps its disk should
+    /// hear of it.
+    fn tell_of_broken_promises(&mut self, lost: u64) {
+        if lost > self.housekeeping.promises_broken {
+            kotoba_runtime::warn!(
+                "a follower's disk lost entries of the log that it had acknowledged, {} times since this node \
+                 started; they were sent again",
+                lost
+            );
+        }
+        self.housekeeping.promises_broken = lost;
+    }
+
+    /// A fast disk takes many segments between two rounds of housekeeping: the log's length is looked at with each new one.
+    pub(super) fn look_at_log(&mut self) {
+        let newest = self.wal.metrics().newest_segment.load(Relaxed);
+        if std::mem::replace(&mut self.housekeeping.segment, newest) != newest && self.log_is_long() {
+            self.persist_when_due();
+        }
+    }
+
+    /// Asks the applier how far its state is durable, so that the log may forget what it holds: now and then; and to
+    /// make all of it so while the log is long.
+    fn persist_when_due(&mut self) {
+        let now = Instant::now();
+        let due = self
+            .housekeeping
+            .persisted
+            .is_none_or(|at| now.duration_since(at) >= self.settings.persist_interval);
+        let bytes = self.wal.metrics().bytes.load(Relaxed);
+        let due = due || bytes - self.housekeeping.persisted_bytes >= ASKED_EVERY_BYTES;
+        let is_long = self.log_is_long();
+        if !self.housekeeping.persisting && (due || is_long) {
+            self.housekeeping.persisting = true;
+            self.housekeeping.persisted = Some(now);
+            self.housekeeping.persisted_bytes = bytes;
+            // Where the log is long for a follower's sake, writing many small tables would not make it shorter.
+            let newest = self.wal.metrics().newest_segment.load(Relaxed);
+            let written = newest - self.housekeeping.persisted_all;
+            let all = is_long && written >= self.settings.segments_max.div_ceil(4);
+            if all {
+                self.housekeeping.persisted_all = newest;
+            }
+            self.applier.send(Job::Persist { all });
+        }
+    }
+
+    /// Whether the log takes as much of the disk as it may.
+    fn log_is_long(&self) -> bool {
+        self.segments() >= self.settings.segments_max
+    }
+
+    /// Whether there is no room left to spare, not even for followers that would need another snapshot.
+    fn log_must_shrink(&self) -> bool {
+        self.full.told || self.segments() >= self.settings.segments_max * BUDGETS_MAX
+    }
+
+    fn segments(&self) -> u64 {
+        let metrics = self.wal.metrics();
+        metrics.newest_segment.load(Relaxed) - metrics.oldest_segment.load(Relaxed)
+    }
+
+    /// The state is durable up to these indexes.
+    pub(super) fn compact(&mut self, reached: &[(GroupId, Index)]) {
+        if mutant!(M284) && reached.is_empty() {
+            return;
+        }
+        self.housekeeping.persisting = false;
+        // Entries that a follower still needs may be in the oldest segment of all: it gets a snapshot then.
+        let is_scrubbing = self.housekeeping.purges_until.is_some_and(|until| Instant::now() < until);
+        let keep_bytes = if self.log_is_long() || is_scrubbing { 0 } else { self.settings.keep_bytes };
+        let most_bytes = if self.log_must_shrink() || is_scrubbing { 0 } else { u64::MAX };
+        // Witnesses wait for no state. Left to themselves, quiet ones would keep old segments for ever.
+        let witnesses = self.node.groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
+        let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
+        for &(group, index) in reached.iter().chain(&witnessed) {
+            self.step_group(group, Input::Compact { index, keep_bytes, most_bytes });
+        }
+    }
+
+    pub(super) fn status(&self) -> Vec<GroupStatus> {
+        self.groups
+            .iter()
+            .map(|(&group, state)| {
+                let fault = state.fault().cloned();
+                let digest = format!("{:032x}", state.digest);
+                let Some(replica) = self.node.replica(group) else {
+                    let unknown = || GroupFault::new(ErrorCode::Internal, "the replica does not run");
+                    let fault = fault.unwrap_or_else(unknown);
+                    return GroupStatus::stopped(group, state.applied, digest, state.level, fault);
+                };
+                let fault = fault.or_else(|| GroupFault::of_lacking(replica));
+                let status = replica.status();
+                let leader = status.role.leader.and_then(|leader| self.node.peer_of(group, leader));
+                let lag = |(follower, matched): (ReplicaId, Index)| {
+                    let node = self.node.peer_of(group, follower)?;
+                    Some((node, status.last.index.0.saturating_sub(matched.0)))
+                };
+                let progress = Progress::of(&self.meta, group, replica, &status);
+                GroupStatus {
+                    group,
+                    role: status.role.role,
+                    learner: !status.configuration.is_voter(status.id),
+                    term: status.role.term,
+                    leader,
+                    last: status.last.index,
+                    commit: status.commit,
+                    applied: if self.shared.peer.is_witness_of(group) {
+                        status.commit
+                    } else {
+                        state.applied
+                    },
+                    elections: status.counters.campaigns,
+                    follower_lags: replica.followers().filter_map(lag).collect(),
+                    replication_lag: self.housekeeping.lags.lag(group, progress),
+                    digest,
+                    level: state.level,
+                    fault,
+                }
+            })
+            .collect()
+    }
+}

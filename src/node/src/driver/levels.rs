@@ -1,0 +1,34 @@
+//! Bringing partitions to the cluster's feature level.
+
+use kotoba_consensus::raft::{GroupId, RoleKind};
+use kotoba_graph::level_entry;
+use kotoba_txn::Reach;
+use tokio::sync::{oneshot, oneshot::error::TryRecvError};
+
+use super::Driver;
+use crate::handle::Responder;
+
+impl<V: Send + 'static> Driver<V> {
+    /// Enters the cluster's level into the log of each partition that is led here and has a lower one. What was lost on
+    /// the way is entered again: the state still asks for it.
+    pub(super) fn raise_partitions(&mut self) {
+        let level = self.shared.level();
+        let mut below = Vec::new();
+        for (&group, state) in self.groups.iter_mut() {
+            let leads = self.node.replica(group).is_some_and(|it| it.role().role == RoleKind::Leader);
+            if group == GroupId::META || !leads || state.level >= level {
+                continue;
+            }
+            let is_under_way =
+                |answer: &mut oneshot::Receiver<_>| matches!(answer.try_recv(), Err(TryRecvError::Empty));
+            if !state.raising.as_mut().is_some_and(is_under_way) {
+                let (to, answer) = oneshot::channel();
+                state.raising = Some(answer);
+                below.push((group, to));
+            }
+        }
+        for (group, to) in below {
+            self.gather_proposal(group, level_entry(level), Reach::All, Responder::One(to));
+        }
+    }
+}

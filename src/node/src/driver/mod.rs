@@ -1,0 +1,506 @@
+//! The driver loop: the one task that owns a node's pure state.
+//!
+//! It drains what has happened (requests, peers' frames, completions, deadlines), hands it to the
+//! core one input at a time, and carries out what the core wants: writes to the log writer,
+//! messages to the peer streams, committed entries to the applier. Batching falls out of draining:
+//! all proposals that wait for a group become one, and all writes of all groups become one batch
+//! with one flush. Nothing here decides about safety.
+
+mod apply;
+mod clock;
+mod commits;
+mod evacuation;
+mod fences;
+mod groups;
+pub(crate) mod held;
+mod housekeeping;
+mod intake;
+mod lag;
+mod leaderships;
+mod levels;
+mod members;
+mod outputs;
+mod payloads;
+mod read_admission;
+mod replicas;
+mod requests;
+mod scrub;
+mod settings;
+pub(crate) mod threads;
+mod transfers;
+mod unary;
+pub mod watcher;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use tokio::sync::mpsc;
+
+pub(crate) use clock::Clock;
+pub(crate) use commits::CommitRecorder;
+use groups::GroupState;
+use intake::{Intake, Turn};
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    multiraft::{Node, NodeInput},
+    placement::{MetaState, balance::preferred_leaders},
+    raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_storage::wal::{DiskError, GroupWrite, LogIndex, WalEvent, WalHandle};
+use kotoba_txn::{Reach, Timestamp};
+use payloads::Payloads;
+pub(crate) use replicas::routes_of;
+use requests::Proposals;
+pub(crate) use settings::ReplicaSettings;
+use transfers::Transfers;
+use unary::Unary;
+
+use super::{
+    data_dir::room::Room,
+    handle::{Command, Responder, Shared, status::GroupFault},
+    peers::Peers,
+    state::{
+        applier::{ApplyEvent, Job, Portion},
+        snapshots::{BuildJob, SnapshotEvent, SnapshotJob},
+        worker::Worker,
+    },
+};
+
+/// How often members, compaction and the like are looked after.
+const HOUSEKEEPING: Duration = Duration::from_millis(500);
+
+/// Completions: what the node's other threads report.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// The log writer.
+    Wal(WalEvent<u64>),
+    /// The writer of commit indexes.
+    CommitsStored(Result<(), DiskError>),
+    /// The applier.
+    Apply(ApplyEvent),
+    /// The snapshot worker.
+    Snapshot(SnapshotEvent),
+    /// A thread of the node panicked.
+    ThreadDied(&'static str),
+    /// Entries could not be read back for a message.
+    GatherFailed { group: GroupId, to: kotoba_consensus::raft::ReplicaId, index: Index },
+}
+
+/// What a driver is made of.
+pub(crate) struct Parts<V> {
+    pub(crate) node: Node,
+    pub(crate) clock: Clock,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) log: LogIndex,
+    pub(crate) wal: WalHandle<u64>,
+    pub(crate) commits: CommitRecorder,
+    pub(crate) applier: Worker<Job<V>>,
+    pub(crate) snapshots: Worker<SnapshotJob>,
+    pub(crate) builder: Worker<BuildJob<V>>,
+    pub(crate) peers: Peers,
+    pub(crate) room: Arc<Room>,
+    pub(crate) commands: mpsc::Receiver<Command>,
+    pub(crate) events: mpsc::UnboundedReceiver<Event>,
+    pub(crate) event_sender: mpsc::UnboundedSender<Event>,
+    pub(crate) settings: DriverSettings,
+    pub(crate) groups: Vec<HeldGroup>,
+}
+
+/// A replica of this node as its disk left it.
+#[derive(Debug)]
+pub(crate) struct HeldGroup {
+    pub(crate) group: GroupId,
+    pub(crate) id: ReplicaId,
+    pub(crate) applied: Index,
+    /// State digest at `applied`.
+    pub(crate) digest: u128,
+    /// Feature level there.
+    pub(crate) level: FeatureLevel,
+    /// The clock of transactions there.
+    pub(crate) clock: Timestamp,
+    /// What is damaged.
+    pub(crate) fault: Option<GroupFault>,
+}
+
+/// What a driver needs to know of the node's settings.
+#[derive(Clone, Debug)]
+pub(crate) struct DriverSettings {
+    pub(crate) persist_interval: Duration,
+    /// Payload bytes that each group's log may keep for followers that are behind.
+    pub(crate) keep_bytes: u64,
+    /// Segments the log may have before the state is made durable out of turn.
+    pub(crate) segments_max: u64,
+    pub(crate) replica: super::driver::ReplicaSettings,
+    pub(crate) snapshots_dir: std::path::PathBuf,
+    /// `ReplicationConfig::failure_rate`: the simulator's.
+    pub(crate) failure_rate: f32,
+}
+
+/// Owns the pure state of a node.
+pub(crate) struct Driver<V> {
+    node: Node,
+    clock: Clock,
+    /// The time of this turn, taken after all that it handles has arrived: leases rest on that.
+    now: Now,
+    shared: Arc<Shared>,
+    log: LogIndex,
+    wal: WalHandle<u64>,
+    commits: CommitRecorder,
+    applier: Worker<Job<V>>,
+    snapshots: Worker<SnapshotJob>,
+    builder: Worker<BuildJob<V>>,
+    peers: Peers,
+    event_sender: mpsc::UnboundedSender<Event>,
+    settings: DriverSettings,
+    room: Arc<Room>,
+    full: Full,
+    groups: GroupMap<GroupState>,
+    /// Groups whose last replica here is still being forgotten.
+    ending: BTreeSet<GroupId>,
+    /// Replicas that are still to begin here, and may have lived here before without this node remembering it.
+    forgotten: BTreeMap<GroupId, ReplicaId>,
+    unhurried: apply::Unhurried,
+    /// Committed entries of this turn, submitted together at its end.
+    applying: Vec<Portion>,
+    applying_bytes: u64,
+    payloads: Payloads,
+    proposals: Proposals,
+    unary: Unary,
+    transfers: Transfers,
+    leaderships: leaderships::Leaderships,
+    evacuation: Option<evacuation::Evacuation>,
+    reads: BTreeMap<ReadId, requests::PendingRead>,
+    next_read: u64,
+    /// A committed entry of the meta group, which the replica here may not know of yet.
+    barrier: Index,
+    /// Writes of this turn, submitted together at its end.
+    writes: Vec<GroupWrite>,
+    submitting: Vec<Submitted>,
+    /// What each submission holds, in order.
+    submitted: BTreeMap<u64, Vec<Submitted>>,
+    next_submission: u64,
+    meta: Arc<MetaState>,
+    housekeeping: housekeeping::Schedule,
+    moves: members::Moves,
+    stopping: Option<tokio::sync::oneshot::Sender<()>>,
+}
+
+/// Who has no room on the disk, and what the groups were told of it.
+#[derive(Debug, Default)]
+struct Full {
+    log: bool,
+    store: bool,
+    /// Less than the reserve is free, whether or not anybody has wanted to write.
+    reserve: bool,
+    told: bool,
+}
+
+/// One plan of a submission.
+#[derive(Debug)]
+struct Submitted {
+    group: GroupId,
+    then: Then,
+}
+
+/// What follows when it is durable.
+#[derive(Debug)]
+enum Then {
+    /// The core is told.
+    Report(WriteToken),
+    /// A received snapshot is put in the place of the state.
+    Install(WriteToken, SnapshotMeta),
+    /// The replica has ended: its state is forgotten.
+    ForgetState,
+}
+
+impl<V: Send + 'static> Driver<V> {
+    pub(crate) fn new(parts: Parts<V>) -> (Self, mpsc::Receiver<Command>, mpsc::UnboundedReceiver<Event>) {
+        let meta = Arc::clone(&parts.shared.meta.read().expect("no holder of this lock panics"));
+        let mut moves = members::Moves::default();
+        moves.follow(&meta);
+        let groups: GroupMap<_> =
+            parts.groups.into_iter().map(|held| (held.group, GroupState::held(held))).collect();
+        let mut hints = parts.shared.hints.write().expect("no holder of this lock panics");
+        groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
+        drop(hints);
+        let driver = Self {
+            node: parts.node,
+            clock: parts.clock,
+            now: parts.clock.now(),
+            shared: parts.shared,
+            log: parts.log,
+            wal: parts.wal,
+            commits: parts.commits,
+            applier: parts.applier,
+            snapshots: parts.snapshots,
+            builder: parts.builder,
+            peers: parts.peers,
+            event_sender: parts.event_sender,
+            settings: parts.settings,
+            room: parts.room,
+            full: Full::default(),
+            groups,
+            ending: BTreeSet::new(),
+            forgotten: BTreeMap::new(),
+            unhurried: apply::Unhurried::default(),
+            applying: Vec::new(),
+            applying_bytes: 0,
+            payloads: Payloads::default(),
+            proposals: Proposals::default(),
+            unary: Unary::default(),
+            transfers: Transfers::default(),
+            leaderships: leaderships::Leaderships::default(),
+            evacuation: None,
+            reads: BTreeMap::new(),
+            next_read: 0,
+            barrier: Index::ZERO,
+            writes: Vec::new(),
+            submitting: Vec::new(),
+            submitted: BTreeMap::new(),
+            next_submission: 0,
+            meta,
+            housekeeping: housekeeping::Schedule::default(),
+            moves,
+            stopping: None,
+        };
+        (driver, parts.commands, parts.events)
+    }
+
+    /// Runs until the node is told to stop.
+    pub(crate) async fn run(
+        mut self,
+        commands: mpsc::Receiver<Command>,
+        events: mpsc::UnboundedReceiver<Event>,
+    ) {
+        watcher::set(&self.node);
+        self.replay_committed();
+        self.first_campaigns();
+        let mut intake = Intake::new(commands, events, HOUSEKEEPING);
+        loop {
+            let deadline = self.node.deadline().map(|at| self.clock.at(at));
+            let deadline = deadline.into_iter().chain(self.unhurried.due).min();
+            let turn = intake.next_turn(deadline).await;
+            self.now = self.clock.now();
+            if self.node.excuse_lateness(self.now) {
+                watcher::set(&self.node);
+                kotoba_runtime::info!(
+                    "this node stood still: it listens for an election time-out before it misses anybody"
+                );
+            }
+            match turn {
+                Turn::KeepHouse => self.keep_house(),
+                Turn::Work => {}
+                Turn::End => break,
+            }
+            for event in intake.happened.drain(..) {
+                self.on_event(event);
+            }
+            for command in intake.arrived.drain(..) {
+                self.on_command(command);
+            }
+            self.look_after_moves();
+            self.propose_gathered();
+            self.apply_gathered();
+            if self.node.deadline().is_some_and(|at| at <= self.now.monotonic) {
+                self.step(NodeInput::Tick);
+            }
+            self.submit_writes();
+            self.submit_entries();
+            if let Some(done) = self.stopping.take() {
+                self.stop(intake.events, done).await;
+                return;
+            }
+        }
+    }
+
+    /// At the first start of a cluster each group's preferred leader stands at once, so that leaders
+    /// are spread and nobody waits for a time-out.
+    fn first_campaigns(&mut self) {
+        let leaders = preferred_leaders(&self.meta.map, |_| true, FeatureLevel::CURRENT);
+        let first: Vec<GroupId> = leaders
+            .into_iter()
+            .filter_map(|(group, leader)| (leader == self.shared.peer).then_some(group))
+            .filter(|group| {
+                let genesis =
+                    |replica: &kotoba_consensus::raft::Replica| replica.status().last.index <= Index(1);
+                let alone =
+                    |replica: &kotoba_consensus::raft::Replica| replica.configuration().voters.len() == 1;
+                self.node.replica(*group).is_some_and(|replica| genesis(replica) || alone(replica))
+            })
+            .collect();
+        for group in first {
+            self.step_group(group, Input::Campaign);
+        }
+        self.submit_writes();
+    }
+
+    /// Hands one input to the core and carries out what follows. Where an invariant of a group
+    /// does not hold, that group is taken out and the others go on.
+    fn step(&mut self, input: NodeInput) {
+        let now = self.now;
+        watcher::given(now, &input, &self.node);
+        let node = &mut self.node;
+        if catch_unwind(AssertUnwindSafe(|| node.handle(now, input))).is_err() {
+            self.quarantine();
+        }
+        while let Some(output) = self.node.poll_output() {
+            watcher::wants(&output, &self.node, &self.log);
+            self.carry_out(output);
+        }
+        watcher::done(&self.node);
+    }
+
+    fn step_group(&mut self, group: GroupId, input: Input) {
+        self.step(NodeInput::Group { group, input });
+    }
+
+    fn quarantine(&mut self) {
+        let Some(group) = self.node.quarantine_stepping() else { return };
+        watcher::set(&self.node);
+        let what =
+            "an invariant of the consensus core does not hold, the panic message in the log says which";
+        self.fail(group, &GroupFault::new(ErrorCode::Quarantined, what));
+    }
+
+    /// Takes a group of this node out of service: whoever waits for it is told, and what comes goes to
+    /// other nodes.
+    fn fail(&mut self, group: GroupId, fault: &GroupFault) {
+        kotoba_runtime::error!("{}", fault.error(group).report());
+        self.shared.stir();
+        if let Some(state) = self.groups.get_mut(&group) {
+            state.fail(fault);
+        }
+        self.refuse_reads(group, fault);
+        self.refuse_transfer(group, fault);
+        self.shared.changes.send_modify(|changes| *changes += 1);
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Wal(WalEvent::Completed(completion)) => {
+                self.on_written(&completion.tags, &completion.result);
+                self.look_at_log();
+            }
+            Event::Wal(WalEvent::Full(full)) => {
+                self.full.log = full;
+                self.on_room_changed();
+            }
+            Event::CommitsStored(result) => self.commits.on_stored(&result),
+            Event::Apply(event) => self.on_applied(event),
+            Event::Snapshot(event) => self.on_snapshot_event(event),
+            Event::ThreadDied(thread) => self.on_thread_died(thread),
+            Event::GatherFailed { group, to, index } => {
+                self.step_group(group, Input::GatherFailed { to, index });
+            }
+        }
+    }
+
+    /// The log or the state machines ran out of room, or have room again.
+    pub(crate) fn on_room_changed(&mut self) {
+        let full = self.full.log || self.full.store || self.full.reserve;
+        if full == self.full.told {
+            return;
+        }
+        self.full.told = full;
+        self.shared.disk_full.store(full, Relaxed);
+        if full {
+            let reserve = self.room.reserve_bytes() >> 20;
+            let what = format!(
+                "the data directory has no room: less than {reserve} MiB are free on its disk, a quota is used up, or \
+                 too many files are open"
+            );
+            kotoba_runtime::error!("{}", ClusterError::new(ErrorCode::DiskFull, what).report());
+        } else {
+            kotoba_runtime::info!("there is room on the disk again");
+        }
+        self.step(NodeInput::DiskFull(full));
+    }
+
+    /// Nothing that needs the thread can be done any more: every group stops, and says so.
+    fn on_thread_died(&mut self, thread: &str) {
+        let what = format!("the thread {thread:?} of this node panicked, restart the node");
+        let fault = GroupFault::new(ErrorCode::Internal, what);
+        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
+        for group in groups {
+            self.fail(group, &fault);
+            self.node.remove_group(group);
+        }
+        watcher::set(&self.node);
+    }
+
+    fn on_command(&mut self, command: Command) {
+        match command {
+            Command::Propose { group, entry, responder } => {
+                self.gather_proposal(group, entry, Reach::All, responder);
+            }
+            Command::Enter { group, entry, changes, single_node, reply } => match single_node.as_deref() {
+                Some((single_node, read)) => {
+                    self.propose_single_node(group, entry, changes, *single_node, read, reply);
+                }
+                None => self.gather_proposal(group, entry, changes, Responder::One(reply)),
+            },
+            Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
+            Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
+            Command::Admit { groups, timestamp, window, reply } => {
+                drop(reply.send(self.admit_all(&groups, timestamp, window)));
+            }
+            Command::LeaderTimestamp { group, term, timestamp } => self.on_timestamp(group, term, timestamp),
+            Command::Fence(command) => self.on_fence_command(command),
+            Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),
+            Command::Frame { peer, frame } => self.on_frame(peer, frame),
+            Command::Members(reports) => self.on_members(reports),
+            Command::Consensus { group, message, payloads, reply } => {
+                self.on_unary(group, message, payloads, reply);
+            }
+            Command::AdoptMeta(meta) => self.adopt_told_meta(&meta),
+            Command::TakeOut { group, replica, fault } => {
+                let is_it = |state: &GroupState| state.id == replica && state.fault().is_none();
+                if self.groups.get(&group).is_some_and(is_it) {
+                    self.take_out(group, &fault);
+                }
+            }
+            Command::PeerClosed(peer) => self.step(NodeInput::PeerClosed(peer)),
+            Command::HealthChanged => self.evacuate_if_unfit(),
+            Command::Status(reply) => {
+                let _ = reply.send(self.status());
+            }
+            Command::ScrubLog { request, reply } => _ = reply.send(self.scrub_log(request)),
+            Command::ScrubSnapshots(reply) => self.scrub_snapshots(reply),
+            Command::Stop(reply) => self.stopping = Some(reply),
+        }
+    }
+
+    /// Answers who waits, makes everything durable and ends the threads.
+    async fn stop(
+        mut self,
+        mut events: mpsc::UnboundedReceiver<Event>,
+        done: tokio::sync::oneshot::Sender<()>,
+    ) {
+        for (_, state) in self.groups.iter_mut() {
+            state.leadership_lost();
+        }
+        self.room.give_up();
+        self.applier.send(Job::Stop);
+        self.record_commits();
+        let Self { wal, commits, applier, snapshots, builder, .. } = self;
+        builder.join().await;
+        snapshots.join().await;
+        applier.join().await;
+        while let Ok(event) = events.try_recv() {
+            if let Event::Apply(ApplyEvent::Applied(applied)) = event {
+                applied.answer();
+            }
+        }
+        commits.close().await;
+        if let Err(error) = wal.close().await {
+            kotoba_runtime::error!("the log was not written to its end: {error}");
+        }
+        // Who asked may be gone.
+        let _ = done.send(());
+    }
+}

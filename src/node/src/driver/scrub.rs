@@ -1,0 +1,34 @@
+//! Removes erased data from the log and from snapshot files.
+
+use std::time::Duration;
+
+use kotoba_consensus::raft::{GroupId, Index};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::Driver;
+use crate::state::{applier::Job, snapshots::BuildJob};
+
+/// How long after a request the logs keep nothing for followers.
+const PURGING: Duration = Duration::from_secs(2);
+
+impl<V: Send + 'static> Driver<V> {
+    /// Goes on removing from the log what was applied at the first call with a `request`. Returns whether that is done.
+    pub(super) fn scrub_log(&mut self, request: u64) -> bool {
+        if self.wal.scrub(request, || self.applied_indexes()) {
+            return true;
+        }
+        self.housekeeping.purges_until = Some(Instant::now() + PURGING);
+        self.applier.send(Job::Persist { all: true });
+        self.submit();
+        false
+    }
+
+    /// The answer is whether all files of earlier states are gone.
+    pub(super) fn scrub_snapshots(&mut self, reply: oneshot::Sender<bool>) {
+        self.builder.send(BuildJob::Scrub { applied: self.applied_indexes(), reply });
+    }
+
+    fn applied_indexes(&self) -> Vec<(GroupId, Index)> {
+        self.node.groups().map(|(group, replica)| (group, replica.status().applied)).collect()
+    }
+}

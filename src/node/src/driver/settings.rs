@@ -1,0 +1,72 @@
+//! What the driver tells every replica.
+
+use std::time::Duration;
+
+use kotoba_base::limits::SNAPSHOT_CHUNK_BYTES;
+use kotoba_consensus::raft::{
+    BootEpoch, GroupId, LeaseKind, LeaseTerms, Limits, PeerId, Promise, ReplicaId, Settings, Timing,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::RaftTuning,
+};
+use kotoba_runtime::random;
+
+/// What every replica of a node is told.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicaSettings {
+    peer: PeerId,
+    boot: BootEpoch,
+    seed: u64,
+    timing: Timing,
+}
+
+impl ReplicaSettings {
+    pub(crate) fn new(tuning: &RaftTuning, peer: PeerId, boot: BootEpoch) -> Result<Self, ClusterError> {
+        let mut seed = [0; 8];
+        random::fill(&mut seed).map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
+        let timing = Timing {
+            heartbeat: tuning.heartbeat_interval,
+            election: tuning.election_timeout,
+            hibernation: Some(tuning.hibernation).filter(|silence| !silence.is_zero()),
+            lease: lease_terms(tuning),
+            hesitation: tuning.hesitation,
+            ..Timing::default()
+        };
+        Ok(Self { peer, boot, seed: u64::from_le_bytes(seed), timing })
+    }
+
+    /// A follower waits so long for its leader.
+    pub(crate) fn election(&self) -> Duration {
+        self.timing.election
+    }
+
+    /// The configured election delay.
+    pub(crate) fn hesitation(&self) -> Duration {
+        self.timing.hesitation
+    }
+
+    /// Whether it leads only where nobody else can.
+    pub(crate) fn hesitates(&self) -> bool {
+        !self.timing.hesitation.is_zero()
+    }
+
+    /// The settings of one replica. Each group draws its own random numbers.
+    pub(crate) fn settings(&self, group: GroupId, id: ReplicaId) -> Settings {
+        Settings {
+            id,
+            boot: self.boot,
+            seed: self.seed ^ (u64::from(group.0) << 32),
+            timing: self.timing,
+            limits: Limits { snapshot_chunk_bytes: bound!(SNAPSHOT_CHUNK_BYTES, 4096), ..Limits::default() },
+            witness: self.peer.is_witness_of(group),
+        }
+    }
+}
+
+/// What reads by lease rest on; none where nobody shall read so.
+fn lease_terms(tuning: &RaftTuning) -> Option<LeaseTerms> {
+    let millis = u32::try_from(tuning.lease_promise.as_millis()).ok()?;
+    let promise = Promise::from_millis(millis)?;
+    Some(LeaseTerms { promise, drift_ppm: tuning.clock_drift_ppm, kind: LeaseKind::Promises })
+}

@@ -1,0 +1,87 @@
+//! What the node's threads report to the driver loop.
+
+use std::sync::Arc;
+
+use kotoba_graph::LivingNodes;
+use kotoba_rpc::{error::ClusterError, types::LogTuning};
+use kotoba_storage::{graph_store::GraphStore, wal::WalHooks};
+use tokio::sync::mpsc;
+
+use super::Event;
+use crate::{
+    data_dir::room::{Gate, Room},
+    handle::{Shared, metrics::Metrics},
+    state::{
+        NodeLogReader,
+        applier::{Applier, ApplyEvent, Job},
+        snapshots::SnapshotEvent,
+        views::KeptViews,
+        worker::{Worker, no_thread},
+    },
+};
+
+/// Reports what becomes of snapshots.
+pub(crate) fn snapshot_report(
+    events: &mpsc::UnboundedSender<Event>,
+) -> impl Fn(SnapshotEvent) + Send + 'static {
+    let events = events.clone();
+    move |event| {
+        // A driver that is gone needs no reports.
+        let _ = events.send(Event::Snapshot(event));
+    }
+}
+
+/// Starts the thread that applies what is committed.
+///
+/// # Errors
+/// Where the system gives no thread.
+pub(crate) fn start_applier<S: GraphStore>(
+    store: &S,
+    living: LivingNodes,
+    reader: NodeLogReader,
+    views: &Arc<KeptViews<S::View>>,
+    shared: &Arc<Shared>,
+    room: &Arc<Room>,
+    events: &mpsc::UnboundedSender<Event>,
+) -> Result<Worker<Job<S::View>>, ClusterError> {
+    let died = events;
+    let (full_events, filling) = (events.clone(), store.clone());
+    let told = move |full| {
+        let _ = full_events.send(Event::Apply(ApplyEvent::Full(full)));
+    };
+    let gate = Gate::new(Arc::clone(room), move || filling.is_full(), told);
+    let events = events.clone();
+    let report = move |event: ApplyEvent| {
+        // A driver that is gone needs no reports.
+        let _ = events.send(Event::Apply(event));
+    };
+    let mut applier =
+        Applier::new(store.clone(), living, reader, Arc::clone(views), Arc::clone(shared), Box::new(report));
+    Worker::start_behind(gate, "applier", move |job| applier.run(job), obituary(died)).map_err(no_thread)
+}
+
+/// Tells the driver that a thread panicked.
+pub(crate) fn obituary(events: &mpsc::UnboundedSender<Event>) -> impl FnOnce(&'static str) + Send + 'static {
+    let events = events.clone();
+    move |thread| {
+        // A driver that is gone needs no reports.
+        let _ = events.send(Event::ThreadDied(thread));
+    }
+}
+
+pub(crate) fn wal_hooks(
+    events: &mpsc::UnboundedSender<Event>,
+    metrics: &Metrics,
+    tuning: &LogTuning,
+) -> WalHooks<u64> {
+    let (events, syncs) = (events.clone(), metrics.syncs.clone());
+    let hooks = WalHooks::new(move |event| {
+        // A driver that is gone needs no reports.
+        let _ = events.send(Event::Wal(event));
+    });
+    WalHooks {
+        full_poll_interval: tuning.disk_full_poll_interval,
+        on_sync: Box::new(move |took| syncs.observe(took.as_secs_f64())),
+        ..hooks
+    }
+}

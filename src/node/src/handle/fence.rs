@@ -1,0 +1,30 @@
+//! Requests to the driver about [write fences](kotoba_txn::Fence).
+
+use kotoba_consensus::raft::{GroupId, Index, PeerId};
+use kotoba_txn::{Fence, LogEnd};
+use tokio::sync::oneshot;
+
+use super::{Command, NodeHandle};
+
+#[derive(Debug)]
+pub enum FenceCommand {
+    /// Answered with a new fence, and the nodes of its voters.
+    Create(oneshot::Sender<Option<(Fence, Vec<PeerId>)>>),
+    /// Answered with whether this node leads all these partitions, and has fenced them.
+    Accept { groups: Vec<GroupId>, index: Index, reply: oneshot::Sender<bool> },
+    /// Answered with the end of this node's log of the meta group.
+    LogEnd(oneshot::Sender<Option<LogEnd>>),
+    /// The meta group has committed this entry.
+    Lift(Index),
+}
+
+impl NodeHandle {
+    /// Sends a command and waits for its answer. A stopping node gives the default, which promises nothing.
+    pub async fn ask_fence<T: Default>(&self, command: impl FnOnce(oneshot::Sender<T>) -> FenceCommand) -> T {
+        let (reply, answer) = oneshot::channel();
+        match self.send(Command::Fence(command(reply))).await {
+            Ok(()) => answer.await.unwrap_or_default(),
+            Err(_) => T::default(),
+        }
+    }
+}

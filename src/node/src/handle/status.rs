@@ -1,0 +1,119 @@
+//! What a node reports about its groups.
+
+use std::{fmt, time::Duration};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::PartitionId,
+    raft::{GroupId, Index, PeerId, Replica, RoleKind, Term},
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+
+/// Why a replica of this node is out of service: it takes part in nothing until the node restarts or
+/// its directory is replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupFault {
+    code: ErrorCode,
+    what: String,
+}
+
+impl GroupFault {
+    pub fn new(code: ErrorCode, what: impl Into<String>) -> Self {
+        Self { code, what: what.into() }
+    }
+
+    /// What a replica says whose log has lost what is in some entries, until others have given it back.
+    pub(crate) fn of_lacking(replica: &Replica) -> Option<Self> {
+        let lacking: Vec<_> = replica.lacking().map(|index| index.0).collect();
+        let runs = lacking.chunk_by(|before, next| before + 1 == *next);
+        let runs: Vec<_> = runs
+            .map(|run| match run {
+                [first, .., last] => format!("{first} to {last}"),
+                run => run.iter().map(u64::to_string).collect(),
+            })
+            .collect();
+        let what = format!(
+            "its log has lost what is in these entries, and asks the other members for it: {} (if none has it, `kotoba-cluster \
+             recover` goes on without)",
+            runs.join(", ")
+        );
+        (!lacking.is_empty()).then(|| Self::new(ErrorCode::DataDirDamaged, what))
+    }
+
+    /// Whether what it holds is damaged, so that only a new replica can take its place.
+    pub fn is_damage(&self) -> bool {
+        self.code == ErrorCode::DataDirDamaged
+    }
+
+    /// The error of whoever needs this replica.
+    pub(crate) fn error(&self, group: GroupId) -> ClusterError {
+        let what = format!("this node's replica of {} is out of service: {}", name_of(group), self.what);
+        ClusterError::new(self.code, what)
+    }
+}
+
+impl fmt::Display for GroupFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.code, self.what)
+    }
+}
+
+/// A group as people know it.
+pub fn name_of(group: GroupId) -> String {
+    PartitionId::of_group(group)
+        .map_or_else(|| "the meta group".to_owned(), |partition| format!("partition {}", partition.0))
+}
+
+/// What one group of this node is doing.
+#[derive(Clone, Debug)]
+pub struct GroupStatus {
+    pub group: GroupId,
+    pub role: RoleKind,
+    /// Not a voter (yet): the log is being sent to it.
+    pub learner: bool,
+    pub term: Term,
+    pub leader: Option<PeerId>,
+    pub last: Index,
+    pub commit: Index,
+    pub applied: Index,
+    /// Elections this replica began.
+    pub elections: u64,
+    /// Where it leads: the other members' nodes, and how many entries they are not known to have.
+    pub follower_lags: Vec<(PeerId, u64)>,
+    /// Where it leads: the longest time for which a replica has lacked a committed entry.
+    pub replication_lag: Duration,
+    /// State digest at `applied`, hex.
+    pub digest: String,
+    /// Feature level there.
+    pub level: FeatureLevel,
+    /// What is damaged or failed.
+    pub fault: Option<GroupFault>,
+}
+
+impl GroupStatus {
+    /// Of a group that was taken out.
+    pub(crate) fn stopped(
+        group: GroupId,
+        applied: Index,
+        digest: String,
+        level: FeatureLevel,
+        fault: GroupFault,
+    ) -> Self {
+        Self {
+            group,
+            role: RoleKind::Faulted,
+            learner: false,
+            term: Term(0),
+            leader: None,
+            last: applied,
+            commit: applied,
+            applied,
+            elections: 0,
+            follower_lags: Vec::new(),
+            replication_lag: Duration::ZERO,
+            digest,
+            level,
+            fault: Some(fault),
+        }
+    }
+}

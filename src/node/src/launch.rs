@@ -1,0 +1,333 @@
+//! Recovers a node's replicas from its disk, and starts their threads and the driver.
+//!
+//! The type of the graph store ends here. Other crates see trait objects, and so do not compile the state machine again.
+
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    sync::{Arc, RwLock, atomic::AtomicBool},
+};
+
+use futures_util::future::join;
+use kotoba_consensus::{
+    placement::{Incarnation, MetaGroup, MetaState, TimeAnchors, health::Detector},
+    raft::{GroupId, PeerId, Term},
+};
+use kotoba_graph::watch::Watched;
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::{channels::Channels, credentials::Signature, secret::ClusterSecret, tls::Tls},
+    types::{MembershipConfig, StoreTuning, Tuning},
+};
+use kotoba_storage::{
+    graph_store::{GraphStore, StoreError},
+    wal::{LogId, LogIndex, LogReader, OsDisk, Recovery, WalHandle, WalOptions, WalWriter},
+};
+use tokio::{
+    sync::{broadcast, mpsc, watch},
+    task::JoinHandle,
+};
+
+use crate::{
+    data_dir::{identity::Membership, room::Room, unwritable},
+    driver::{
+        Clock, CommitRecorder, Driver, DriverSettings, Parts, ReplicaSettings,
+        held::Held,
+        threads::{obituary, snapshot_report, start_applier, wal_hooks},
+        watcher,
+    },
+    handle::{COMMANDS_WAITING_MAX, NodeHandle, Shared, metrics::Metrics},
+    monitor::Monitor,
+    peers::{LocalHello, PeerServer, Peers, PeersConfig},
+    routing::{Coordinator, Routing},
+    state::{
+        StoredReads, finish_installs, first_state, graph_dir, machine,
+        snapshots::{SnapshotBuilder, SnapshotWorker},
+        views::{KeptViews, VerifyViews},
+        worker::{Worker, no_thread},
+    },
+    writes::ForwardedWrites,
+};
+
+/// Opens the graph store and recovers the log. It blocks.
+pub type Loader =
+    Box<dyn FnOnce(Directory<'_>) -> Result<Box<dyn RecoveredNode>, ClusterError> + Send + Sync>;
+
+/// The loader for any graph store.
+pub fn loader<S: GraphStore>(
+    open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError> + Send + Sync + 'static,
+) -> Loader {
+    Box::new(|directory| Ok(Box::new(DiskState::load(directory, open_store)?)))
+}
+
+/// The loader for the tables in the data directory.
+#[cfg(not(madsim))]
+#[inline(never)]
+pub fn default_loader() -> Loader {
+    loader(graph_dir::open)
+}
+
+/// The tables use real files and threads, which a simulation cannot replay.
+#[cfg(madsim)]
+pub fn default_loader() -> Loader {
+    Box::new(|_| Err(ClusterError::new(ErrorCode::Configuration, "a simulated node needs `add_database`")))
+}
+
+/// A data directory, and whose it is.
+pub struct Directory<'a> {
+    pub data_dir: &'a Path,
+    pub tuning: &'a Tuning,
+    pub membership: &'a Membership,
+    pub log_id: LogId,
+    /// The meta group's state when the node entered the cluster.
+    pub first: MetaGroup,
+}
+
+/// A node whose disk is recovered, and which does not run yet.
+pub trait RecoveredNode: Send {
+    /// The latest state of the meta group that the disk has.
+    fn meta(&self) -> &MetaState;
+
+    /// Starts the threads, the connections to peers and the driver.
+    fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError>;
+}
+
+/// The settings and the listening parts of a node that is about to run.
+pub struct LaunchContext<'a> {
+    pub data_dir: &'a Path,
+    pub tuning: &'a Tuning,
+    pub membership: &'a Membership,
+    pub incarnation: Incarnation,
+    pub gossip: &'a MembershipConfig,
+    pub failure_rate: f32,
+    pub cluster_secret: Option<&'a ClusterSecret>,
+    pub tls: Option<&'a Tls>,
+    pub listed_peers: &'a [String],
+    pub hello: &'a LocalHello,
+    pub server: &'a PeerServer,
+    pub metrics: &'a Metrics,
+}
+
+/// A node's running replicas.
+pub struct Replicas {
+    pub coordinator: Arc<Coordinator>,
+    pub views: Arc<dyn VerifyViews>,
+    /// New leaders of partitions, each of which needs a timestamp.
+    pub timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
+    /// The driver's task.
+    pub driving: JoinHandle<()>,
+}
+
+/// What a node's disk holds, opened.
+struct DiskState<S> {
+    store: Watched<S>,
+    writer: WalWriter<OsDisk>,
+    recovery: Recovery,
+    held: Held,
+    absent: BTreeSet<PeerId>,
+    anchors: TimeAnchors,
+}
+
+impl<S: GraphStore> DiskState<S> {
+    fn load(
+        Directory { data_dir, tuning, membership, log_id, first }: Directory<'_>,
+        open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError>,
+    ) -> Result<Self, ClusterError> {
+        let store = Watched::new(open_store(data_dir, &tuning.store)?);
+        let (defaults, segment_bytes) = (WalOptions::new(log_id), tuning.log.segment_bytes);
+        let rewrite_bytes_max = bound!(defaults.rewrite_bytes_max, 2048).min(segment_bytes / 2);
+        let options = WalOptions { segment_bytes, rewrite_bytes_max, ..defaults };
+        let log_dir = data_dir.join("wal");
+        let disk = OsDisk::open(&log_dir)?.with_reserve(tuning.log.disk_reserve_bytes);
+        let known = machine::stored_meta(&store)?;
+        let living = known.as_ref().unwrap_or(&first).state().map.living_at(membership.peer);
+        let living = living.map(|(group, _)| group).collect();
+        let (mut writer, mut recovery) = WalWriter::open_with(disk, options, &living)?;
+        if !first_state::is_there(data_dir)? {
+            first_state::begin(&store, &mut writer, membership, &first, first_state::empty)?;
+            first_state::mark(data_dir)?;
+            let disk = writer.close()?;
+            (writer, recovery) = WalWriter::open(disk, options)?;
+        }
+        watcher::recovered(&recovery);
+        finish_installs(&store, &recovery, &data_dir.join("snapshots"))?;
+        let begun = first.state().map.replicas_of(membership.peer).collect();
+        // One that has just joined was told a state that its own replica may not have arrived at.
+        let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
+        let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);
+        let (peer, level, numbers) = (membership.peer, last.level(), last.numbers());
+        let (absent, anchors) = (last.absent().clone(), last.anchors().clone());
+        let held = Held {
+            peer,
+            begun,
+            level,
+            numbers,
+            registers: last.registers().clone(),
+            meta: last.into_state(),
+        };
+        held.forget_ended(&store, &mut writer, &mut recovery)?;
+        Ok(Self { store, writer, recovery, held, absent, anchors })
+    }
+}
+
+impl<S: GraphStore> RecoveredNode for DiskState<S> {
+    fn meta(&self) -> &MetaState {
+        &self.held.meta
+    }
+
+    fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError> {
+        let Self { store, mut writer, recovery, held, absent, anchors } = *self;
+        if let Some(torn) = &recovery.torn {
+            kotoba_runtime::info!(
+                "cut what the last crash left unfinished: {} of the log ends at byte {}",
+                torn.segment,
+                torn.offset
+            );
+        }
+        let LaunchContext { tuning, membership, .. } = node;
+        let peer = membership.peer;
+        let clock = Clock::start();
+        let replica = ReplicaSettings::new(&tuning.raft, peer, recovery.boot)?;
+        let (commit_files, commit_points) = held.commit_points(writer.disk(), &recovery);
+        let (pure, groups) = held.recover(&store, &mut writer, &recovery, &commit_points, &replica, clock)?;
+
+        let (meta, level) = (Arc::new(held.meta), held.level);
+        if level > node.hello.offered() {
+            let what = format!("feature level {} is ignored: the cluster has {level}", node.hello.offered());
+            kotoba_runtime::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
+            node.hello.offer(level);
+        }
+        let (commands, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
+        let (event_sender, events) = mpsc::unbounded_channel();
+        let log = LogIndex::of_recovery(&recovery, tuning.log.cache_bytes);
+        let reader = LogReader::new(writer.disk().clone(), recovery.log_id);
+        let commits =
+            CommitRecorder::start(writer.disk().clone(), commit_files, commit_points, &event_sender)?;
+        let spare_disk = writer.disk().clone();
+        let metrics = node.metrics.clone();
+        metrics.store.begin(store.clone());
+        let wal = WalHandle::start(writer, spare_disk, wal_hooks(&event_sender, &metrics, &tuning.log))
+            .map_err(no_thread)?;
+        let wal_metrics = Arc::clone(wal.metrics());
+        let (timestamps_wanted, wanted) = mpsc::unbounded_channel();
+        let shared = Arc::new(Shared {
+            meta: RwLock::new(Arc::clone(&meta)),
+            absent: RwLock::new(absent),
+            level: level.number().into(),
+            reserved: held.numbers.into(),
+            registers: watch::channel(Arc::new(held.registers)).0,
+            known: 0.into(),
+            timestamp_age: Default::default(),
+            anchors: RwLock::new(Arc::new(anchors)),
+            scrubbed: 0.into(),
+            timestamps_wanted,
+            blocking_fence: watch::Sender::default(),
+            hints: RwLock::default(),
+            log: wal_metrics,
+            metrics: metrics.clone(),
+            events: broadcast::channel(1024).0,
+            changes: watch::channel(0).0,
+            stirred: 0.into(),
+            append_counts: std::sync::Mutex::default(),
+            disk_full: AtomicBool::new(false),
+            flushes: Default::default(),
+            health: watch::Sender::default(),
+            draining: AtomicBool::new(false),
+            peer,
+        });
+        let peers = Peers::new(PeersConfig {
+            own: peer,
+            cluster_id: membership.cluster_id,
+            hello: node.hello.clone(),
+            tls: node.tls.cloned(),
+            signature: Signature::default().with_secret(node.cluster_secret),
+            network: tuning.network.clone(),
+            commands: commands.clone(),
+            metrics,
+            listed: node.listed_peers.to_vec(),
+        });
+
+        let views = Arc::new(KeptViews::default());
+        let room = Arc::new(Room::new(
+            node.data_dir.to_owned(),
+            tuning.log.disk_reserve_bytes,
+            tuning.log.disk_full_poll_interval,
+        ));
+        let living = graph_dir::living_nodes(&tuning.store);
+        let applier = start_applier(&store, living, reader.clone(), &views, &shared, &room, &event_sender)?;
+        let snapshots_dir = node.data_dir.join("snapshots");
+        let mut worker = SnapshotWorker::open(
+            snapshots_dir.clone(),
+            reader,
+            peers.clone(),
+            Box::new(snapshot_report(&event_sender)),
+        )
+        .map_err(|error| unwritable(&snapshots_dir, &error))?;
+        let snapshots = Worker::start(
+            "snapshots",
+            move |job| {
+                worker.run(job);
+                true
+            },
+            obituary(&event_sender),
+        )
+        .map_err(no_thread)?;
+        let mut builder = SnapshotBuilder::new(
+            snapshots_dir.clone(),
+            snapshots.sender(),
+            Box::new(snapshot_report(&event_sender)),
+        );
+        let builder = Worker::start(
+            "builder",
+            move |job| {
+                builder.run(job);
+                true
+            },
+            obituary(&event_sender),
+        )
+        .map_err(no_thread)?;
+
+        let (driver, arriving, events) = Driver::new(Parts {
+            node: pure,
+            clock,
+            shared: Arc::clone(&shared),
+            log,
+            wal,
+            commits,
+            applier,
+            snapshots,
+            builder,
+            peers: peers.clone(),
+            room,
+            commands: arriving,
+            events,
+            event_sender,
+            settings: DriverSettings {
+                persist_interval: tuning.store.persist_interval,
+                keep_bytes: tuning.raft.keep_bytes,
+                segments_max: tuning.log.disk_budget_bytes / tuning.log.segment_bytes,
+                replica,
+                snapshots_dir,
+                failure_rate: node.failure_rate,
+            },
+            groups,
+        });
+        let handle = NodeHandle { commands, shared };
+        let routing = Arc::new(Routing::new(handle.clone()));
+        let channels = Arc::new(Channels::new(node.tls.cloned(), tuning.network.clone()));
+        channels.sign_as(node.incarnation.0, node.cluster_secret);
+        let detector = Detector::new(peer, recovery.boot, tuning.raft.election_timeout);
+        let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
+        let reads = Arc::new(StoredReads::new(store));
+        let deadline = tuning.network.request_timeout;
+        let coordinator =
+            Coordinator::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
+        peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
+        peers.set_members_of(&meta, level);
+        // One task, so that an idle node wakes once for both.
+        tokio::spawn(join(peers.clone().gossip(node.gossip.clone()), monitor.run()));
+        node.server.attach(peers.clone());
+        let driving = tokio::spawn(driver.run(arriving, events));
+        Ok(Replicas { coordinator, views, timestamps_wanted: wanted, driving })
+    }
+}

@@ -1,0 +1,363 @@
+//! A queue, its disk and its partitions, with crashes and failures at any moment.
+
+use std::collections::BTreeMap;
+
+use kotoba_graph::{Changes, NodeBlock, Value};
+use proptest::prelude::*;
+
+use super::*;
+
+const PACE: Pace = Pace { burst: 3, soon: Duration::from_millis(100), later: Duration::from_secs(5) };
+
+fn update(client: u64, request_id: u64, entity: u8) -> Write {
+    let set = [("n".to_owned(), Value::Int(request_id.cast_signed()))].into();
+    let cid = Cid::of(&[entity]);
+    Write {
+        extras: Default::default(),
+        session: Session { client_id: format!("client {client}"), request_id, acked_below: 0 },
+        operation: GraphOperation::UpdateNode { cid, changes: Changes { set, ..Changes::default() } },
+        hint: Some(PartitionId(u32::from(entity % 3))),
+    }
+}
+
+/// The log as a disk has it.
+#[derive(Default)]
+struct Disk {
+    start: Index,
+    entries: Vec<Entry>,
+}
+
+impl Disk {
+    fn write(&mut self, write: GroupWrite) {
+        for entry in write.entries {
+            let last = self.entries.last().map_or(self.start, |entry| entry.index);
+            assert_eq!(entry.index, last.next(), "a gap in the log");
+            self.entries.push(entry);
+        }
+        if let Some(purge) = write.purge {
+            let last = self.entries.last().map_or(self.start, |entry| entry.index);
+            assert!(purge.position.index <= last && purge.position.index > self.start);
+            self.start = purge.position.index;
+            self.entries.retain(|entry| entry.index > purge.position.index);
+        }
+    }
+
+    fn recover(&self) -> Ledger {
+        Ledger::recover(PACE, self.start, &self.entries, Instant::now()).expect("a sound log")
+    }
+}
+
+/// Everything that was taken, and what the partitions did of it.
+#[derive(Default)]
+struct World {
+    disk: Disk,
+    taken: Vec<Write>,
+    sent: Vec<Write>,
+    /// Per entity, in order. A session lets each take effect once.
+    executed: BTreeMap<Cid, Vec<Name>>,
+    now: Option<Instant>,
+}
+
+impl World {
+    fn now(&mut self) -> Instant {
+        *self.now.get_or_insert_with(Instant::now)
+    }
+
+    fn save(&mut self, ledger: &mut Ledger, later: Duration) {
+        let now = self.now() + later;
+        if let Some((write, numbers)) = ledger.write(now) {
+            self.disk.write(write);
+            numbers.into_iter().for_each(|number| ledger.stored(number));
+        }
+    }
+
+    fn execute(&mut self, write: &Write) {
+        let [cid] = entities_of(&write.operation)[..] else { panic!("an update touches one entity") };
+        let done = self.executed.entry(cid).or_default();
+        if !done.contains(&name_of(write)) {
+            done.push(name_of(write));
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Take {
+        client: u64,
+        entity: u8,
+    },
+    /// The same request once more, perhaps after it was delivered.
+    Repeat(prop::sample::Index),
+    Deliver,
+    /// One that was sent takes effect, and the answer arrives or is lost.
+    Execute {
+        which: prop::sample::Index,
+        answered: bool,
+    },
+    Fail(prop::sample::Index),
+    Wait(u64),
+    Crash,
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let which = any::<prop::sample::Index>;
+    let step = prop_oneof![
+        4 => (0..3_u64, 0..5_u8).prop_map(|(client, entity)| Step::Take { client, entity }),
+        1 => which().prop_map(Step::Repeat),
+        4 => Just(Step::Deliver),
+        4 => (which(), any::<bool>()).prop_map(|(which, answered)| Step::Execute { which, answered }),
+        2 => which().prop_map(Step::Fail),
+        1 => (0..6_000_u64).prop_map(Step::Wait),
+        1 => Just(Step::Crash),
+    ];
+    prop::collection::vec(step, 1..120)
+}
+
+proptest! {
+    #[test]
+    fn everything_taken_takes_effect_once_and_in_order(steps in steps()) {
+        let (mut world, mut ledger) = (World::default(), Ledger::new(PACE));
+        let mut ids = 0;
+        for step in steps {
+            match step {
+                Step::Take { client, entity } => {
+                    ids += 1;
+                    let write = update(client, ids, entity);
+                    prop_assert!(matches!(take(&mut ledger, &write).unwrap(), Taken::New(_)));
+                    world.save(&mut ledger, Duration::ZERO);
+                    world.taken.push(write);
+                }
+                Step::Repeat(which) if !world.taken.is_empty() => {
+                    // One that is over is taken anew, and its session knows it.
+                    take(&mut ledger, which.get(&world.taken)).unwrap();
+                    world.save(&mut ledger, Duration::ZERO);
+                }
+                Step::Deliver => {
+                    let now = world.now();
+                    world.sent.extend(ledger.deliver(now));
+                }
+                Step::Execute { which, answered } if !world.sent.is_empty() => {
+                    let write = world.sent.remove(which.index(world.sent.len()));
+                    world.execute(&write);
+                    let lost = || ClusterError::new(ErrorCode::UnknownOutcome, "no answer");
+                    let answer = answered.then_some(()).ok_or_else(lost);
+                    let now = world.now();
+                    ledger.answered(&name_of(&write), answer, now);
+                }
+                Step::Fail(which) if !world.sent.is_empty() => {
+                    let write = world.sent.remove(which.index(world.sent.len()));
+                    let now = world.now();
+                    ledger.answered(&name_of(&write), Err(ClusterError::NoLeader), now);
+                }
+                Step::Wait(millis) => {
+                    let now = world.now() + Duration::from_millis(millis);
+                    world.now = Some(now);
+                    world.save(&mut ledger, Duration::ZERO);
+                }
+                Step::Crash => {
+                    ledger = world.disk.recover();
+                    world.sent.clear();
+                }
+                Step::Repeat(_) | Step::Execute { .. } | Step::Fail(_) => {}
+            }
+        }
+        // Nothing goes wrong any more.
+        for write in std::mem::take(&mut world.sent) {
+            world.execute(&write);
+            let now = world.now();
+            ledger.answered(&name_of(&write), Ok(()), now);
+        }
+        while ledger.counts() != (0, 0) {
+            let now = world.now() + PACE.later;
+            world.now = Some(now);
+            let writes = ledger.deliver(now);
+            prop_assert!(!writes.is_empty(), "{:?} are stuck", ledger.counts());
+            for write in writes {
+                world.execute(&write);
+                ledger.answered(&name_of(&write), Ok(()), now);
+            }
+        }
+        world.save(&mut ledger, SETTLE_WITHIN);
+        prop_assert!(world.disk.entries.is_empty(), "the log of an empty queue is empty");
+        let mut expected = BTreeMap::<Cid, Vec<Name>>::new();
+        for write in &world.taken {
+            expected.entry(entities_of(&write.operation)[0]).or_default().push(name_of(write));
+        }
+        prop_assert_eq!(expected, world.executed);
+    }
+}
+
+fn take(ledger: &mut Ledger, write: &Write) -> Result<Taken, ClusterError> {
+    ledger.take(write, Way::new(&write.operation, write.hint, None), Instant::now())
+}
+
+/// A world with one durable write of each entity.
+fn with_writes(entities: impl IntoIterator<Item = u8>) -> (World, Ledger) {
+    let (mut world, mut ledger) = (World::default(), Ledger::new(PACE));
+    for entity in entities {
+        take(&mut ledger, &update(0, u64::from(entity) + 1, entity)).unwrap();
+    }
+    world.save(&mut ledger, Duration::ZERO);
+    (world, ledger)
+}
+
+#[test]
+fn a_refused_write_is_kept_until_somebody_decides() {
+    let (mut world, mut ledger) = with_writes(0..2);
+    let now = world.now();
+    for write in ledger.deliver(now) {
+        ledger.answered(&name_of(&write), Err(ClusterError::NotFound("no such node".into())), now);
+    }
+    assert_eq!(ledger.counts(), (0, 2));
+    world.save(&mut ledger, Duration::ZERO);
+    let mut ledger = world.disk.recover();
+    assert_eq!(ledger.counts(), (0, 2));
+    assert!(ledger.deliver(now + PACE.later).is_empty());
+    let refused: Vec<_> = ledger.refused(0).map(|refused| (refused.number, refused.error.what())).collect();
+    assert_eq!(refused.len(), 2);
+    assert_eq!(refused[0].1, "no such node");
+    assert_eq!(ledger.refused(refused[0].0 + 1).count(), 1);
+
+    let (forgotten, again) = (refused[0].0, refused[1].0);
+    assert!(ledger.decide(forgotten, None, now));
+    assert!(!ledger.decide(forgotten, None, now));
+    let session = Session { client_id: "another".into(), request_id: 1, acked_below: 0 };
+    assert!(ledger.decide(again, Some(session), now));
+    world.save(&mut ledger, Duration::ZERO);
+    let mut ledger = world.disk.recover();
+    assert_eq!(ledger.counts(), (1, 0));
+    assert_eq!(ledger.deliver(now)[0].session.client_id, "another");
+}
+
+#[test]
+fn a_refusal_frees_the_entity_and_a_fault_of_the_cluster_keeps_the_order() {
+    use kotoba_rpc::error::{GrpcCode, Retry};
+    let is_refused = |code| {
+        let (mut world, mut ledger) = with_writes([0]);
+        take(&mut ledger, &update(0, 2, 0)).unwrap();
+        world.save(&mut ledger, Duration::ZERO);
+        let (now, mut ledger) = (world.now(), world.disk.recover());
+        let first = ledger.deliver(now).remove(0);
+        ledger.answered(&name_of(&first), Err(ClusterError::new(code, "no")), now);
+        let next = ledger.deliver(now + PACE.later).remove(0).session.request_id;
+        assert_eq!(ledger.counts(), if next == 2 { (1, 1) } else { (2, 0) }, "{code}");
+        next == 2
+    };
+    for &code in ErrorCode::ALL {
+        let grpc = code.grpc_code();
+        if code.retry() == Retry::Same || matches!(grpc, GrpcCode::Internal | GrpcCode::DataLoss) {
+            assert!(!is_refused(code), "{code}");
+        } else if grpc == GrpcCode::InvalidArgument && code != ErrorCode::Configuration {
+            assert!(is_refused(code), "{code}");
+        }
+    }
+    for code in
+        [ErrorCode::Constraint, ErrorCode::ChangedSince, ErrorCode::Deleted, ErrorCode::SessionExpired]
+    {
+        assert!(is_refused(code), "{code}");
+    }
+}
+
+#[test]
+fn a_partition_that_takes_nothing_holds_up_its_own_writes_only() {
+    let (mut world, mut ledger) = with_writes(0..6);
+    let now = world.now();
+    let sent = ledger.deliver(now);
+    assert_eq!(sent.len(), 6);
+    for write in &sent {
+        let up = write.hint != Some(PartitionId(1));
+        ledger.answered(&name_of(write), up.then_some(()).ok_or(ClusterError::NoLeader), now);
+    }
+    assert_eq!(ledger.counts(), (2, 0));
+    // Two quick attempts with one write each, then a long pause.
+    let mut at = now;
+    for pause in [PACE.soon, PACE.soon, PACE.later] {
+        assert!(ledger.deliver(at).is_empty());
+        at += pause;
+        assert!(ledger.deadline().is_some_and(|deadline| deadline <= at));
+        let probe = ledger.deliver(at);
+        assert_eq!(probe.len(), 1);
+        ledger.answered(&name_of(&probe[0]), Err(ClusterError::NoLeader), at);
+    }
+    at += PACE.later;
+    let probe = ledger.deliver(at);
+    ledger.answered(&name_of(&probe[0]), Ok(()), at);
+    assert_eq!(ledger.deliver(at).len(), 1);
+}
+
+#[test]
+fn the_log_stays_short_while_one_write_is_stuck() {
+    let (mut world, mut ledger) = with_writes([1]);
+    let now = world.now();
+    let stuck = ledger.deliver(now);
+    ledger.answered(&name_of(&stuck[0]), Err(ClusterError::NoLeader), now);
+    for id in 10..40_000 {
+        take(&mut ledger, &update(0, id, 0)).unwrap();
+        world.save(&mut ledger, Duration::ZERO);
+        for write in ledger.deliver(now) {
+            ledger.answered(&name_of(&write), Ok(()), now);
+        }
+        assert!(world.disk.entries.len() < 3 * STALE_MIN);
+    }
+    world.save(&mut ledger, SETTLE_WITHIN);
+    assert_eq!(world.disk.recover().counts(), (1, 0));
+}
+
+#[test]
+fn what_has_no_room_or_another_meaning_is_refused() {
+    let (_, mut ledger) = with_writes([1]);
+    let other = Write { operation: update(0, 9, 2).operation, ..update(0, 2, 1) };
+    assert_eq!(take(&mut ledger, &other).unwrap_err().code(), ErrorCode::RequestReused);
+    assert_eq!(take(&mut ledger, &update(0, 2, 1)).unwrap(), Taken::Durable);
+    let large = |id: u64| {
+        let text = Value::String("x".repeat(1 << 19));
+        let properties = [("text".to_owned(), text), ("id".to_owned(), Value::Int(id.cast_signed()))].into();
+        let block = NodeBlock { key: None, properties }.encode().unwrap();
+        Write { operation: GraphOperation::CreateNode { block }, ..update(1, id, 0) }
+    };
+    let taken = (1..=200).take_while(|&id| take(&mut ledger, &large(id)).is_ok()).count();
+    assert_eq!(taken, 127, "64 MiB");
+    assert_eq!(take(&mut ledger, &large(300)).unwrap_err().code(), ErrorCode::Busy);
+}
+
+#[test]
+fn many_refused_writes_are_not_written_again_and_again() {
+    let (mut world, mut ledger) = (World::default(), Ledger::new(PACE));
+    let now = world.now();
+    let count = 3 * STALE_MIN as u64;
+    for id in 1..=count {
+        take(&mut ledger, &update(0, id, 0)).unwrap();
+    }
+    world.save(&mut ledger, Duration::ZERO);
+    let mut written = world.disk.entries.len();
+    while ledger.counts().0 > 0 {
+        for write in ledger.deliver(now) {
+            ledger.answered(&name_of(&write), Err(ClusterError::NotFound("no such node".into())), now);
+        }
+        let end = world.disk.entries.last().map(|entry| entry.index.0);
+        world.save(&mut ledger, Duration::ZERO);
+        written += usize::try_from(
+            world.disk.entries.last().map(|entry| entry.index.0).max(end).unwrap() - end.unwrap(),
+        )
+        .unwrap();
+    }
+    assert_eq!(written as u64, 2 * count, "each was taken and refused");
+}
+
+#[test]
+fn a_write_that_cannot_go_is_not_all_that_is_tried() {
+    let (mut world, mut ledger) = with_writes([0, 3, 6, 9]);
+    let now = world.now();
+    for write in ledger.deliver(now) {
+        ledger.answered(&name_of(&write), Err(ClusterError::NoLeader), now);
+    }
+    let (mut at, mut tried) = (now, BTreeSet::new());
+    for _ in 0..4 {
+        at += PACE.later;
+        for write in ledger.deliver(at) {
+            tried.insert(write.session.request_id);
+            ledger.answered(&name_of(&write), Err(ClusterError::NoLeader), at);
+        }
+    }
+    assert_eq!(tried.len(), 4, "{tried:?}");
+}

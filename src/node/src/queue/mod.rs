@@ -1,0 +1,673 @@
+//! Writes of the consistency level EVENTUAL: taken at once, carried out when their partition can.
+//!
+//! A node answers such a write as soon as it is durable in a log of its own (`queue/` in the data directory), and
+//! brings it to its partition in the background, as often as it takes. So a write is taken where no quorum is left;
+//! until it is delivered it is as safe as this node's disk. Its session makes sure that it takes effect once, however
+//! often it is sent, and whichever nodes a client gave it to.
+//!
+//! What a partition refuses is kept, with the reason, until somebody decides on it.
+//!
+//! [`ledger`] decides, the keeper here carries out; [`record`] is the log's format.
+
+mod ledger;
+mod record;
+mod refusal;
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
+use prost::Message as _;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, timeout},
+};
+
+use kotoba_base::limits::{ANSWER_BYTES_MAX, COMMANDS_WAITING_MAX, QUEUED_WRITES_MAX, SESSION_OUTCOMES_MAX};
+use kotoba_consensus::placement::Duty;
+use kotoba_graph::{Cid, GraphOperation, RoutingKey, routing_key};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::convert,
+};
+use kotoba_runtime::{fs, random, sleep_until, tasks};
+use kotoba_storage::wal::{
+    GatherError, LogId, LogIndex, LogReader, OsDisk, WalEvent, WalHandle, WalHooks, WalOptions, WalRequest,
+    WalWriter, WriteError,
+};
+pub use ledger::Pace;
+use ledger::{GROUP, Ledger, Refused, SETTLE_WITHIN, Taken, Way};
+
+use super::{
+    routing::Coordinator,
+    writes::{OwnSession, Pipeline, Session, Write, failed},
+};
+
+/// The log's place in a data directory.
+const DIRECTORY: &str = "queue";
+const SEGMENT_BYTES: u64 = 4 << 20;
+/// Sessions of one client. Together they remember as many requests as a node may hold.
+const SESSIONS: u64 = (QUEUED_WRITES_MAX / SESSION_OUTCOMES_MAX) as u64;
+/// How often a log that found no room is opened again.
+const OPEN_AGAIN: Duration = Duration::from_secs(1);
+
+/// A node's queue. Clones are the same queue.
+#[derive(Clone, Debug)]
+pub struct Queue {
+    asks: mpsc::Sender<Ask>,
+    counts: Arc<Counts>,
+    coordinator: Arc<Coordinator>,
+    own_session: Arc<OwnSession>,
+    /// Writes that came without a session.
+    nameless: Arc<AtomicU64>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    waiting: AtomicUsize,
+    refused: AtomicUsize,
+    /// When the oldest of those that wait came.
+    oldest: Mutex<Option<Instant>>,
+    /// Why the queue takes nothing.
+    fault: Mutex<Option<String>>,
+}
+
+/// What is asked of the keeper.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all are writes")]
+enum Ask {
+    Take {
+        write: Write,
+        way: Way,
+        answer: oneshot::Sender<Result<(), ClusterError>>,
+    },
+    Refused {
+        from: u64,
+        answer: oneshot::Sender<Vec<v1::RefusedWrite>>,
+    },
+    Scrub {
+        request: u64,
+        answer: oneshot::Sender<bool>,
+    },
+    /// Forgets a refused write, and takes it again under a session, where there is one.
+    Decide {
+        number: u64,
+        again: Option<Session>,
+        answer: oneshot::Sender<Result<(), ClusterError>>,
+    },
+    Stop(oneshot::Sender<()>),
+}
+
+/// What a queue is told.
+#[derive(Clone, Debug)]
+pub struct QueueSettings {
+    pub data_dir: PathBuf,
+    pub disk_reserve_bytes: u64,
+    pub pace: Pace,
+}
+
+impl Queue {
+    /// Begins to deliver what an earlier life of the node left.
+    pub fn start(
+        settings: QueueSettings,
+        coordinator: Arc<Coordinator>,
+        own_session: Arc<OwnSession>,
+    ) -> Self {
+        let (asks, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
+        let counts = Arc::<Counts>::default();
+        // Until the keeper knows what there is, nobody may think that there is nothing.
+        *counts.fault.lock().expect("no holder of this lock panics") = Some("it is being read".to_owned());
+        let keeper = Keeper {
+            ledger: Ledger::new(settings.pace),
+            log: None,
+            broken: None,
+            open_at: None,
+            pipeline: Pipeline::new(Arc::clone(&coordinator)),
+            coordinator: Arc::clone(&coordinator),
+            written: mpsc::unbounded_channel(),
+            writing: BTreeMap::new(),
+            waiters: BTreeMap::new(),
+            submissions: 0,
+            counts: Arc::clone(&counts),
+            settings,
+        };
+        tokio::spawn(keeper.run(arriving));
+        Self { asks, counts, coordinator, own_session, nameless: Arc::default() }
+    }
+
+    /// Writes that are to be delivered, and writes that were refused.
+    pub fn counts(&self) -> (usize, usize) {
+        (self.counts.waiting.load(Relaxed), self.counts.refused.load(Relaxed))
+    }
+
+    /// How long the oldest write has waited.
+    pub fn oldest(&self) -> Duration {
+        let oldest = *self.counts.oldest.lock().expect("no holder of this lock panics");
+        oldest.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Why nothing is taken or delivered, where that is so.
+    pub fn fault(&self) -> Option<String> {
+        self.counts.fault.lock().expect("no holder of this lock panics").clone()
+    }
+
+    /// Takes a write; answers when it is durable here. Writes are taken in the order of these calls, whenever their answers are
+    /// waited for.
+    pub fn take(&self, request: ClientRequest) -> impl Future<Output = ClientResponse> + use<> {
+        let (client_id, request_id) = (request.client_id.clone(), request.request_id);
+        let taken = self.prepare(request).and_then(|write| self.send(write));
+        let coordinator = Arc::clone(&self.coordinator);
+        async move {
+            let taken = match taken {
+                Ok(sent) => sent.answer(coordinator.deadline).await,
+                Err(error) => Err(error),
+            };
+            let session = Session { client_id, request_id, acked_below: 0 };
+            let mut response = taken.unwrap_or_else(|error| failed(&session, &error));
+            coordinator.sign(&mut response);
+            response
+        }
+    }
+
+    /// The same for an operation without a session.
+    ///
+    /// # Errors
+    /// Where the operation was not taken.
+    pub async fn take_own(&self, operation: GraphOperation) -> Result<ClientResponse, ClusterError> {
+        let session = self.own_session()?;
+        self.send(Write::new(session, operation, None))?.answer(self.coordinator.deadline).await
+    }
+
+    fn prepare(&self, request: ClientRequest) -> Result<Write, ClusterError> {
+        let request = if request.client_id.is_empty() {
+            let Session { client_id, request_id, .. } = self.own_session()?;
+            ClientRequest { client_id, request_id, ..request }
+        } else {
+            request
+        };
+        let write = self.coordinator.prepare(request)?.write;
+        if write.extras.are_optional() {
+            return Ok(write);
+        }
+        let what = "a write with labels, types, an edge's key or if_different cannot be queued: its consistency must be strong";
+        Err(ClusterError::new(ErrorCode::MalformedValue, what))
+    }
+
+    /// The session of a write that comes without one.
+    fn own_session(&self) -> Result<Session, ClusterError> {
+        let client_id = self.own_session.client_id()?.to_owned();
+        Ok(Session { client_id, request_id: self.nameless.fetch_add(1, Relaxed) + 1, acked_below: 0 })
+    }
+
+    /// Hands a write to the keeper.
+    fn send(&self, mut write: Write) -> Result<Sent, ClusterError> {
+        self.check_open()?;
+        let meta = self.coordinator.routing.meta();
+        let partition_of = |cid: &Cid| meta.map.partition_of(&cid.to_bytes());
+        let (cid, partition) = match routing_key(&write.operation) {
+            RoutingKey::Identity(cid) => (cid, Some(partition_of(&cid))),
+            RoutingKey::Edge(cid) => (cid, write.hint.or_else(|| self.coordinator.locations.get(&cid))),
+        };
+        let target = match &write.operation {
+            GraphOperation::CreateEdge { target, .. } => Some(partition_of(target)),
+            _ => None,
+        };
+        // The CID of an edge depends on the lives of its ends, which are not known yet.
+        let result_cid = if target.is_some() { String::new() } else { cid.to_string() };
+        let response = ClientResponse {
+            success: true,
+            queued: true,
+            result_cid,
+            partition: partition.map_or(0, |partition| partition.0),
+            client_id: write.session.client_id.clone(),
+            request_id: write.session.request_id,
+            ..ClientResponse::default()
+        };
+        write.hint = partition;
+        write.session = session_of(&write.session);
+        let way = Way::new(&write.operation, partition, target);
+        let (answer, taken) = oneshot::channel();
+        match self.asks.try_send(Ask::Take { write, way, answer }) {
+            Ok(()) => Ok(Sent { response, taken }),
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                let what = "more writes wait for this node's disk than it takes on";
+                Err(ClusterError::new(ErrorCode::Busy, what))
+            }
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(stopping()),
+        }
+    }
+
+    /// Who leaves takes nothing more along, and who has no room would let clients wait.
+    fn check_open(&self) -> Result<(), ClusterError> {
+        let (meta, shared) = (self.coordinator.routing.meta(), &self.coordinator.handle.shared);
+        if meta.members.get(&shared.peer).is_some_and(|member| member.duty == Duty::Leave) {
+            return Err(ClusterError::Unavailable("this node is leaving the cluster".into()));
+        }
+        if shared.disk_full.load(Relaxed) {
+            return Err(ClusterError::new(
+                ErrorCode::DiskFull,
+                "the disk of this node's data directory is full",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The writes that were refused, from a number on.
+    ///
+    /// # Errors
+    /// Where the node is stopping.
+    pub async fn refused(&self, from: u64) -> Result<Vec<v1::RefusedWrite>, ClusterError> {
+        let (answer, refused) = oneshot::channel();
+        self.ask(Ask::Refused { from, answer }, refused).await
+    }
+
+    /// Rewrites the queue's log without the writes that are done. Returns whether `request` is fulfilled.
+    ///
+    /// # Errors
+    /// Where the node is stopping.
+    pub async fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
+        let (answer, done) = oneshot::channel();
+        self.ask(Ask::Scrub { request, answer }, done).await
+    }
+
+    /// Forgets a refused write, or has it carried out again as a new one.
+    ///
+    /// # Errors
+    /// Where there is no such write.
+    pub async fn decide(&self, number: u64, again: bool) -> Result<(), ClusterError> {
+        let again = again.then(|| self.own_session()).transpose()?.map(|session| session_of(&session));
+        let (answer, decided) = oneshot::channel();
+        self.ask(Ask::Decide { number, again, answer }, decided).await?
+    }
+
+    async fn ask<T>(&self, ask: Ask, answer: oneshot::Receiver<T>) -> Result<T, ClusterError> {
+        self.asks.send(ask).await.map_err(|_| stopping())?;
+        answer.await.map_err(|_| stopping())
+    }
+
+    /// Takes nothing more, and makes durable what was delivered.
+    pub async fn stop(&self) {
+        let (done, stopped) = oneshot::channel();
+        if self.asks.send(Ask::Stop(done)).await.is_ok() {
+            // A keeper that panicked has said so.
+            let _ = stopped.await;
+        }
+    }
+}
+
+fn stopping() -> ClusterError {
+    ClusterError::Unavailable("this node is stopping".into())
+}
+
+/// A write in the keeper's hands.
+#[derive(Debug)]
+struct Sent {
+    response: ClientResponse,
+    taken: oneshot::Receiver<Result<(), ClusterError>>,
+}
+
+impl Sent {
+    async fn answer(self, within: Duration) -> Result<ClientResponse, ClusterError> {
+        let unknown = |what: String| Err(ClusterError::new(ErrorCode::UnknownOutcome, what));
+        match timeout(within, self.taken).await {
+            Ok(Ok(taken)) => taken.map(|()| self.response),
+            Ok(Err(_)) => unknown("this node stopped before its disk had the write for certain".to_owned()),
+            Err(_) => {
+                unknown(format!("this node's disk did not take the write within {} s", within.as_secs()))
+            }
+        }
+    }
+}
+
+/// The session under which a queued write is carried out. A partition remembers a session's newest requests only, and what
+/// waits may become old: so as many of them share a session as are remembered, none is ever called answered, and a client
+/// has several sessions in turn.
+fn session_of(asked: &Session) -> Session {
+    let part = asked.request_id / SESSION_OUTCOMES_MAX as u64 % SESSIONS;
+    let client = blake3::hash(asked.client_id.as_bytes()).to_hex();
+    let client_id = format!("queued-{}-{part}", &client[..32]);
+    Session { client_id, request_id: asked.request_id, acked_below: 0 }
+}
+
+type Written = (Vec<u64>, Result<(), ClusterError>);
+
+/// Owns the queue.
+struct Keeper {
+    settings: QueueSettings,
+    ledger: Ledger,
+    /// From the first write on.
+    log: Option<WalHandle<u64>>,
+    /// Why nothing more is taken.
+    broken: Option<ClusterError>,
+    /// When the log is opened: there was no room for it.
+    open_at: Option<Instant>,
+    coordinator: Arc<Coordinator>,
+    pipeline: Pipeline,
+    written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
+    /// What each submission to the log holds.
+    writing: BTreeMap<u64, Vec<u64>>,
+    /// Who waits until a write is durable.
+    waiters: BTreeMap<u64, Vec<oneshot::Sender<Result<(), ClusterError>>>>,
+    submissions: u64,
+    counts: Arc<Counts>,
+}
+
+impl Keeper {
+    async fn run(mut self, mut asks: mpsc::Receiver<Ask>) {
+        match fs::exists(self.settings.data_dir.join(DIRECTORY)) {
+            Ok(false) => self.tell(None),
+            Ok(true) | Err(_) => self.open_at = Some(Instant::now()),
+        }
+        let stopped = loop {
+            if self.open_at.is_some_and(|at| at <= Instant::now()) {
+                // What is wrong stands in the status.
+                let _ = self.open().await;
+            }
+            self.turn();
+            let deadline = self.ledger.deadline().into_iter().chain(self.open_at).min();
+            let mut asked = tokio::select! {
+                biased;
+                Some((tags, result)) = self.written.1.recv() => {
+                    self.on_written(&tags, &result);
+                    None
+                }
+                answer = self.pipeline.next() => {
+                    self.on_answer(&answer);
+                    None
+                }
+                ask = asks.recv() => match ask {
+                    Some(ask) => Some(ask),
+                    None => return,
+                },
+                () = sleep_until(deadline) => None,
+            };
+            // What waits meanwhile goes to the disk together.
+            let mut stopped = None;
+            while let Some(ask) = asked.take().or_else(|| asks.try_recv().ok()) {
+                match ask {
+                    Ask::Stop(done) => stopped = Some(done),
+                    ask => self.on_ask(ask).await,
+                }
+            }
+            if let Some(done) = stopped {
+                break done;
+            }
+        };
+        self.close().await;
+        // Who asked may have gone.
+        let _ = stopped.send(());
+    }
+
+    /// Sends out what may go, and writes down what is new.
+    fn turn(&mut self) {
+        let now = Instant::now();
+        for write in self.ledger.deliver(now) {
+            self.pipeline.admit(self.coordinator.prepare_write(write));
+        }
+        self.write(now);
+        self.tell_counts();
+    }
+
+    fn tell_counts(&self) {
+        let (waiting, refused) = self.ledger.counts();
+        self.counts.waiting.store(waiting, Relaxed);
+        self.counts.refused.store(refused, Relaxed);
+        *self.counts.oldest.lock().expect("no holder of this lock panics") = self.ledger.oldest();
+    }
+
+    /// Hands to the log what is new.
+    fn write(&mut self, now: Instant) {
+        let Some(log) = &self.log else { return };
+        let Some((write, numbers)) = self.ledger.write(now) else { return };
+        self.submissions += 1;
+        self.writing.insert(self.submissions, numbers);
+        if log.submit(WalRequest { tag: self.submissions, writes: vec![write] }).is_err() {
+            let error = ClusterError::new(ErrorCode::DiskFailed, "the log of the queue has ended");
+            self.on_written(&[self.submissions], &Err(error));
+        }
+    }
+
+    /// Goes on removing delivered writes from the log's files. Returns whether that is done.
+    fn scrub(&mut self, request: u64) -> bool {
+        let Some(log) = &self.log else { return self.open_at.is_none() && self.broken.is_none() };
+        let now = Instant::now();
+        if log.scrub(request, || vec![self.ledger.rewrite(now)]) {
+            return true;
+        }
+        // The writer goes on before each write.
+        self.submissions += 1;
+        _ = log.submit(WalRequest { tag: self.submissions, writes: Vec::new() });
+        // Writes that are delivered meanwhile must not keep their segment.
+        self.write(now + SETTLE_WITHIN);
+        false
+    }
+
+    /// Submissions to the log are durable, or failed.
+    fn on_written(&mut self, tags: &[u64], result: &Result<(), ClusterError>) {
+        if let Err(error) = result {
+            self.fail(error);
+        }
+        let numbers: Vec<u64> = tags.iter().filter_map(|tag| self.writing.remove(tag)).flatten().collect();
+        for number in numbers {
+            match result {
+                Ok(()) => self.ledger.stored(number),
+                Err(_) => self.ledger.abandon(number),
+            }
+            for waiter in self.waiters.remove(&number).into_iter().flatten() {
+                // Who waited may have gone.
+                let _ = waiter.send(result.clone());
+            }
+        }
+    }
+
+    fn on_answer(&mut self, answer: &ClientResponse) {
+        let result = match answer.success {
+            true => Ok(()),
+            false => Err(ClusterError::from_wire(&answer.error_code, &answer.error_message)),
+        };
+        let name = (answer.client_id.clone(), answer.request_id);
+        self.ledger.answered(&name, result, Instant::now());
+    }
+
+    async fn on_ask(&mut self, ask: Ask) {
+        match ask {
+            Ask::Take { write, way, answer } => {
+                let opened = match self.open_at {
+                    Some(at) if Instant::now() < at => {
+                        let what = "there is no room for the queue of this node";
+                        Err(ClusterError::new(ErrorCode::DiskFull, what))
+                    }
+                    _ if self.log.is_some() => Ok(()),
+                    _ => self.open().await,
+                };
+                match opened.and_then(|()| self.take(&write, way)) {
+                    Ok(Some(number)) => self.waiters.entry(number).or_default().push(answer),
+                    // Who waited may have gone; so with the answers below.
+                    Ok(None) => _ = answer.send(Ok(())),
+                    Err(error) => _ = answer.send(Err(error)),
+                }
+            }
+            Ask::Scrub { request, answer } => _ = answer.send(self.scrub(request)),
+            Ask::Refused { from, answer } => {
+                let _ = answer.send(self.refused(from));
+            }
+            Ask::Decide { number, again, answer } => {
+                let _ = answer.send(self.decide(number, again));
+            }
+            Ask::Stop(_) => unreachable!("it ends the loop"),
+        }
+    }
+
+    /// The number of the write whose record has to become durable; none where it is.
+    fn take(&mut self, write: &Write, way: Way) -> Result<Option<u64>, ClusterError> {
+        if let Some(broken) = &self.broken {
+            // Another node may take it.
+            let what = format!("this node takes no writes for later: {}", broken.what());
+            return Err(ClusterError::Unavailable(what));
+        }
+        Ok(match self.ledger.take(write, way, Instant::now())? {
+            Taken::New(number) | Taken::Writing(number) => Some(number),
+            Taken::Durable => None,
+        })
+    }
+
+    fn decide(&mut self, number: u64, again: Option<Session>) -> Result<(), ClusterError> {
+        if let Some(broken) = &self.broken {
+            return Err(ClusterError::Unavailable(format!("nothing can be written down: {}", broken.what())));
+        }
+        if self.ledger.decide(number, again, Instant::now()) {
+            return Ok(());
+        }
+        let what = format!("no write with the number {number} was refused on this node");
+        Err(ClusterError::NotFound(what))
+    }
+
+    /// As many refused writes as one answer holds.
+    fn refused(&self, from: u64) -> Vec<v1::RefusedWrite> {
+        let mut bytes = 0;
+        let row = |Refused { number, operation, error }: Refused<'_>| v1::RefusedWrite {
+            number,
+            // Without it where it cannot be shown.
+            operation: convert::operation_to_wire(operation).ok(),
+            error_code: error.code().to_string(),
+            error_message: error.what(),
+        };
+        let fits = |row: &v1::RefusedWrite| {
+            let first = bytes == 0;
+            bytes += row.encoded_len();
+            first || bytes <= ANSWER_BYTES_MAX
+        };
+        self.ledger.refused(from).map(row).take_while(fits).collect()
+    }
+
+    /// Nothing more is taken.
+    fn fail(&mut self, error: &ClusterError) {
+        if self.broken.is_none() {
+            kotoba_runtime::error!("{}", error.report());
+            self.tell(Some(error));
+            self.broken = Some(error.clone());
+        }
+    }
+
+    fn tell(&self, fault: Option<&ClusterError>) {
+        *self.counts.fault.lock().expect("no holder of this lock panics") = fault.map(ToString::to_string);
+    }
+
+    /// Opens the log, or creates it.
+    async fn open(&mut self) -> Result<(), ClusterError> {
+        if self.broken.is_some() {
+            return Ok(());
+        }
+        match self.try_open().await {
+            Ok(()) => {
+                self.open_at = None;
+                // Before anybody thinks that there is nothing.
+                self.tell_counts();
+                self.tell(None);
+                Ok(())
+            }
+            // There may be room again.
+            Err(error) if error.code() == ErrorCode::DiskFull => {
+                self.open_at = Some(Instant::now() + OPEN_AGAIN);
+                self.tell(Some(&error));
+                Err(error)
+            }
+            Err(error) => {
+                self.open_at = None;
+                self.fail(&error);
+                Ok(())
+            }
+        }
+    }
+
+    async fn try_open(&mut self) -> Result<(), ClusterError> {
+        let settings = self.settings.clone();
+        let Opened { ledger, writer, spare } = tasks::blocking(move || Opened::new(&settings))
+            .await
+            .map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
+        let events = self.written.0.clone();
+        let hooks = WalHooks::new(move |event| match event {
+            WalEvent::Completed(completion) => {
+                let failed = |error: WriteError| {
+                    let what = format!("the log of queued writes cannot be written: {error}");
+                    ClusterError::new(ErrorCode::DiskFailed, what)
+                };
+                // A keeper that is gone needs no answer.
+                let _ = events.send((completion.tags, completion.result.map(drop).map_err(failed)));
+            }
+            // Whoever waits is told so when its time is up.
+            WalEvent::Full(_) => {}
+        });
+        let log = WalHandle::start(writer, spare, hooks);
+        self.log = Some(log.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?);
+        self.ledger = ledger;
+        Ok(())
+    }
+
+    async fn close(mut self) {
+        // What was delivered need not be sent again.
+        self.write(Instant::now() + SETTLE_WITHIN);
+        if let Some(log) = self.log.take()
+            && let Err(error) = log.close().await
+        {
+            kotoba_runtime::warn!("the log of queued writes was not closed: {error}");
+        }
+        while let Ok((tags, result)) = self.written.1.try_recv() {
+            self.on_written(&tags, &result);
+        }
+    }
+}
+
+/// The queue as the disk has it.
+struct Opened {
+    ledger: Ledger,
+    writer: WalWriter<OsDisk>,
+    spare: OsDisk,
+}
+
+impl Opened {
+    fn new(settings: &QueueSettings) -> Result<Self, ClusterError> {
+        let directory = settings.data_dir.join(DIRECTORY);
+        let damaged = |what: String| {
+            let what = format!("the queue in {} cannot be used: {what}", directory.display());
+            ClusterError::new(ErrorCode::DataDirDamaged, what)
+        };
+        let disk = OsDisk::open(&directory)?.with_reserve(settings.disk_reserve_bytes);
+        let mut log_id = [0; 16];
+        random::fill(&mut log_id)
+            .map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
+        let options = WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::new(LogId(log_id)) };
+        let (writer, recovery) = WalWriter::open(disk.clone(), options)?;
+        let Some(found) = recovery.groups.get(&GROUP) else {
+            if !recovery.damage.is_empty() {
+                return Err(damaged("its log is damaged, and nothing is left of it".to_owned()));
+            }
+            return Ok(Self { ledger: Ledger::new(settings.pace), writer, spare: disk });
+        };
+        if let Some(damage) = &found.damage {
+            return Err(damaged(damage.to_string()));
+        }
+        let (start, last) = (found.start.position.index, found.last().index);
+        let entries = if start == last {
+            Vec::new()
+        } else {
+            match LogIndex::of_recovery(&recovery, 0).entries(GROUP, start.next(), last, u64::MAX) {
+                Ok(entries) => entries,
+                Err(GatherError::OnDisk(plan)) => {
+                    let read = LogReader::new(&disk, recovery.log_id).read(&plan);
+                    read.map_err(|error| damaged(error.to_string()))?
+                }
+                Err(error) => return Err(damaged(error.to_string())),
+            }
+        };
+        let ledger = Ledger::recover(settings.pace, start, &entries, Instant::now())?;
+        Ok(Self { ledger, writer, spare: disk })
+    }
+}

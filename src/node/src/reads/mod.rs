@@ -1,0 +1,548 @@
+//! Reads of the graph, whichever nodes hold what is asked for.
+//!
+//! Where this node has a replica it answers from its own state, once that is as fresh as the caller
+//! wants ([`Barriers`](crate::routing::barrier::Barriers)); else it passes the question on to a
+//! node that has one, once. An edge is visible only while both its ends live the lives it was
+//! created in, so the ends are looked up as well, batched by partition.
+//!
+//! Calls to other nodes are boxed: a read's future is copied several times, and few reads make one.
+
+pub mod neighbors;
+pub mod remote;
+mod search;
+pub mod terms;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::repeat,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX};
+use kotoba_consensus::{placement::PartitionId, raft::Index};
+use kotoba_graph::{Cid, Marks, Properties, read::HistoryPage, transaction::Concern};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{Entity, EntityKind, Query, QueryResult, ReadPlace, Version},
+    wire::size,
+};
+use kotoba_runtime::tasks::JoinSet;
+
+use self::{
+    neighbors::Question,
+    remote::blocking,
+    terms::{Freshness, Terms},
+};
+use crate::{
+    routing::Coordinator,
+    state::local::{Ends, LocalEdge, LocalEntity, LocalKind, LocalPage, Wanted},
+};
+
+/// Entities read from a store at a time by a query.
+pub(crate) const PAGE_ENTITIES: usize = 512;
+
+/// Something found, and the index it was read at.
+#[derive(Clone, Debug)]
+pub struct Found<T> {
+    pub value: T,
+    pub partition: PartitionId,
+    pub index: Index,
+}
+
+/// A part of a partition.
+#[derive(Clone, Debug)]
+pub struct Page {
+    pub entities: Vec<Entity>,
+    pub marks: BTreeMap<Cid, Marks>,
+    pub resume: Option<Bytes>,
+}
+
+/// Reads of the graph.
+#[derive(Clone, Debug)]
+pub struct Reads {
+    pub(crate) coordinator: Arc<Coordinator>,
+}
+
+impl Reads {
+    pub fn new(coordinator: Arc<Coordinator>) -> Self {
+        Self { coordinator }
+    }
+
+    /// An entity by its identity.
+    pub async fn entity(&self, cid: Cid, terms: Terms<'_>) -> Result<Option<Found<Entity>>, ClusterError> {
+        let first = self.first_place(&cid, terms).await?;
+        if let Some(found) = self.entity_in(first, cid, terms).await? {
+            return Ok(Some(found));
+        }
+        match self.other_place(cid, first, terms).await? {
+            Some(partition) => self.entity_in(partition, cid, terms).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The bytes of a block.
+    pub async fn block(&self, cid: Cid, terms: Terms<'_>) -> Result<Option<Found<Bytes>>, ClusterError> {
+        let first = self.first_place(&cid, terms).await?;
+        if let Some(found) = self.block_in(first, cid, terms).await? {
+            return Ok(Some(found));
+        }
+        match self.other_place(cid, first, terms).await? {
+            Some(partition) => self.block_in(partition, cid, terms).await,
+            None => Ok(None),
+        }
+    }
+
+    /// A page of an entity's versions after the oldest `skip`.
+    pub async fn history(
+        &self,
+        cid: Cid,
+        skip: u64,
+        terms: Terms<'_>,
+    ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
+        let first = self.first_place(&cid, terms).await?;
+        if let Some(found) = self.history_in(first, cid, skip, terms).await? {
+            return Ok(Some(found));
+        }
+        match self.other_place(cid, first, terms).await? {
+            Some(partition) => self.history_in(partition, cid, skip, terms).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Whatever a query asks for, at most `limit` entities of it (0: as many as one answer may have), from `resume` of an earlier
+    /// answer on. A search that takes longer than `patience` says where it goes on.
+    pub async fn query(
+        &self,
+        query: &Query,
+        resume: &[u8],
+        limit: usize,
+        patience: Option<Duration>,
+        terms: Terms<'_>,
+    ) -> Result<QueryResult, ClusterError> {
+        match query {
+            Query::Get(cid) => {
+                let found = self.entity(*cid, terms).await?;
+                Ok(QueryResult {
+                    entities: found.map(|found| found.value).into_iter().collect(),
+                    ..QueryResult::default()
+                })
+            }
+            Query::Neighbors { cid, direction, label } => {
+                let question = Question { node: *cid, direction: *direction, label: label.as_deref() };
+                let limit = match limit {
+                    0 => ANSWER_NEIGHBORS_MAX,
+                    limit => limit.min(ANSWER_NEIGHBORS_MAX),
+                };
+                let (neighbors, cut) = self.first_neighbors(question, limit, terms).await?;
+                Ok(QueryResult { neighbors, cut, ..QueryResult::default() })
+            }
+            Query::ByLabel(_) => self.search(query, resume, limit, patience, terms).await,
+            Query::ByProperty { value, .. } => {
+                value.check()?;
+                self.search(query, resume, limit, patience, terms).await
+            }
+        }
+    }
+
+    /// The visible entities of one partition, page by page.
+    pub async fn page(
+        &self,
+        partition: PartitionId,
+        wanted: Wanted,
+        resume: Bytes,
+        limit: usize,
+        terms: Terms<'_>,
+    ) -> Result<Page, ClusterError> {
+        let limit = if limit == 0 { PAGE_ENTITIES } else { limit.min(ANSWER_ENTITIES_MAX) };
+        if self.answers_here(partition, terms)? {
+            self.freshen(partition, terms).await?;
+            return self.local_page(partition, wanted, resume, limit, terms).await;
+        }
+        remote::page(self, partition, wanted, resume, limit, terms).await
+    }
+
+    /// Generations of nodes of one partition; 0 for one that does not live.
+    pub async fn generations(
+        &self,
+        partition: PartitionId,
+        cids: &[Cid],
+        terms: Terms<'_>,
+    ) -> Result<Vec<u64>, ClusterError> {
+        if self.answers_here(partition, terms)? {
+            self.freshen_for(partition, Concern::Lives(cids), terms).await?;
+            return self.coordinator.reads.generations(partition, cids);
+        }
+        self.look_up(partition, cids, terms).await
+    }
+
+    async fn look_up(
+        &self,
+        partition: PartitionId,
+        cids: &[Cid],
+        terms: Terms<'_>,
+    ) -> Result<Vec<u64>, ClusterError> {
+        let found =
+            Box::pin(self.coordinator.lookup(partition, cids, Vec::new(), terms.to_wire(partition))).await?;
+        terms.note_wire(found.staleness);
+        Ok(found.generations)
+    }
+
+    // ------------------------------------------------------------ where
+
+    /// The partition of a node with this identity.
+    pub fn home(&self, cid: &Cid) -> PartitionId {
+        self.coordinator.routing.meta().map.partition_of(&cid.to_bytes())
+    }
+
+    /// Whether this node can answer for a partition; an error where it must and cannot.
+    pub(crate) fn answers_here(
+        &self,
+        partition: PartitionId,
+        terms: Terms<'_>,
+    ) -> Result<bool, ClusterError> {
+        let routing = &self.coordinator.routing;
+        let here = routing.is_here(partition.group());
+        if !terms.forwarded {
+            let for_leader = terms.place == ReadPlace::Leader && routing.is_led_elsewhere(partition.group());
+            // A slow disk only makes an eventual read older. On a full one the replica stands still.
+            let may_lag = matches!(terms.freshness, Freshness::Eventual) && !routing.is_disk_full();
+            return Ok(here && !for_leader && (may_lag || !routing.is_stalled(partition.group())));
+        }
+        if here {
+            return Ok(true);
+        }
+        let what = match self.coordinator.routing.fault(partition.group()) {
+            Some(fault) => fault.what(),
+            None => format!("the node asked has no replica of partition {}", partition.0),
+        };
+        // Another node may have one.
+        Err(ClusterError::new(ErrorCode::Unavailable, what))
+    }
+
+    /// Where to look first: where the caller says, or where the CID belongs if it is a node's.
+    async fn first_place(&self, cid: &Cid, terms: Terms<'_>) -> Result<PartitionId, ClusterError> {
+        if let Some(known) = terms.partition.or_else(|| self.coordinator.locations.get(cid)) {
+            return Ok(known);
+        }
+        let home = self.home(cid);
+        if terms.forwarded || !matches!(terms.freshness, Freshness::Session(_)) {
+            return Ok(home);
+        }
+        // The session's index is of the partition that holds the entity: in another one it would be
+        // waited for in vain.
+        if self.coordinator.routing.is_here(home.group()) && self.coordinator.reads.holds(home, cid)? {
+            return Ok(home);
+        }
+        let found = match self.coordinator.locate_here(cid)? {
+            Some(found) => Some(found),
+            None => Box::pin(self.coordinator.locate(*cid)).await?,
+        };
+        Ok(found.unwrap_or(home))
+    }
+
+    /// Where else it is: edges and versions may be anywhere.
+    async fn other_place(
+        &self,
+        cid: Cid,
+        first: PartitionId,
+        terms: Terms<'_>,
+    ) -> Result<Option<PartitionId>, ClusterError> {
+        if terms.forwarded {
+            return Ok(None);
+        }
+        let is_tie_breaker = self.coordinator.handle.shared.peer.is_tie_breaker();
+        let found = if terms.freshness == Freshness::Strong || is_tie_breaker {
+            Box::pin(self.coordinator.locate(cid)).await?
+        } else {
+            // Nothing is waited for: what this node does not hold yet, it has not heard of.
+            self.coordinator.locate_here(&cid)?
+        };
+        Ok(found.filter(|partition| *partition != first))
+    }
+
+    // ------------------------------------------------------------ how fresh
+
+    /// Returns, with the index, once this node's replica is as fresh as the terms say.
+    pub(crate) async fn freshen(
+        &self,
+        partition: PartitionId,
+        terms: Terms<'_>,
+    ) -> Result<Index, ClusterError> {
+        self.freshen_for(partition, Concern::Everything, terms).await
+    }
+
+    /// The same where less is read: then the homes of other locks need not answer.
+    async fn freshen_for(
+        &self,
+        partition: PartitionId,
+        concern: Concern<'_>,
+        terms: Terms<'_>,
+    ) -> Result<Index, ClusterError> {
+        let barriers = &self.coordinator.barriers;
+        match terms.freshness {
+            Freshness::Strong => self.coordinator.fresh(partition, terms.mode, concern).await,
+            Freshness::Session(_) => {
+                let index = barriers.applied(partition, Index(terms.index(partition))).await?;
+                terms.note(barriers.staleness(partition));
+                Ok(index)
+            }
+            Freshness::Eventual => {
+                // Taken before the state is read, which is no older.
+                terms.note(barriers.staleness(partition));
+                let hint = self.coordinator.handle.hint(partition.group());
+                Ok(hint.map_or(Index::ZERO, |hint| hint.applied()))
+            }
+        }
+    }
+
+    /// The same for several partitions at once.
+    pub(crate) async fn freshen_those_here(
+        &self,
+        partitions: impl Iterator<Item = PartitionId>,
+        terms: Terms<'_>,
+    ) -> Result<(), ClusterError> {
+        let here = |partition: &PartitionId| self.coordinator.routing.is_here(partition.group());
+        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).collect(), terms).await
+    }
+
+    /// Each with the nodes whose lives are read there, where nothing else is.
+    async fn freshen_all(
+        &self,
+        partitions: BTreeMap<PartitionId, Option<Vec<Cid>>>,
+        terms: Terms<'_>,
+    ) -> Result<(), ClusterError> {
+        if terms.freshness != Freshness::Strong {
+            // An index without a token is that of the entity's partition: the others are read as they are.
+            let terms = terms.elsewhere();
+            for partition in partitions.into_keys() {
+                self.freshen(partition, terms).await?;
+            }
+            return Ok(());
+        }
+        let mut waiting = JoinSet::new();
+        for (partition, lives) in partitions {
+            let (coordinator, mode) = (Arc::clone(&self.coordinator), terms.mode);
+            waiting.spawn(async move {
+                coordinator
+                    .fresh(partition, mode, lives.as_deref().map_or(Concern::Everything, Concern::Lives))
+                    .await
+            });
+        }
+        while let Some(answer) = waiting.join_next().await {
+            answer.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))??;
+        }
+        Ok(())
+    }
+
+    // ------------------------------------------------------------ one partition
+
+    async fn entity_in(
+        &self,
+        partition: PartitionId,
+        cid: Cid,
+        terms: Terms<'_>,
+    ) -> Result<Option<Found<Entity>>, ClusterError> {
+        if !self.answers_here(partition, terms)? {
+            return Box::pin(remote::entity(self, partition, cid, terms)).await;
+        }
+        let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
+        let Some(entity) = self.coordinator.reads.entity(partition, &cid)? else {
+            terms.note_missing(partition, index);
+            return Ok(None);
+        };
+        let value = self.shown(partition, vec![entity], terms).await?.pop();
+        Ok(value.map(|value| Found { value, partition, index }))
+    }
+
+    async fn block_in(
+        &self,
+        partition: PartitionId,
+        cid: Cid,
+        terms: Terms<'_>,
+    ) -> Result<Option<Found<Bytes>>, ClusterError> {
+        if !self.answers_here(partition, terms)? {
+            return remote::block(self, partition, cid, terms).await;
+        }
+        let index = self.freshen(partition, terms).await?;
+        let block = self.coordinator.reads.block(partition, &cid)?;
+        Ok(block.map(|value| Found { value, partition, index }))
+    }
+
+    async fn history_in(
+        &self,
+        partition: PartitionId,
+        cid: Cid,
+        skip: u64,
+        terms: Terms<'_>,
+    ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
+        if !self.answers_here(partition, terms)? {
+            return remote::history(self, partition, cid, skip, terms).await;
+        }
+        let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
+        let reads = Arc::clone(&self.coordinator.reads);
+        let history = remote::blocking(move || reads.history(partition, &cid, skip)).await?;
+        Ok(history.map(|value| Found { value, partition, index }))
+    }
+
+    async fn local_page(
+        &self,
+        partition: PartitionId,
+        wanted: Wanted,
+        resume: Bytes,
+        limit: usize,
+        terms: Terms<'_>,
+    ) -> Result<Page, ClusterError> {
+        let mut limit = limit;
+        loop {
+            let mut page = self.whole_page(partition, wanted.clone(), resume.clone(), limit, terms).await?;
+            match fitting(&page) {
+                // What does not fit is read again with the next page, which begins behind this one.
+                fits if fits < page.entities.len() => limit = fits,
+                _ => {
+                    page.entities.retain(|entity| !entity.deleted);
+                    return Ok(page);
+                }
+            }
+        }
+    }
+
+    /// So many entities that are wanted, those included that are not visible.
+    pub(crate) async fn whole_page(
+        &self,
+        partition: PartitionId,
+        wanted: Wanted,
+        resume: Bytes,
+        limit: usize,
+        terms: Terms<'_>,
+    ) -> Result<Page, ClusterError> {
+        let reads = Arc::clone(&self.coordinator.reads);
+        let page = blocking(move || reads.page(partition, &wanted, &resume, limit)).await?;
+        self.shown_page(partition, page, terms).await
+    }
+
+    pub(crate) async fn shown_page(
+        &self,
+        partition: PartitionId,
+        page: LocalPage,
+        terms: Terms<'_>,
+    ) -> Result<Page, ClusterError> {
+        Ok(Page {
+            entities: self.shown(partition, page.entities, terms).await?,
+            marks: page.marks,
+            resume: page.resume,
+        })
+    }
+
+    // ------------------------------------------------------------ all partitions
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        self.coordinator.routing.partitions()
+    }
+
+    // ------------------------------------------------------------ what is visible
+
+    pub(crate) async fn visible_edges(
+        &self,
+        edges: Vec<LocalEdge>,
+        terms: Terms<'_>,
+    ) -> Result<Vec<LocalEdge>, ClusterError> {
+        let ends: Vec<Ends> = edges.iter().map(|edge| edge.ends).collect();
+        let lives = self.targets_live(&ends, terms).await?;
+        Ok(edges.into_iter().zip(lives).filter_map(|(edge, lives)| lives.then_some(edge)).collect())
+    }
+
+    /// Entities as callers see them: an edge whose ends do not live as it knew them is deleted.
+    pub(crate) async fn shown(
+        &self,
+        partition: PartitionId,
+        entities: Vec<LocalEntity>,
+        terms: Terms<'_>,
+    ) -> Result<Vec<Entity>, ClusterError> {
+        let ends: Vec<Ends> = entities.iter().filter_map(LocalEntity::ends).collect();
+        let mut lives = self.targets_live(&ends, terms).await?.into_iter();
+        let show = |entity: LocalEntity| {
+            let dangling = entity.ends().is_some() && !lives.next().unwrap_or(false);
+            Entity {
+                cid: entity.cid,
+                version: entity.version,
+                deleted: entity.deleted || dangling,
+                generation: entity.generation,
+                properties: if dangling { Properties::new() } else { entity.properties },
+                kind: entity.kind.into(),
+                partition,
+            }
+        };
+        Ok(entities.into_iter().map(show).collect())
+    }
+
+    /// For each edge whether its target lives the life named. Whether its source does was looked at where the edge is.
+    async fn targets_live(&self, ends: &[Ends], terms: Terms<'_>) -> Result<Vec<bool>, ClusterError> {
+        let meta = self.coordinator.routing.meta();
+        let mut wanted: BTreeMap<PartitionId, Vec<(Cid, u64)>> = BTreeMap::new();
+        for ends in ends {
+            let home = meta.map.partition_of(&ends.target.to_bytes());
+            wanted.entry(home).or_default().push((ends.target, ends.target_generation));
+        }
+        for lives in wanted.values_mut() {
+            lives.sort_unstable();
+            lives.dedup();
+        }
+        let here = wanted.iter().filter(|(partition, _)| self.coordinator.routing.is_here(partition.group()));
+        let here =
+            here.map(|(partition, lives)| (*partition, Some(lives.iter().map(|(cid, _)| *cid).collect())));
+        self.freshen_all(here.collect(), terms).await?;
+        let terms = terms.elsewhere();
+        let mut over: BTreeSet<(Cid, u64)> = BTreeSet::new();
+        for (partition, lives) in wanted {
+            let is_here = self.coordinator.routing.is_here(partition.group());
+            let found = if is_here && terms.freshness == Freshness::Strong {
+                self.coordinator.reads.live(partition, &lives)?
+            } else {
+                let cids: Vec<Cid> = lives.iter().map(|(cid, _)| *cid).collect();
+                let found = if is_here {
+                    // A replica that is behind may not have the node yet.
+                    self.coordinator.reads.generations(partition, &cids)?
+                } else {
+                    // Looking ends up is a question of its own: it may be asked while answering one
+                    // that was passed on, and is itself never passed on.
+                    self.look_up(partition, &cids, terms).await?
+                };
+                lives.iter().zip(found).map(|((_, life), found)| *life == found).collect()
+            };
+            let found = found.into_iter().chain(repeat(false));
+            over.extend(lives.into_iter().zip(found).filter_map(|(life, lives)| (!lives).then_some(life)));
+        }
+        Ok(ends.iter().map(|ends| !over.contains(&(ends.target, ends.target_generation))).collect())
+    }
+}
+
+/// How many of these entities fit into one answer: one at least.
+fn fitting(Page { entities, marks, .. }: &Page) -> usize {
+    let mut bytes = 0;
+    let fits = entities.iter().take_while(|entity| {
+        bytes += if entity.deleted { 0 } else { size::of_entity(entity) };
+        bytes += marks.get(&entity.cid).map_or(0, size::of_marks);
+        bytes <= ANSWER_BYTES_MAX
+    });
+    fits.count().max(1)
+}
+
+impl LocalEntity {
+    fn ends(&self) -> Option<Ends> {
+        match &self.kind {
+            LocalKind::Edge { ends, .. } => Some(*ends),
+            LocalKind::Node { .. } => None,
+        }
+    }
+}
+
+impl From<LocalKind> for EntityKind {
+    fn from(kind: LocalKind) -> Self {
+        match kind {
+            LocalKind::Node { key } => Self::Node { key },
+            LocalKind::Edge { label, ends } => Self::Edge { label, source: ends.source, target: ends.target },
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! How a read is to be made, as every part of it needs to know.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use kotoba_base::limits::PARTITIONS_MAX;
+use kotoba_consensus::{
+    placement::PartitionId,
+    raft::{Index, ReadMode},
+};
+use kotoba_db_cluster_proto::v1;
+use kotoba_rpc::{
+    error::ClusterError,
+    types::{Consistency, ReadOptions, ReadPlace, SessionToken, Staleness},
+    wire::{self, convert},
+};
+
+/// How fresh an answer must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Freshness {
+    #[default]
+    Strong,
+    /// Includes what the session has seen, and this index of the partition that holds the entity.
+    Session(u64),
+    Eventual,
+}
+
+/// How a read is to be made.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terms<'a> {
+    pub freshness: Freshness,
+    pub mode: ReadMode,
+    pub place: ReadPlace,
+    /// Where the entity is, if the caller knows.
+    pub partition: Option<PartitionId>,
+    /// The request was passed on by another node, and is not passed on again.
+    pub forwarded: bool,
+    pub session: Option<&'a SessionToken>,
+    /// Where it is noted what the parts of the answer rest on.
+    pub basis: Option<&'a Mutex<Basis>>,
+}
+
+/// What an answer rests on.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Basis {
+    /// How old its oldest part may be; nothing where all are the latest.
+    staleness: Option<Staleness>,
+    /// Where an entity was looked for first, and the index of the state it was not found in.
+    missing_from: Option<(PartitionId, Index)>,
+}
+
+fn lock(basis: &Mutex<Basis>) -> MutexGuard<'_, Basis> {
+    basis.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Terms<'_> {
+    /// The same for a partition that the index of the entity's is not of.
+    pub(crate) fn elsewhere(self) -> Self {
+        match (self.freshness, self.session) {
+            (Freshness::Session(_), Some(_)) => Self { freshness: Freshness::Session(0), ..self },
+            (Freshness::Session(_), None) => Self { freshness: Freshness::Eventual, ..self },
+            (Freshness::Strong | Freshness::Eventual, _) => self,
+        }
+    }
+
+    /// The index that a partition's state must include.
+    pub(crate) fn index(&self, partition: PartitionId) -> u64 {
+        let seen = self.session.map_or(0, |session| session.index(partition));
+        match self.freshness {
+            Freshness::Session(index) => index.max(seen),
+            Freshness::Strong | Freshness::Eventual => 0,
+        }
+    }
+
+    /// A part of the answer is this old.
+    pub(crate) fn note(&self, staleness: Staleness) {
+        let Some(basis) = self.basis else { return };
+        let mut basis = lock(basis);
+        basis.staleness = Some(basis.staleness.map_or(staleness, |before| before.and(staleness)));
+    }
+
+    /// An entity is not in a partition's state at `index`.
+    pub(crate) fn note_missing(&self, partition: PartitionId, index: Index) {
+        if let Some(basis) = self.basis {
+            lock(basis).missing_from.get_or_insert((partition, index));
+        }
+    }
+
+    /// The same from another node; it says nothing where its part is the latest.
+    pub(crate) fn note_wire(&self, staleness: Option<v1::Staleness>) {
+        if let Some(staleness) = staleness {
+            self.note(convert::staleness_from_wire(staleness));
+        }
+    }
+
+    /// The terms for the node that a read of a partition is passed on to.
+    pub(crate) fn to_wire(self, partition: PartitionId) -> v1::ReadOptions {
+        let (consistency, min_index) = match self.freshness {
+            Freshness::Strong => (v1::Consistency::Strong, 0),
+            Freshness::Session(_) => (v1::Consistency::Session, self.index(partition)),
+            Freshness::Eventual => (v1::Consistency::Eventual, 0),
+        };
+        let session = self.session.into_iter().flat_map(SessionToken::iter);
+        v1::ReadOptions {
+            consistency: consistency.into(),
+            min_index,
+            partition: Some(partition.0),
+            forwarded: true,
+            mode: wire::read_mode_to_wire(self.mode).into(),
+            place: v1::ReadPlace::Here.into(),
+            session: session.map(|(partition, index)| (partition.0, index)).collect(),
+        }
+    }
+}
+
+/// What a caller wants, and what is found out about the answer.
+#[derive(Debug, Default)]
+pub struct Wanted {
+    freshness: Freshness,
+    mode: ReadMode,
+    place: ReadPlace,
+    partition: Option<PartitionId>,
+    forwarded: bool,
+    session: Option<SessionToken>,
+    basis: Mutex<Basis>,
+}
+
+impl Wanted {
+    /// What a request says of how it is to be read.
+    pub fn of_wire(
+        options: Option<v1::ReadOptions>,
+        partition: impl FnOnce(u32) -> Result<PartitionId, ClusterError>,
+    ) -> Result<Self, ClusterError> {
+        let Some(options) = options else { return Ok(Self::default()) };
+        let freshness = match convert::known(options.consistency, "consistency")? {
+            v1::Consistency::Strong => Freshness::Strong,
+            v1::Consistency::Session => Freshness::Session(options.min_index),
+            v1::Consistency::Eventual => Freshness::Eventual,
+        };
+        let place = match convert::known(options.place, "place")? {
+            v1::ReadPlace::Here => ReadPlace::Here,
+            v1::ReadPlace::LeaderNode => ReadPlace::Leader,
+        };
+        let mut session = SessionToken::default();
+        for (partition, index) in options.session.into_iter().filter(|(id, _)| *id < PARTITIONS_MAX) {
+            session.saw(PartitionId(partition), index);
+        }
+        Ok(Self {
+            freshness,
+            mode: wire::read_mode_from_wire(options.mode),
+            place,
+            partition: options.partition.map(partition).transpose()?,
+            forwarded: options.forwarded,
+            session: Some(session).filter(|session| session.iter().next().is_some()),
+            basis: Mutex::default(),
+        })
+    }
+
+    /// The terms that the parts of the read are made by.
+    pub fn terms(&self) -> Terms<'_> {
+        Terms {
+            freshness: self.freshness,
+            mode: self.mode,
+            place: self.place,
+            partition: self.partition,
+            forwarded: self.forwarded,
+            session: self.session.as_ref(),
+            basis: Some(&self.basis),
+        }
+    }
+
+    /// How old the answer may be; nothing for one that is the latest.
+    pub fn staleness(&self) -> Option<Staleness> {
+        lock(&self.basis).staleness
+    }
+
+    /// Where an entity was looked for in vain, and at which index.
+    pub fn missing_from(&self) -> Option<(PartitionId, Index)> {
+        lock(&self.basis).missing_from
+    }
+
+    pub fn staleness_to_wire(&self) -> Option<v1::Staleness> {
+        self.staleness().map(convert::staleness_to_wire)
+    }
+}
+
+impl From<ReadOptions> for Wanted {
+    fn from(ReadOptions { consistency, mode, place }: ReadOptions) -> Self {
+        let (freshness, session) = match consistency {
+            Consistency::Strong => (Freshness::Strong, None),
+            Consistency::Session(token) => (Freshness::Session(0), Some(token)),
+            Consistency::Eventual => (Freshness::Eventual, None),
+        };
+        Self { freshness, mode, place, session, ..Self::default() }
+    }
+}

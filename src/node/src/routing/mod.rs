@@ -1,0 +1,390 @@
+//! Where a request goes: any node takes any request.
+//!
+//! The coordinator finds the partition of an entity, and the nodes that can answer for it. It holds no state a request
+//! depends on; what it remembers are hints ([`hints`]) and facts that never change ([`locations`]).
+
+pub(crate) mod barrier;
+mod hints;
+pub mod hooks;
+pub(crate) mod locations;
+
+use std::{
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kotoba_db_cluster_proto::v1::{
+    ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
+};
+use tokio::time::timeout;
+
+pub(crate) use barrier::Barriers;
+pub use hints::{Route, Routing};
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{PartitionId, health::TICK},
+    raft::{GroupId, PeerId, ReadMode},
+};
+use kotoba_graph::{Block, Cid, transaction::Concern};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::{self, channels::Channels},
+    wire::errors,
+};
+use kotoba_runtime::tasks::JoinSet;
+use locations::{Locations, Targets};
+
+use crate::{handle::NodeHandle, peers::Peers, state::local::LocalReads};
+
+/// Brings requests to where they can be carried out.
+#[derive(Debug)]
+pub struct Coordinator {
+    pub handle: NodeHandle,
+    pub routing: Arc<Routing>,
+    pub peers: Peers,
+    pub channels: Arc<Channels>,
+    pub reads: Arc<dyn LocalReads>,
+    pub barriers: Arc<Barriers>,
+    pub(crate) locations: Locations,
+    pub(crate) targets: Targets,
+    pub deadline: Duration,
+    pub hooks: OnceLock<tokio::sync::mpsc::UnboundedSender<(hooks::TransactionHook, hooks::Reply)>>,
+}
+
+impl Coordinator {
+    /// Whether the cluster may have transactions although this node knows no such level: it does not hold the level down.
+    pub fn may_have_missed_transactions(&self) -> bool {
+        let needed = FeatureLevel::TRANSACTIONS;
+        self.handle.shared.level() < needed && self.peers.offered_level() >= needed
+    }
+
+    /// A coordinator that gives each request `deadline`.
+    pub(crate) fn new(
+        handle: NodeHandle,
+        routing: Arc<Routing>,
+        peers: Peers,
+        channels: Arc<Channels>,
+        reads: Arc<dyn LocalReads>,
+        deadline: Duration,
+    ) -> Arc<Self> {
+        let barriers =
+            Arc::new(Barriers::new(handle.clone(), Arc::clone(&routing), Arc::clone(&channels), deadline));
+        Arc::new(Self {
+            handle,
+            routing,
+            peers,
+            channels,
+            reads,
+            barriers,
+            locations: Locations::default(),
+            targets: Targets::default(),
+            deadline,
+            hooks: OnceLock::new(),
+        })
+    }
+
+    /// Like [`Routing::route`], but guesses no node that is away while others are there: a call to a silent machine takes its
+    /// whole time-out, and a transaction makes many.
+    pub fn route(&self, group: GroupId, attempt: u32) -> Route {
+        let route = self.routing.route(group, attempt);
+        let Route::Peer(guess) = route else { return route };
+        if self.routing.is_here(group) {
+            return route;
+        }
+        let (connected, mut others) = (self.peers.connected(), self.routing.replicas(group));
+        others.retain(|peer| connected.contains(peer));
+        if connected.contains(&guess) || others.is_empty() || mutant!(M320) {
+            return route;
+        }
+        Route::Peer(others[attempt as usize % others.len()])
+    }
+
+    /// Awaits a call that is safe to repeat, but gives it up when the peer falls silent: another node will soon lead.
+    pub async fn unless_silent<T>(
+        &self,
+        peer: PeerId,
+        call: impl Future<Output = Result<T, ClusterError>>,
+    ) -> Result<T, ClusterError> {
+        let mut call = pin!(call);
+        loop {
+            if let Ok(answer) = timeout(TICK, &mut call).await {
+                return answer;
+            }
+            if self.handle.shared.health.borrow().silent.contains(&peer) {
+                let what = format!(
+                    "the node at {} has stopped answering",
+                    self.routing.address(peer).unwrap_or_default()
+                );
+                return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
+        }
+    }
+
+    /// Adds to an answer what helps the client to route the next request.
+    pub(crate) fn sign(&self, response: &mut ClientResponse) {
+        let meta = self.routing.meta();
+        self.handle.shared.learn_timestamp(kotoba_txn::Timestamp(response.number));
+        response.map_epoch = meta.map.epoch;
+        if response.leader_address.is_empty() {
+            let leader = self.routing.leader(PartitionId(response.partition).group());
+            if let Some(member) = leader.and_then(|peer| meta.members.get(&peer)) {
+                response.leader_address.clone_from(&member.address);
+            }
+        }
+    }
+
+    /// # Errors
+    /// Where the cluster has no such partition.
+    pub fn checked_partition(&self, partition: u32) -> Result<PartitionId, ClusterError> {
+        let count = self.routing.meta().map.partition_count;
+        if partition < count {
+            return Ok(PartitionId(partition));
+        }
+        let what = format!("partition {partition} was named, the cluster has partitions 0 to {}", count - 1);
+        Err(ClusterError::new(ErrorCode::NotFound, what))
+    }
+
+    /// Generations of the living nodes among `cids`, all of one partition, linearizably; 0 for one
+    /// that does not live.
+    pub(crate) async fn living(
+        &self,
+        partition: PartitionId,
+        cids: Vec<Cid>,
+    ) -> Result<Vec<u64>, ClusterError> {
+        if self.routing.keeps_up(partition.group()) {
+            self.fresh(partition, ReadMode::Index, Concern::Lives(&cids)).await?;
+            return self.reads.generations(partition, &cids);
+        }
+        let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
+        Ok(self.lookup(partition, &cids, Vec::new(), options).await?.generations)
+    }
+
+    /// The same where there are transactions: see [`target_life`](kotoba_graph::single::target_life).
+    pub(crate) async fn target_lives(
+        &self,
+        partition: PartitionId,
+        targets: Vec<(Cid, u64)>,
+    ) -> Result<Vec<u64>, ClusterError> {
+        let (cids, numbers): (Vec<_>, _) = targets.iter().copied().unzip();
+        if self.routing.keeps_up(partition.group()) {
+            self.fresh(partition, ReadMode::Index, Concern::Lives(&cids)).await?;
+            return self.reads.target_lives(partition, &targets);
+        }
+        let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
+        Ok(self.lookup(partition, &cids, numbers, options).await?.generations)
+    }
+
+    /// Asks another node for the generations of living nodes: as many as were asked for.
+    pub(crate) async fn lookup(
+        &self,
+        partition: PartitionId,
+        cids: &[Cid],
+        numbers: Vec<u64>,
+        options: ReadOptions,
+    ) -> Result<LookupResponse, ClusterError> {
+        let wanted = cids.len();
+        let texts: Vec<String> = cids.iter().map(ToString::to_string).collect();
+        let request = LookupRequest { partition: partition.0, cids: texts, numbers, options: Some(options) };
+        let found = self
+            .ask(partition, |address| {
+                let (client, request) = (self.channels.reads(&address), request.clone());
+                async move {
+                    let mut client = client?;
+                    let call = |request| async move { client.lookup(request).await };
+                    let answer = net::within(self.deadline, request, call).await;
+                    answer.map(tonic::Response::into_inner).map_err(|status| errors::of_status(&status))
+                }
+            })
+            .await?;
+        if found.generations.len() == wanted {
+            return Ok(found);
+        }
+        let what = format!(
+            "a node answered {} of {wanted} look-ups in partition {}",
+            found.generations.len(),
+            partition.0
+        );
+        Err(ClusterError::new(ErrorCode::Internal, what))
+    }
+
+    /// Asks a node that has a replica of the partition, the leader first, until one answers.
+    pub async fn ask<T, F, A>(&self, partition: PartitionId, question: F) -> Result<T, ClusterError>
+    where
+        F: Fn(String) -> A,
+        A: Future<Output = Result<T, ClusterError>>,
+    {
+        let group = partition.group();
+        let attempts =
+            u32::try_from(self.routing.replicas(group).len()).unwrap_or(u32::MAX).saturating_mul(2).max(2);
+        let mut last = self.routing.fault(group).unwrap_or(ClusterError::NoLeader);
+        for attempt in 0..attempts {
+            let Route::Peer(peer) = self.routing.route(group, attempt) else { continue };
+            // Any replica answers, so a sick one would otherwise be asked for ever.
+            if !self.handle.shared.health.borrow().is_fit(peer) {
+                self.routing.distrust(group, peer);
+            }
+            let Some(address) = self.routing.address(peer) else { continue };
+            match self.unless_silent(peer, Box::pin(question(address))).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) if errors::is_passing(&error) => {
+                    self.routing.distrust(group, peer);
+                    last = error;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Err(last)
+    }
+
+    /// The partition that holds an entity or block; `None` only after every partition said no,
+    /// linearizably.
+    pub(crate) async fn locate(self: &Arc<Self>, cid: Cid) -> Result<Option<PartitionId>, ClusterError> {
+        if let Some(partition) =
+            self.locations.get(&cid).map_or_else(|| self.locate_here(&cid), |known| Ok(Some(known)))?
+        {
+            return Ok(Some(partition));
+        }
+        let mut questions = JoinSet::new();
+        for partition in self.routing.partitions() {
+            let coordinator = Arc::clone(self);
+            questions.spawn(async move { (partition, coordinator.block(partition, cid).await) });
+        }
+        let mut failure = None;
+        while let Some(answer) = questions.join_next().await {
+            match answer {
+                Ok((partition, Ok(Some(_)))) => {
+                    self.locations.remember(cid, partition);
+                    return Ok(Some(partition));
+                }
+                Ok((_, Ok(None))) => {}
+                Ok((partition, Err(error))) => failure = Some(not_everywhere(&cid, partition, &error)),
+                Err(panicked) => {
+                    failure = Some(ClusterError::new(
+                        ErrorCode::Internal,
+                        format!("looking for {cid} failed: {panicked}"),
+                    ));
+                }
+            }
+        }
+        match failure {
+            Some(failure) => Err(failure),
+            None => Ok(None),
+        }
+    }
+
+    /// Looks at this node's own replicas, however old their state: where something is never changes.
+    pub(crate) fn locate_here(&self, cid: &Cid) -> Result<Option<PartitionId>, ClusterError> {
+        for partition in self.routing.partitions() {
+            if self.routing.is_here(partition.group()) && self.reads.holds(partition, cid)? {
+                self.locations.remember(*cid, partition);
+                return Ok(Some(partition));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Where an edge is and the node it enters; `None` only after every partition said, linearizably, that
+    /// it has nothing with this CID. The partition of `hint` is asked first.
+    pub(crate) async fn find_edge(
+        self: &Arc<Self>,
+        edge: Cid,
+        hint: Option<PartitionId>,
+    ) -> Result<Option<EdgePlace>, ClusterError> {
+        let mut found = match hint {
+            Some(partition) => self.block(partition, edge).await?.map(|block| (partition, block)),
+            None => None,
+        };
+        if found.is_none() {
+            let Some(partition) = self.locate(edge).await? else { return Ok(None) };
+            found = self.block(partition, edge).await?.map(|block| (partition, block));
+        }
+        let Some((partition, block)) = found else { return Ok(None) };
+        self.locations.remember(edge, partition);
+        let damaged = |error| ClusterError::new(ErrorCode::Internal, format!("the block {edge}: {error}"));
+        let target = match Block::decode(&block).map_err(damaged)? {
+            Block::Edge(block) => Some(block.target),
+            Block::Node(_) => None,
+            Block::Version(version) => {
+                let of = version.identity;
+                let what = format!("{edge} is a version of {of}: changes are asked for by that");
+                return Err(ClusterError::new(ErrorCode::WrongKind, what));
+            }
+        };
+        let target = target.map(|target| {
+            self.targets.remember(edge, target);
+            (target, self.routing.meta().map.partition_of(&target.to_bytes()))
+        });
+        Ok(Some(EdgePlace { partition, target }))
+    }
+
+    /// Why there is no node with this CID, where an edge or a version has it.
+    pub(crate) async fn why_no_node(
+        self: &Arc<Self>,
+        cid: Cid,
+    ) -> Result<Option<(PartitionId, ClusterError)>, ClusterError> {
+        let Some(partition) = self.locate(cid).await? else { return Ok(None) };
+        let block = self.block(partition, cid).await?;
+        let what = match block.as_deref().map(Block::decode) {
+            Some(Ok(Block::Version(version))) => {
+                format!("{cid} is a version of {}: changes are asked for by that", version.identity)
+            }
+            Some(Ok(Block::Edge(_))) => format!("{cid} is no node but an edge"),
+            Some(Ok(Block::Node(_)) | Err(_)) | None => return Ok(None),
+        };
+        Ok(Some((partition, ClusterError::new(ErrorCode::WrongKind, what))))
+    }
+
+    /// A block of a partition, linearizably.
+    async fn block(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        cid: Cid,
+    ) -> Result<Option<Bytes>, ClusterError> {
+        if self.routing.keeps_up(partition.group()) {
+            // Blocks never change, and a lock does not show the CIDs of the versions that it holds.
+            if let Ok(Some(block)) = self.reads.block(partition, &cid) {
+                return Ok(Some(block));
+            }
+            self.fresh(partition, ReadMode::Index, Concern::Everything).await?;
+            return self.reads.block(partition, &cid);
+        }
+        let request = GetBlockRequest {
+            cid: cid.to_string(),
+            options: Some(ReadOptions {
+                partition: Some(partition.0),
+                forwarded: true,
+                ..ReadOptions::default()
+            }),
+        };
+        self.ask(partition, |address| {
+            let (client, request) = (self.channels.cluster(&address), request.clone());
+            async move {
+                let mut client = client?;
+                let call = |request| async move { client.get_block(request).await };
+                let answer = net::within(self.deadline, request, call).await;
+                let answer = answer.map(tonic::Response::into_inner);
+                answer
+                    .map(|answer| answer.found.then_some(answer.block))
+                    .map_err(|status| errors::of_status(&status))
+            }
+        })
+        .await
+    }
+}
+
+/// Where an edge is and where it goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct EdgePlace {
+    /// The partition that holds it.
+    pub(crate) partition: PartitionId,
+    /// The node it enters and that node's partition; `None` where the CID is not an edge's.
+    pub(crate) target: Option<(Cid, PartitionId)>,
+}
+
+fn not_everywhere(cid: &Cid, partition: PartitionId, error: &ClusterError) -> ClusterError {
+    let what = format!("{cid} was not found, but partition {} did not answer: {}", partition.0, error.what());
+    let code = if errors::is_passing(error) { ErrorCode::Unavailable } else { error.code() };
+    ClusterError::new(code, what)
+}

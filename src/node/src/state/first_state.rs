@@ -1,0 +1,98 @@
+//! The first states of a new node's groups.
+//!
+//! They begin at *genesis*: as if a snapshot at index 1, term 1 had been installed, with the first members and an empty
+//! graph; or with the graph of a backup, at the positions it was saved at. A file says when all of that is durable; from
+//! then on a group that is missing from the log was lost, and is never begun a second time.
+
+use std::path::Path;
+
+use kotoba_consensus::{
+    placement::{MetaGroup, PartitionId},
+    raft::{HardState, Index, Position, SnapshotMeta, Term},
+};
+use kotoba_graph::GraphMachine;
+use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::fs::{self, File};
+use kotoba_storage::{
+    graph_store::GraphStore,
+    wal::{GroupWrite, OsDisk, WalWriter},
+};
+
+use super::machine;
+use crate::data_dir::{
+    identity::{Membership, Origin},
+    unwritable,
+};
+
+/// Where every group begins.
+pub(crate) const GENESIS: Position = Position::new(Index(1), Term(1));
+/// The file that says that every group's first state is durable.
+const STARTED: &str = "started";
+
+/// Whether a data directory has the first states of its groups.
+///
+/// # Errors
+/// Where it cannot be read.
+pub(crate) fn is_there(data_dir: &Path) -> Result<bool, ClusterError> {
+    let path = data_dir.join(STARTED);
+    fs::exists(&path).map_err(|error| unwritable(&path, &error))
+}
+
+/// Says so, durably.
+///
+/// # Errors
+/// Where it cannot be written.
+pub(crate) fn mark(data_dir: &Path) -> Result<(), ClusterError> {
+    let path = data_dir.join(STARTED);
+    let written = File::create(&path).and_then(|file| file.sync_all());
+    let synced = written.and_then(|()| File::open(data_dir)?.sync_all());
+    synced.map_err(|error| unwritable(&path, &error))
+}
+
+/// Fills a partition with nothing.
+///
+/// # Errors
+/// Where it cannot be written.
+pub(crate) fn empty<S: GraphStore>(store: &S, partition: PartitionId) -> Result<Position, ClusterError> {
+    GraphMachine::create(store, partition.group(), GENESIS)?;
+    Ok(GENESIS)
+}
+
+/// Makes the first state of every group of a new node durable: in the store, then in the log. `fill` creates that of a
+/// partition, and says which position it is at.
+///
+/// # Errors
+/// Where either cannot be written, or a partition cannot be filled.
+pub(crate) fn begin<S: GraphStore>(
+    store: &S,
+    writer: &mut WalWriter<OsDisk>,
+    membership: &Membership,
+    first: &MetaGroup,
+    mut fill: impl FnMut(&S, PartitionId) -> Result<Position, ClusterError>,
+) -> Result<(), ClusterError> {
+    let mut writes = Vec::new();
+    for (group, _) in first.state().map.replicas_of(membership.peer) {
+        let founder = membership.origin == Origin::Founder;
+        let start = if founder {
+            let position = match PartitionId::of_group(group) {
+                None => machine::create_meta(store, first, GENESIS).map(|()| GENESIS)?,
+                Some(partition) => fill(store, partition)?,
+            };
+            let configuration = first.state().desired(group).expect("the map has every group it names");
+            SnapshotMeta { position, configuration }
+        } else {
+            // A new replica in the place of a lost one knows nothing: it is sent everything.
+            SnapshotMeta::default()
+        };
+        let hard_state = HardState { term: start.position.term, ..HardState::default() };
+        writes.push(GroupWrite {
+            remove: true,
+            hard_state: Some(hard_state),
+            install: founder.then_some(start),
+            ..GroupWrite::of(group)
+        });
+    }
+    store.persist()?;
+    writer.write(&writes)?;
+    Ok(())
+}

@@ -1,0 +1,212 @@
+//! What this node's own replicas say, at whatever index they are.
+//!
+//! The boundary to the graph store: everything above it speaks of partitions and entities, and
+//! decides itself how fresh a replica must be before it is asked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::{
+    Cid, Kind, Marks, Properties, Value,
+    history::{Usage, UsageScan},
+    mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
+    read::{HistoryPage, Page, PageOf},
+    transaction::{Concern, Left},
+    watch::{CacheLoad, CachedTable},
+};
+use kotoba_rpc::error::ClusterError;
+use kotoba_txn::{Holder, Timestamp};
+
+/// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
+/// called where blocking is allowed.
+pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
+    /// The current version of an entity by its identity, deleted or not.
+    fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;
+    /// Generations of nodes; 0 for one that does not live.
+    fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError>;
+    /// What writers of edges have to know of their targets: see [`target_life`](kotoba_graph::single::target_life).
+    fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError>;
+    /// For each life that a node of this partition has begun whether it goes on.
+    fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError>;
+    /// Whether the partition holds a block or entity with this CID.
+    fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError>;
+    /// The bytes of a block.
+    fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError>;
+    /// A page of an entity's versions after the oldest `skip`; `None` where there is no such entity.
+    fn history(
+        &self,
+        partition: PartitionId,
+        cid: &Cid,
+        skip: u64,
+    ) -> Result<Option<HistoryPage<kotoba_rpc::types::Version>>, ClusterError>;
+    /// A page of the undeleted edges that leave a node which lives, whatever became of their targets.
+    fn out_edges(
+        &self,
+        partition: PartitionId,
+        node: &Cid,
+        label: Option<&str>,
+        page: &Page,
+    ) -> Result<PageOf<LocalEdge>, ClusterError>;
+    /// A page of the undeleted edges of this partition that enter a node and whose sources live.
+    fn in_edges(
+        &self,
+        partition: PartitionId,
+        node: &Cid,
+        label: Option<&str>,
+        page: &Page,
+    ) -> Result<PageOf<LocalEdge>, ClusterError>;
+    /// Undeleted entities that are wanted in order of their keys, from behind `resume` on. Where they are few a page may have
+    /// none and not be the last.
+    fn page(
+        &self,
+        partition: PartitionId,
+        wanted: &Wanted,
+        resume: &[u8],
+        limit: usize,
+    ) -> Result<LocalPage, ClusterError>;
+    /// What a transaction sees.
+    fn look(
+        &self,
+        partition: PartitionId,
+        look: &ReadRequest<&ReadOp>,
+        quota: Quota<'_>,
+    ) -> Result<ReadResponse, ClusterError>;
+    /// Whether it is known from memory that a look would find nothing, and meet nobody.
+    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp, _timestamp: Timestamp) -> bool {
+        false
+    }
+    /// Whether a small read, or [`Self::is_unchanged`], may still take long.
+    fn may_scan_long(&self, _partition: PartitionId, _question: Option<&ReadOp>) -> bool {
+        false
+    }
+    /// Whether it is known from memory that an admitted reader meets no intent, and finds no version from a timestamp on.
+    fn is_unchanged(&self, _partition: PartitionId, _since: Timestamp) -> bool {
+        false
+    }
+    /// A timestamp at which the replica is closed: `wanted` or above, or else the highest.
+    fn closed(&self, _partition: PartitionId, _wanted: Timestamp) -> Result<Timestamp, ClusterError> {
+        Ok(Timestamp::ZERO)
+    }
+    /// A timestamp that no version is above, if that is known from memory.
+    fn newest_version(&self, _partition: PartitionId) -> Option<Timestamp> {
+        None
+    }
+    /// Loads a table into the row cache.
+    fn cache_rows(
+        &self,
+        _: PartitionId,
+        _: CachedTable,
+        _bytes_max: usize,
+    ) -> Result<CacheLoad, ClusterError> {
+        Ok(CacheLoad::TooLarge)
+    }
+    /// The size of a table, if it is in the row cache.
+    fn cached_bytes(&self, _partition: PartitionId, _table: CachedTable) -> Option<usize> {
+        None
+    }
+    /// Removes a table from the row cache.
+    fn evict_rows(&self, _partition: PartitionId, _table: CachedTable) {}
+    /// A count of the versions that all replicas here have stored, from feature level 9.
+    fn versions_written(&self) -> u64 {
+        0
+    }
+    /// About how many nodes or edges have a label, where that can be told.
+    fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {
+        None
+    }
+    /// Whether collection up to a horizon would have work.
+    fn is_collectable(&self, _partition: PartitionId, _horizon: Timestamp) -> Result<bool, ClusterError> {
+        Ok(false)
+    }
+    /// One step of a measurement.
+    fn measure_history(&self, _: PartitionId, _: &mut UsageScan) -> Result<Option<Usage>, ClusterError> {
+        Ok(Some(Usage::default()))
+    }
+    /// See [`GraphStore::scrub`](kotoba_storage::graph_store::GraphStore::scrub).
+    fn scrub(&self, _request: u64) -> Result<bool, ClusterError> {
+        Ok(true)
+    }
+    /// The transactions whose locks may hide something from a reader.
+    fn holders(&self, partition: PartitionId, concern: Concern<'_>)
+    -> Result<BTreeSet<Holder>, ClusterError>;
+    /// What transactions have left.
+    fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
+    /// The partition's clock.
+    fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError>;
+    /// The partition's whole state as it is now.
+    fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError>;
+}
+
+/// The snapshots that a backup can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupFormat {
+    /// Those of release 0.1. They have no timestamps, so no version may be newer than `latest`.
+    First { latest: Timestamp },
+    /// Those of any feature level up to this one.
+    UpTo(FeatureLevel),
+}
+
+/// Which entities a scan is for.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Wanted {
+    /// All that live.
+    All,
+    /// All nodes, or all edges.
+    Kind(Kind),
+    /// Those with a property of this value.
+    Property { name: String, value: Value },
+    /// Edges of this label.
+    Label(String),
+    /// Nodes with one of these keys.
+    Keys(BTreeSet<String>),
+}
+
+/// A snapshot, piece by piece. Reading the next one may take as long as a disk does.
+pub type Frames = Box<dyn Iterator<Item = Result<Bytes, ClusterError>> + Send>;
+
+/// An entity as its partition holds it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocalEntity {
+    pub(crate) cid: Cid,
+    pub(crate) version: Cid,
+    pub(crate) deleted: bool,
+    pub(crate) generation: u64,
+    pub(crate) properties: Properties,
+    pub(crate) kind: LocalKind,
+}
+
+/// What only one kind of entity has.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum LocalKind {
+    Node { key: Option<String> },
+    Edge { label: String, ends: Ends },
+}
+
+/// The two ends of an edge and the lives of theirs it belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ends {
+    pub(crate) source: Cid,
+    pub(crate) source_generation: u64,
+    pub(crate) target: Cid,
+    pub(crate) target_generation: u64,
+}
+
+/// An edge, without its properties.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocalEdge {
+    pub(crate) cid: Cid,
+    pub(crate) label: String,
+    pub(crate) ends: Ends,
+}
+
+/// A part of a partition.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocalPage {
+    pub(crate) entities: Vec<LocalEntity>,
+    /// Of those that have any, where all or all of a kind are wanted.
+    pub(crate) marks: BTreeMap<Cid, Marks>,
+    /// Where the next page begins; `None` after the last one.
+    pub(crate) resume: Option<Bytes>,
+}

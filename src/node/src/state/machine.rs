@@ -1,0 +1,275 @@
+//! The state machine of one group: the graph, or the meta group's own.
+
+use std::{ops::ControlFlow, sync::Arc};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::MetaGroup,
+    raft::{GroupId, Index, Position},
+};
+use kotoba_graph::{self as graph, Applied, GraphMachine, LivingNodes, Told};
+use kotoba_storage::{
+    graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError},
+    wal::{Entry, EntryKind},
+};
+use kotoba_txn::{Outcome, Timestamp};
+
+use super::applier::Batch;
+use crate::{
+    handle::AppliedOutcome,
+    probe::{self, Event},
+};
+
+/// The table byte of the meta group's one row.
+const META_TABLE: u8 = 0x40;
+
+fn meta_key() -> Vec<u8> {
+    let mut key = graph::group_prefix(GroupId::META).to_vec();
+    key.push(META_TABLE);
+    key
+}
+
+/// The meta group's state as the store holds it; none before genesis.
+///
+/// # Errors
+/// Where the store fails or the row does not decode.
+pub(crate) fn stored_meta(view: &impl ReadView) -> Result<Option<MetaGroup>, StoreError> {
+    let Some(row) = view.get(&meta_key())? else { return Ok(None) };
+    MetaGroup::decode(&row).map(Some).map_err(|_| StoreError::Damaged("the meta group's state"))
+}
+
+/// Gives the meta group its first state.
+///
+/// # Errors
+/// Where the store fails.
+pub(crate) fn create_meta<S: GraphStore>(
+    store: &S,
+    state: &MetaGroup,
+    position: Position,
+) -> Result<(), StoreError> {
+    commit_meta(store, state, position).map(|_| ())
+}
+
+fn commit_meta<S: GraphStore>(store: &S, state: &MetaGroup, position: Position) -> Result<u128, StoreError> {
+    let (key, value) = (meta_key(), state.encode());
+    let digest = graph::digest::row_sum(&key, &value);
+    let mut batch = StoreBatch::new();
+    batch.put(key, value);
+    batch.put(Applied::key(GroupId::META), Applied { position, digest }.encode());
+    store.commit(batch)?;
+    Ok(digest)
+}
+
+/// Removes everything the store holds of a group, durably: another replica of it may begin here, and must not
+/// find this state under its own log after a crash. A reader finds either all of it, or that there is no state.
+///
+/// # Errors
+/// Where the store fails: some rows may be left.
+pub(crate) fn forget<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
+    let rows = KeyRange::prefix(&graph::group_prefix(group));
+    let mut is_empty = true;
+    let looked = store.scan(&rows, Order::Ascending, &mut |_, _| {
+        is_empty = false;
+        ControlFlow::Break(())
+    });
+    // What cannot be read has to go as well.
+    if is_empty && looked.is_ok() {
+        return Ok(());
+    }
+    store.end_group(group)?;
+    if mutant!(M319) { Ok(()) } else { store.persist() }
+}
+
+/// The state machine of one group.
+pub(crate) struct Machine<S> {
+    store: S,
+    kind: Kind,
+}
+
+enum Kind {
+    Graph(Box<GraphMachine>),
+    Meta { state: Box<MetaGroup>, applied: Position, digest: u128 },
+}
+
+impl<S: GraphStore> Machine<S> {
+    /// Takes up a group where the store left it.
+    ///
+    /// # Errors
+    /// Where the store fails or has no complete state of the group.
+    pub(crate) fn open(group: GroupId, store: S) -> Result<Self, StoreError> {
+        let kind = if group == GroupId::META {
+            let applied = graph::applied(&store, group)?.ok_or(StoreError::NoState(group.0))?;
+            let state = stored_meta(&store)?.ok_or(StoreError::NoState(group.0))?;
+            Kind::Meta { state: Box::new(state), applied: applied.position, digest: applied.digest }
+        } else {
+            Kind::Graph(Box::new(GraphMachine::open(&store, group)?))
+        };
+        Ok(Self { store, kind })
+    }
+
+    /// Remembers living nodes together with other machines.
+    pub(crate) fn remember_in(&mut self, nodes: &Arc<LivingNodes>) {
+        if let Kind::Graph(machine) = &mut self.kind {
+            machine.remember_in(Arc::clone(nodes));
+        }
+    }
+
+    /// State digest behind the last entry applied.
+    pub(crate) fn digest(&self) -> u128 {
+        match &self.kind {
+            Kind::Graph(machine) => machine.digest(),
+            Kind::Meta { digest, .. } => *digest,
+        }
+    }
+
+    /// The clock of transactions there.
+    pub(crate) fn clock(&self) -> Timestamp {
+        match &self.kind {
+            Kind::Graph(machine) => machine.clock(),
+            Kind::Meta { .. } => Timestamp::ZERO,
+        }
+    }
+
+    /// The meta group's state, where this is it.
+    pub(crate) fn meta(&self) -> Option<&MetaGroup> {
+        match &self.kind {
+            Kind::Graph(_) => None,
+            Kind::Meta { state, .. } => Some(state),
+        }
+    }
+
+    /// The feature level of a partition's state. The meta group has that of the cluster.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match &self.kind {
+            Kind::Graph(machine) => machine.level(),
+            Kind::Meta { state, .. } => state.level(),
+        }
+    }
+
+    /// Applies entries until the first verification marker or the end. Returns how many, and what
+    /// came of them. `tell` hears the outcomes, in order; they are void after an error.
+    ///
+    /// # Errors
+    /// Where the store fails, or there is a gap before the entries.
+    pub(crate) fn apply(
+        &mut self,
+        entries: &[Entry],
+        mut tell: impl FnMut(Index, AppliedOutcome),
+    ) -> Result<(usize, Batch), StoreError> {
+        let applied = match &self.kind {
+            Kind::Graph(machine) => machine.applied().index,
+            Kind::Meta { applied, .. } => applied.index,
+        };
+        if entries.first().is_some_and(|first| first.index > applied.next()) {
+            return Err(StoreError::Damaged("a state that lacks entries before those to be applied"));
+        }
+        match &mut self.kind {
+            Kind::Graph(machine) => apply_graph(machine, &self.store, entries, tell),
+            Kind::Meta { state, applied, digest } => {
+                let (mut batch, mut has_outcome) = (Batch::default(), false);
+                let (before, registers, level) =
+                    (state.state().clone(), state.registers().version(), state.level());
+                let skipped = entries.partition_point(|entry| entry.index <= applied.index);
+                for entry in &entries[skipped..] {
+                    *applied = entry.position();
+                    if entry.kind == EntryKind::Normal
+                        && let Some(outcome) = state.apply(&entry.payload)
+                    {
+                        tell(entry.index, AppliedOutcome::Meta(outcome));
+                        has_outcome = true;
+                    }
+                }
+                *digest = commit_meta(&self.store, state, *applied)?;
+                batch.digest = *digest;
+                if *state.state() != before
+                    || state.registers().version() != registers
+                    || state.level() != level
+                {
+                    // Which replicas this node has must not be forgotten once they have voted, nor who may log on, nor which
+                    // rules hold.
+                    self.store.persist()?;
+                }
+                if has_outcome {
+                    batch.meta = Some(state.clone());
+                }
+                Ok((entries.len(), batch))
+            }
+        }
+    }
+}
+
+/// Rows after which a batch is committed. A short entry can resolve thousands of intents, and a follower may have hundreds to apply.
+const BATCH_ROWS_MAX: usize = 8192;
+
+fn apply_graph<S: GraphStore>(
+    machine: &mut GraphMachine,
+    store: &S,
+    entries: &[Entry],
+    mut tell: impl FnMut(Index, AppliedOutcome),
+) -> Result<(usize, Batch), StoreError> {
+    let (group, from) = (machine.group(), machine.applied().index);
+    let skipped = entries.partition_point(|entry| entry.index <= from);
+    let commands = entries[skipped..].iter().map(|entry| (entry.index, entry.term, command_of(entry)));
+    let (mut done, mut verify) = (skipped, None);
+    machine.apply_each(store, commands, bound!(BATCH_ROWS_MAX, 16), |index, told| {
+        if let (Some(commit_ts), Some(entry)) = (commit_timestamp(&told), entries.get(done)) {
+            probe::trace(Event::Applied {
+                group,
+                index,
+                entry: graph::transaction::without_advance(&entry.payload),
+                commit_ts,
+            });
+        }
+        done += 1;
+        match told {
+            Told::Operation(outcome, report) => tell(index, AppliedOutcome::Graph(outcome, report)),
+            Told::Transaction(answer) => tell(index, AppliedOutcome::Transaction(answer)),
+            Told::Verify(id) => {
+                tell(index, AppliedOutcome::Verify);
+                verify = Some((index, id));
+            }
+            Told::Nothing => {}
+        }
+    })?;
+    Ok((done, Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock() }))
+}
+
+fn commit_timestamp(told: &Told) -> Option<Timestamp> {
+    match told {
+        Told::Operation(Ok(_), report) => Some(report.number),
+        Told::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) => Some(*at),
+        _ => None,
+    }
+}
+
+/// Only normal entries carry commands; the others just move the applied position.
+fn command_of(entry: &Entry) -> &[u8] {
+    match entry.kind {
+        EntryKind::Normal => &entry.payload,
+        EntryKind::Empty | EntryKind::Configuration => &[],
+    }
+}
+
+#[cfg(all(test, feature = "redb"))]
+mod tests {
+    use kotoba_consensus::raft::Term;
+    use kotoba_storage::graph_store::RedbStore;
+
+    use super::*;
+
+    #[test]
+    fn a_state_that_was_forgotten_does_not_come_back_in_a_crash() {
+        let [directory, crashed] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        let store = RedbStore::open(directory.path(), 1 << 20).unwrap();
+        let (group, position) = (GroupId(3), Position::new(Index(6), Term(2)));
+        let mut batch = StoreBatch::new();
+        batch.put(Applied::key(group), Applied { position, digest: 7 }.encode());
+        store.commit(batch).unwrap();
+        store.persist().unwrap();
+        forget(&store, group).unwrap();
+        // What the file holds now, and no more.
+        std::fs::copy(directory.path().join("graph.redb"), crashed.path().join("graph.redb")).unwrap();
+        let store = RedbStore::open(crashed.path(), 1 << 20).unwrap();
+        assert!(graph::applied(&store, group).unwrap().is_none());
+    }
+}

@@ -1,0 +1,445 @@
+//! Snapshots on disk: built from views of the state, sent and stored in chunks, installed.
+//!
+//! Two threads per node do all of it in order, apart from the driver loop and the applier: one builds and checks whole
+//! snapshots, which may take long, the other reads and stores parts of them. A snapshot being received is one file under
+//! the name of its group and position. Its last chunk is reported stored only when all of it was found sound and is on
+//! disk: what the log counts on from then on must be installable, also after a crash.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
+    path::{Path, PathBuf},
+};
+
+use bytes::Bytes;
+use kotoba_consensus::raft::{
+    Body, BuiltSnapshot, GroupId, Index, Message, PeerId, Position, ReplicaId, SnapshotChunk, SnapshotId,
+    SnapshotMeta,
+};
+use kotoba_graph::{
+    self as graph,
+    snapshot::{self, ImportError, SnapshotHeader},
+};
+use kotoba_rpc::{
+    error::ClusterError,
+    wire::{self, wire_entries},
+};
+use kotoba_runtime::{
+    fs::{self, File, OpenOptions},
+    thread::Outbox,
+};
+use kotoba_storage::{
+    graph_store::{GraphStore, ReadView, StoreError},
+    wal::{ReadPlan, Recovery},
+};
+
+use super::NodeLogReader;
+use crate::{data_dir::unwritable, peers::Peers};
+
+/// Where it is told what became of snapshots.
+pub(crate) type Report = Box<dyn Fn(SnapshotEvent) + Send>;
+
+/// Something for the builder of snapshots to do.
+#[derive(Debug)]
+pub(crate) enum BuildJob<V> {
+    /// Build a snapshot of a group from a view.
+    Build { group: GroupId, view: V },
+    /// Every chunk of a snapshot arrived: find out whether it can be installed, and make it durable.
+    Check { group: GroupId, position: Position, bytes: u64 },
+    /// A snapshot that was built here may be damaged: it was of no use to another node. If it is, it is removed.
+    Inspect { group: GroupId, id: SnapshotId },
+    /// Remove the snapshots of a group whose replica has ended here.
+    Forget { group: GroupId },
+    /// Remove all built snapshots, and the received ones that are not ahead of their replicas. They may hold erased data.
+    Scrub { applied: Vec<(GroupId, Index)>, reply: tokio::sync::oneshot::Sender<bool> },
+}
+
+/// Something for the snapshot worker to do.
+#[derive(Debug)]
+pub(crate) enum SnapshotJob {
+    /// Read a chunk and send it.
+    Send { group: GroupId, peer: PeerId, message: Message },
+    /// Store a chunk that arrived.
+    Store { group: GroupId, chunk: Box<SnapshotChunk>, bytes: Bytes },
+    /// Remove what there is of a group whose replica has ended here.
+    Forget { group: GroupId },
+    /// Read entries back from the log and send the message they belong to.
+    Gather { group: GroupId, peer: PeerId, message: Message, plan: ReadPlan },
+}
+
+/// What the snapshot worker reports to the driver.
+#[derive(Debug)]
+pub(crate) enum SnapshotEvent {
+    /// A snapshot is ready, or could not be built.
+    Built { group: GroupId, built: Option<BuiltSnapshot> },
+    /// A chunk is stored; behind the last one, all of it is sound and on disk.
+    Stored { group: GroupId, position: Position, next_offset: u64 },
+    /// Every chunk of a snapshot arrived: it is to be checked.
+    Complete { group: GroupId, position: Position, bytes: u64 },
+    /// A chunk could not be stored, or what arrived is no snapshot.
+    Damaged { group: GroupId, position: Position },
+    /// A snapshot is asked for from its beginning once more: it is to be inspected.
+    Doubted { group: GroupId, id: SnapshotId },
+    /// What a message needs is gone: it was not sent.
+    Lost { group: GroupId, to: ReplicaId, index: Index },
+    /// There are no snapshots of the group any more.
+    Forgotten(GroupId),
+}
+
+/// The name of the file a snapshot is received into.
+pub(crate) fn received_name(group: GroupId, position: Position) -> String {
+    format!("received-{}-{}-{}.snapshot", group.0, position.index.0, position.term.0)
+}
+
+fn built_name(group: GroupId, id: SnapshotId) -> String {
+    format!("built-{}-{}.snapshot", group.0, id.0)
+}
+
+/// Builds the snapshots of a node.
+pub(crate) struct SnapshotBuilder {
+    dir: PathBuf,
+    built: BTreeMap<GroupId, SnapshotId>,
+    next_id: u64,
+    worker: Outbox<SnapshotJob>,
+    report: Report,
+}
+
+impl SnapshotBuilder {
+    /// A builder into the directory of a worker that is open.
+    pub(crate) fn new(dir: PathBuf, worker: Outbox<SnapshotJob>, report: Report) -> Self {
+        Self { dir, built: BTreeMap::new(), next_id: 0, worker, report }
+    }
+
+    /// Does one job.
+    pub(crate) fn run<V: ReadView>(&mut self, job: BuildJob<V>) {
+        match job {
+            BuildJob::Build { group, view } => self.build(group, view),
+            BuildJob::Check { group, position, bytes } => self.check(group, position, bytes),
+            BuildJob::Inspect { group, id } => self.inspect(group, id),
+            BuildJob::Scrub { applied, reply } => {
+                let scrubbed = self
+                    .scrub(&applied)
+                    .inspect_err(|error| kotoba_runtime::warn!("a snapshot cannot be removed: {error}"));
+                _ = reply.send(scrubbed.is_ok());
+            }
+            BuildJob::Forget { group } => {
+                self.built.remove(&group);
+                // Behind everything that was built. A worker that is gone has nothing to remove.
+                let _ = self.worker.send(SnapshotJob::Forget { group });
+            }
+        }
+    }
+
+    fn scrub(&mut self, applied: &[(GroupId, Index)]) -> io::Result<()> {
+        // Whoever asks for a part of one hears that it is gone.
+        self.built.clear();
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let is_outdated = match Vec::from_iter(name.split('-'))[..] {
+                ["built", ..] => true,
+                ["received", group, index, _] => applied.iter().any(|(own, applied)| {
+                    group.parse() == Ok(own.0) && index.parse().is_ok_and(|index| Index(index) <= *applied)
+                }),
+                _ => false,
+            };
+            if is_outdated {
+                fs::remove_file(&path)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn build<V: ReadView>(&mut self, group: GroupId, view: V) {
+        self.next_id += 1;
+        let id = SnapshotId(self.next_id);
+        let path = self.dir.join(built_name(group, id));
+        let built = match write_snapshot(view, group, &path) {
+            Ok((index, bytes)) => {
+                let before = self.built.insert(group, id);
+                // Chunks of the one before may still be asked for; they count as lost.
+                before.map(|id| fs::remove_file(self.dir.join(built_name(group, id))));
+                kotoba_runtime::info!(%group, %index, bytes, "built a snapshot");
+                Some(BuiltSnapshot { id, index, bytes })
+            }
+            Err(problem) => {
+                kotoba_runtime::warn!(%group, "cannot build a snapshot: {problem}");
+                // A disk that is full needs the room. Where the file was never made there is nothing to remove.
+                let _ = fs::remove_file(&path);
+                None
+            }
+        };
+        self.report(SnapshotEvent::Built { group, built });
+    }
+
+    fn report(&self, event: SnapshotEvent) {
+        // A driver that is gone needs no reports.
+        (self.report)(event);
+    }
+
+    fn check(&self, group: GroupId, position: Position, bytes: u64) {
+        let path = self.dir.join(received_name(group, position));
+        self.report(match accept(&path, group, position) {
+            Ok(()) => SnapshotEvent::Stored { group, position, next_offset: bytes },
+            Err(error) => {
+                kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot that arrived is fetched again: {error}");
+                SnapshotEvent::Damaged { group, position }
+            }
+        });
+    }
+
+    fn inspect(&mut self, group: GroupId, id: SnapshotId) {
+        if self.built.get(&group) != Some(&id) {
+            return;
+        }
+        let path = self.dir.join(built_name(group, id));
+        if let Err(error) = read_whole(&path, group) {
+            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot is built again, because it is damaged: {error}");
+            self.built.remove(&group);
+            // Whoever asks for a part of it hears that it is gone. One that stays would be found here again.
+            let _ = fs::remove_file(&path);
+        }
+    }
+}
+
+/// Does the other snapshot jobs of a node.
+pub(crate) struct SnapshotWorker {
+    dir: PathBuf,
+    /// The snapshot each replica was sent the beginning of last.
+    begun: BTreeMap<(GroupId, ReplicaId), SnapshotId>,
+    reader: NodeLogReader,
+    peers: Peers,
+    report: Report,
+}
+
+impl SnapshotWorker {
+    /// A worker over `dir`, which is created where it is missing. Snapshots that were built in an
+    /// earlier life are of no use and removed; received ones stay until they are installed.
+    ///
+    /// # Errors
+    /// Where the directory cannot be used.
+    pub(crate) fn open(
+        dir: PathBuf,
+        reader: NodeLogReader,
+        peers: Peers,
+        report: Report,
+    ) -> io::Result<Self> {
+        fs::create_dir_all(&dir)?;
+        // Its name too: the log will count on what was received here.
+        if let Some(parent) = dir.parent() {
+            File::open(parent)?.sync_all()?;
+        }
+        for entry in fs::read_dir(&dir)? {
+            let path = entry?.path();
+            if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("built-")) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(Self { dir, begun: BTreeMap::new(), reader, peers, report })
+    }
+
+    /// Does one job.
+    pub(crate) fn run(&mut self, job: SnapshotJob) {
+        match job {
+            SnapshotJob::Send { group, peer, message } => self.send(group, peer, &message),
+            SnapshotJob::Store { group, chunk, bytes } => self.store(group, &chunk, &bytes),
+            SnapshotJob::Gather { group, peer, message, plan } => self.gather(group, peer, &message, &plan),
+            SnapshotJob::Forget { group } => self.forget(group),
+        }
+    }
+
+    fn report(&self, event: SnapshotEvent) {
+        // A driver that is gone needs no reports.
+        (self.report)(event);
+    }
+
+    fn send(&mut self, group: GroupId, peer: PeerId, message: &Message) {
+        let Body::SnapshotChunk(chunk) = &message.body else { return };
+        let id = chunk.snapshot.id;
+        if chunk.offset == 0 && self.begun.insert((group, message.to), id) == Some(id) {
+            self.report(SnapshotEvent::Doubted { group, id });
+        }
+        let path = self.dir.join(built_name(group, id));
+        match read_at(&path, chunk.offset, chunk.length) {
+            Ok(bytes) => self.peers.send_bulk(peer, wire::chunk_to_wire(group, message, bytes)),
+            Err(error) => {
+                kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be read: {error}");
+                let index = chunk.snapshot.meta.position.index;
+                self.report(SnapshotEvent::Lost { group, to: message.to, index });
+            }
+        }
+    }
+
+    fn store(&self, group: GroupId, chunk: &SnapshotChunk, bytes: &Bytes) {
+        let SnapshotChunk { snapshot, offset, .. } = chunk;
+        let position = snapshot.meta.position;
+        let path = self.dir.join(received_name(group, position));
+        let next_offset = chunk.end();
+        if *offset == 0 {
+            // One that was begun before is never finished.
+            self.remove(&format!("received-{}-", group.0));
+        }
+        match write_at(&path, *offset, bytes) {
+            Ok(()) if next_offset == snapshot.bytes => {
+                self.report(SnapshotEvent::Complete { group, position, bytes: next_offset });
+            }
+            Ok(()) => self.report(SnapshotEvent::Stored { group, position, next_offset }),
+            Err(error) => {
+                kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be stored: {error}");
+                self.report(SnapshotEvent::Damaged { group, position });
+            }
+        }
+    }
+
+    fn forget(&mut self, group: GroupId) {
+        self.begun.retain(|(begun, _), _| *begun != group);
+        for kind in ["built", "received"] {
+            self.remove(&format!("{kind}-{}-", group.0));
+        }
+        self.report(SnapshotEvent::Forgotten(group));
+    }
+
+    /// Removes files whose names begin so.
+    fn remove(&self, prefix: &str) {
+        let removed = fs::read_dir(&self.dir).and_then(|entries| {
+            for entry in entries {
+                let path = entry?.path();
+                if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)) {
+                    fs::remove_file(path)?;
+                }
+            }
+            Ok(())
+        });
+        if let Err(error) = removed {
+            // They cost room and nothing else: their names are of positions that come once.
+            kotoba_runtime::warn!(prefix, "snapshots that nobody needs cannot be removed: {error}");
+        }
+    }
+
+    fn gather(&self, group: GroupId, peer: PeerId, message: &Message, plan: &ReadPlan) {
+        match self.reader.read(plan) {
+            Ok(entries) => {
+                let entries = wire_entries(entries);
+                self.peers.send(peer, wire::append_to_wire(group, message, entries));
+            }
+            Err(error) => {
+                kotoba_runtime::warn!(%group, "entries for a peer cannot be read: {error}");
+                let Body::Append(append) = &message.body else { return };
+                self.report(SnapshotEvent::Lost { group, to: message.to, index: append.entries.first });
+            }
+        }
+    }
+}
+
+fn graph_applied(view: &impl ReadView, group: GroupId) -> Result<Index, StoreError> {
+    Ok(kotoba_graph::applied(view, group)?.ok_or(StoreError::NoState(group.0))?.position.index)
+}
+
+/// Writes a group's state as `view` shows it. Returns its log index and how many bytes it takes.
+pub(crate) fn write_snapshot<V: ReadView>(
+    view: V,
+    group: GroupId,
+    path: &Path,
+) -> Result<(Index, u64), String> {
+    let index = graph_applied(&view, group).map_err(|error| error.to_string())?;
+    let file = fs::patiently(|| File::create(path)).map_err(|error| error.to_string())?;
+    let mut file = io::BufWriter::new(file);
+    let mut bytes = 0;
+    for frame in snapshot::export(view, group).map_err(|error| error.to_string())? {
+        let frame = frame.map_err(|error| error.to_string())?;
+        file.write_all(&frame).map_err(|error| error.to_string())?;
+        bytes += frame.len() as u64;
+    }
+    file.flush().map_err(|error| error.to_string())?;
+    Ok((index, bytes))
+}
+
+fn read_at(path: &Path, offset: u64, length: u64) -> io::Result<Bytes> {
+    let mut file = fs::patiently(|| File::open(path))?;
+    file.seek(SeekFrom::Start(offset))?;
+    let length = usize::try_from(length).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let mut bytes = vec![0; length];
+    file.read_exact(&mut bytes)?;
+    Ok(bytes.into())
+}
+
+fn write_at(path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.create(true).write(true).truncate(offset == 0);
+    let mut file = fs::patiently(|| options.open(path))?;
+    file.seek(SeekFrom::Start(offset))?;
+    file.write_all(bytes)
+}
+
+fn read_whole(path: &Path, group: GroupId) -> Result<Position, ImportError> {
+    let mut file = io::BufReader::new(fs::patiently(|| File::open(path))?);
+    Ok(snapshot::check(group, &mut file)?.position)
+}
+
+/// Makes a snapshot that arrived durable, if it is what the leader said.
+fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportError> {
+    if read_whole(path, group)? != position {
+        return Err(ImportError::Damaged(OTHER_POSITION));
+    }
+    fs::patiently(|| File::open(path))?.sync_all()?;
+    if let Some(dir) = path.parent().filter(|_| !mutant!(M305)) {
+        fs::patiently(|| File::open(dir))?.sync_all()?;
+    }
+    Ok(())
+}
+
+const OTHER_POSITION: &str = "it is of another position than the leader said";
+
+/// Puts a received snapshot in the place of a group's state, durably, and removes its file.
+///
+/// # Errors
+/// Where the file or the store cannot be used. The file stays, so that it can be done again.
+pub(crate) fn import<S: GraphStore>(
+    store: &S,
+    group: GroupId,
+    meta: &SnapshotMeta,
+    path: &Path,
+) -> Result<(), ImportError> {
+    let mut file = io::BufReader::new(fs::patiently(|| File::open(path))?);
+    if SnapshotHeader::read(&mut file)?.position != meta.position {
+        return Err(ImportError::Damaged(OTHER_POSITION));
+    }
+    file.rewind()?;
+    snapshot::import(store, group, &mut file)?;
+    if !mutant!(M276) {
+        store.persist()?;
+    }
+    fs::remove_file(path)?;
+    Ok(())
+}
+
+/// Installs snapshots whose installation a crash interrupted: the log has them, the store not yet. A group whose
+/// snapshot is of no use remains behind its log, and is out of service for that; the others are not.
+pub(crate) fn finish_installs<S: GraphStore>(
+    store: &S,
+    recovery: &Recovery,
+    dir: &Path,
+) -> Result<(), ClusterError> {
+    for (&group, recovered) in &recovery.groups {
+        let applied = match graph::applied(store, group) {
+            // Its replica is taken out of service, and replaced.
+            Err(StoreError::Damaged(_)) => continue,
+            applied => applied?.map_or(Index::ZERO, |applied| applied.position.index),
+        };
+        let start = &recovered.start;
+        let file = dir.join(received_name(group, start.position));
+        if applied < start.position.index && fs::exists(&file).map_err(|error| unwritable(&file, &error))? {
+            match import(store, group, start, &file) {
+                Ok(()) => {}
+                // Every group needs the store.
+                Err(ImportError::Store(error)) if !matches!(error, StoreError::Damaged(_)) => {
+                    return Err(error.into());
+                }
+                Err(error) => {
+                    kotoba_runtime::error!(%group, path = %file.display(), "a snapshot cannot be installed: {error}");
+                }
+            }
+        }
+    }
+    Ok(())
+}

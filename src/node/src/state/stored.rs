@@ -1,0 +1,418 @@
+//! This node's replicas as the graph store holds them.
+
+use std::{collections::BTreeSet, fmt};
+
+use bytes::Bytes;
+use kotoba_base::{level::FeatureLevel, limits::ANSWER_BYTES_MAX};
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::{
+    self as graph, Cid, Downgrade, DowngradeError, Kind,
+    history::{self, Usage, UsageScan},
+    mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
+    read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf},
+    sample, snapshot,
+    transaction::{Concern, Left},
+    watch::{CacheLoad, CachedTable, Watched},
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::Version,
+    wire::backup,
+};
+use kotoba_storage::graph_store::{GraphStore, ReadView, StoreError};
+use kotoba_txn::{Holder, Timestamp};
+
+use super::local::{
+    BackupFormat, Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, Wanted,
+};
+
+/// Rows that a scan looks at before whoever asked can call it off: some 50 ms.
+const ROWS_AT_A_TIME: usize = 65_536;
+/// Bytes of properties that are read at a time. In an answer they take more: what does not fit is read again.
+const READ_BYTES_MAX: usize = ANSWER_BYTES_MAX / 8 * 7;
+
+/// Reads from a graph store. A replica may leave this node at any moment: where its rows are gone nothing is
+/// "not found", but has to be asked of another node.
+pub(crate) struct StoredReads<S>(Watched<S>);
+
+impl<S> fmt::Debug for StoredReads<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("StoredReads")
+    }
+}
+
+impl<S: GraphStore> StoredReads<S> {
+    /// Reads from the store that the applier writes to.
+    pub(crate) fn new(store: Watched<S>) -> Self {
+        Self(store)
+    }
+}
+
+impl<S: GraphStore> StoredReads<S> {
+    /// Reads rows of one moment. Also a single row needs that: a snapshot may be installed while it is looked for.
+    fn at_once<T>(
+        &self,
+        partition: PartitionId,
+        read: impl FnOnce(&S::View) -> Result<T, StoreError>,
+    ) -> Result<T, ClusterError> {
+        let view = self.0.group_view(partition.group());
+        read(&view).and_then(|found| whole(&view, partition).map(|()| found)).map_err(failed(partition))
+    }
+}
+
+/// Whether there is a state of the partition, all of it.
+fn whole(view: &impl ReadView, partition: PartitionId) -> Result<(), StoreError> {
+    let group = partition.group();
+    graph::applied(view, group)?.map(|_| ()).ok_or(StoreError::NoState(group.0))
+}
+
+impl<S: GraphStore> LocalReads for StoredReads<S> {
+    fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError> {
+        let entity = self.at_once(partition, |view| read::entity(view, partition.group(), *cid))?;
+        Ok(entity.map(LocalEntity::from))
+    }
+
+    fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError> {
+        self.at_once(partition, |view| {
+            let living = |cid: &Cid| read::living_generation(view, partition.group(), *cid);
+            cids.iter().map(|cid| Ok(living(cid)?.map_or(0, |generation| generation.0))).collect()
+        })
+    }
+
+    fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
+        self.at_once(partition, |view| {
+            let life = |&(node, number)| {
+                graph::single::target_life(view, partition.group(), node, kotoba_txn::Timestamp(number))
+            };
+            targets.iter().map(|target| Ok(life(target)?.0)).collect()
+        })
+    }
+
+    fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
+        self.at_once(partition, |view| read::which_live(view, partition.group(), lives))
+    }
+
+    fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError> {
+        self.at_once(partition, |view| read::contains(view, partition.group(), *cid))
+    }
+
+    fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError> {
+        self.at_once(partition, |view| read::block(view, partition.group(), *cid))
+    }
+
+    fn history(
+        &self,
+        partition: PartitionId,
+        cid: &Cid,
+        skip: u64,
+    ) -> Result<Option<HistoryPage<Version>>, ClusterError> {
+        let page = |view: &S::View| read::history_page(view, partition.group(), *cid, skip, READ_BYTES_MAX);
+        Ok(self.at_once(partition, page)?.map(|HistoryPage { versions, total }| HistoryPage {
+            versions: versions.into_iter().map(Version::from).collect(),
+            total,
+        }))
+    }
+
+    fn out_edges(
+        &self,
+        partition: PartitionId,
+        node: &Cid,
+        label: Option<&str>,
+        page: &Page,
+    ) -> Result<PageOf<LocalEdge>, ClusterError> {
+        let edges = |view: &S::View| read::out_edges(view, partition.group(), *node, label, page);
+        self.at_once(partition, edges).map(local_edges)
+    }
+
+    fn in_edges(
+        &self,
+        partition: PartitionId,
+        node: &Cid,
+        label: Option<&str>,
+        page: &Page,
+    ) -> Result<PageOf<LocalEdge>, ClusterError> {
+        let edges = |view: &S::View| read::in_edges(view, partition.group(), *node, label, page);
+        self.at_once(partition, edges).map(local_edges)
+    }
+
+    fn page(
+        &self,
+        partition: PartitionId,
+        wanted: &Wanted,
+        resume: &[u8],
+        limit: usize,
+    ) -> Result<LocalPage, ClusterError> {
+        let after = (!resume.is_empty()).then(|| resume.to_vec());
+        let page = Page { after, limit, examine: ROWS_AT_A_TIME, bytes: READ_BYTES_MAX };
+        let group = partition.group();
+        let mut marks = Default::default();
+        let page = self.at_once(partition, |view| match wanted {
+            Wanted::All => read::marked_of_kind(view, group, None, &page, &mut marks),
+            Wanted::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
+            Wanted::Keys(keys) => read::by_keys(view, group, keys, &page),
+            Wanted::Property { name, value } => match self.0.by_index(group, name, value, &page)? {
+                Some(found) => Ok(found),
+                None => read::by_property(view, group, name, value, &page),
+            },
+            Wanted::Label(label) => read::edges_with_label(view, group, label, &page),
+        })?;
+        Ok(LocalPage {
+            marks,
+            entities: page.items.into_iter().map(LocalEntity::from).collect(),
+            resume: page.resume.map(Bytes::from),
+        })
+    }
+
+    fn look(
+        &self,
+        partition: PartitionId,
+        look: &ReadRequest<&ReadOp>,
+        quota: Quota<'_>,
+    ) -> Result<ReadResponse, ClusterError> {
+        self.0.look(partition.group(), look, quota).map_err(failed(partition))
+    }
+
+    fn finds_nothing(&self, partition: PartitionId, question: &ReadOp, timestamp: Timestamp) -> bool {
+        self.0.finds_nothing(partition.group(), question, timestamp)
+    }
+
+    fn is_collectable(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
+        let group = partition.group();
+        history::is_collectable(&self.0.group_view(group), group, horizon).map_err(failed(partition))
+    }
+
+    fn measure_history(
+        &self,
+        partition: PartitionId,
+        scan: &mut UsageScan,
+    ) -> Result<Option<Usage>, ClusterError> {
+        scan.step(&self.0.group_view(partition.group())).map_err(failed(partition))
+    }
+
+    fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
+        Ok(self.0.scrub(request)?)
+    }
+
+    fn may_scan_long(&self, partition: PartitionId, question: Option<&ReadOp>) -> bool {
+        self.0.may_scan_long(partition.group(), question)
+    }
+
+    fn is_unchanged(&self, partition: PartitionId, since: Timestamp) -> bool {
+        // After an error the caller reads the store, which reports it.
+        self.0.is_unchanged(partition.group(), since).unwrap_or(false)
+    }
+
+    fn closed(&self, partition: PartitionId, wanted: Timestamp) -> Result<Timestamp, ClusterError> {
+        self.0.closed(partition.group(), wanted).map_err(failed(partition))
+    }
+
+    fn newest_version(&self, partition: PartitionId) -> Option<Timestamp> {
+        self.0.newest_version(partition.group())
+    }
+
+    fn cache_rows(
+        &self,
+        partition: PartitionId,
+        table: CachedTable,
+        bytes_max: usize,
+    ) -> Result<CacheLoad, ClusterError> {
+        self.0.cache(partition.group(), table, bytes_max).map_err(failed(partition))
+    }
+
+    fn cached_bytes(&self, partition: PartitionId, table: CachedTable) -> Option<usize> {
+        self.0.cached_bytes(partition.group(), table)
+    }
+
+    fn evict_rows(&self, partition: PartitionId, table: CachedTable) {
+        self.0.evict(partition.group(), table);
+    }
+
+    fn versions_written(&self) -> u64 {
+        self.0.versions_written()
+    }
+
+    fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {
+        self.at_once(partition, |view| sample::estimate(view, partition.group(), kind, label)).ok()
+    }
+
+    fn holders(
+        &self,
+        partition: PartitionId,
+        concern: Concern<'_>,
+    ) -> Result<BTreeSet<Holder>, ClusterError> {
+        self.0.holders(partition.group(), concern).map_err(failed(partition))
+    }
+
+    fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {
+        self.0.left(partition.group()).map_err(failed(partition))
+    }
+
+    fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
+        self.at_once(partition, |view| graph::clock_of(view, partition.group()))
+    }
+
+    fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
+        let (group, view) = (partition.group(), self.0.group_view(partition.group()));
+        let level = graph::level_of(&view, group).map_err(failed(partition))?.partition_format();
+        let is_released =
+            !matches!(format, BackupFormat::UpTo(readable) if readable >= FeatureLevel::CHANGE_ROWS);
+        if is_released && history::has_horizon(&view, group).map_err(failed(partition))? {
+            let reason = format!("partition {} has collected or erased history", partition.0);
+            return Err(backup::refusal(&reason, FeatureLevel::CHANGE_ROWS));
+        }
+        match format {
+            BackupFormat::First { latest } if level > FeatureLevel::FIRST => {
+                let refused = move |error| match error {
+                    DowngradeError::Store(error) => failed(partition)(error),
+                    reason => backup::refusal(
+                        &format!("partition {} {reason}", partition.0),
+                        FeatureLevel::TRANSACTIONS,
+                    ),
+                };
+                let export = Downgrade::new(view, group, latest).map_err(refused)?;
+                Ok(Box::new(export.map(move |frame| frame.map_err(refused))))
+            }
+            BackupFormat::UpTo(readable) if level > readable => {
+                Err(backup::refusal(&format!("partition {} has feature level {level}", partition.0), level))
+            }
+            BackupFormat::First { .. } | BackupFormat::UpTo(_) => {
+                let export = snapshot::export_compatible(view, group).map_err(failed(partition))?;
+                Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
+            }
+        }
+    }
+}
+
+impl From<read::Entity> for LocalEntity {
+    fn from(entity: read::Entity) -> Self {
+        Self {
+            cid: entity.cid,
+            version: entity.version,
+            deleted: entity.deleted,
+            generation: entity.generation.0,
+            properties: entity.properties,
+            kind: match entity.detail {
+                Detail::Node { key } => LocalKind::Node { key },
+                Detail::Edge(ends) => LocalKind::Edge { ends: Ends::from(&ends), label: ends.label },
+            },
+        }
+    }
+}
+
+impl From<&EdgeEnds> for Ends {
+    fn from(ends: &EdgeEnds) -> Self {
+        Self {
+            source: ends.source,
+            source_generation: ends.source_generation.0,
+            target: ends.target,
+            target_generation: ends.target_generation.0,
+        }
+    }
+}
+
+impl From<EdgeRef> for LocalEdge {
+    fn from(edge: EdgeRef) -> Self {
+        Self { cid: edge.edge, ends: Ends::from(&edge.ends), label: edge.ends.label }
+    }
+}
+
+/// A node's edges, unless they are more than a read looks at.
+fn local_edges(page: PageOf<EdgeRef>) -> PageOf<LocalEdge> {
+    PageOf { items: page.items.into_iter().map(LocalEdge::from).collect(), resume: page.resume }
+}
+
+#[deny(clippy::wildcard_enum_match_arm)]
+fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
+    move |error| {
+        let code = match error {
+            StoreError::Io { .. } if error.lacks_files() => ErrorCode::Busy,
+            StoreError::Io { .. } => ErrorCode::DiskFailed,
+            StoreError::Full { .. } => ErrorCode::DiskFull,
+            StoreError::Damaged(_) => ErrorCode::DataDirDamaged,
+            StoreError::NoState(_) => ErrorCode::Unavailable,
+            StoreError::Expired { .. } => ErrorCode::Expired,
+            _ => kotoba_base::unknown_variant(),
+        };
+        ClusterError::new(code, format!("partition {} cannot be read on this node: {error}", partition.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    };
+
+    use kotoba_graph::{
+        GraphOperation,
+        testing::{Bench, GROUP, create_node},
+    };
+    use kotoba_storage::graph_store::{Batch, KeyRange, MemoryStore, MemoryView, Order, Visitor};
+
+    use super::*;
+
+    /// A store that is between two states at one look into it: a snapshot is installed just then.
+    #[derive(Clone)]
+    struct Interrupted {
+        store: MemoryStore,
+        looks: Arc<AtomicUsize>,
+        at: usize,
+    }
+
+    impl ReadView for Interrupted {
+        fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+            self.view().get(key)
+        }
+
+        fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+            self.view().scan(range, order, visit)
+        }
+    }
+
+    impl GraphStore for Interrupted {
+        type View = MemoryView;
+
+        fn view(&self) -> MemoryView {
+            if self.looks.fetch_add(1, Relaxed) == self.at {
+                MemoryStore::new().view()
+            } else {
+                self.store.view()
+            }
+        }
+
+        fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+            self.store.commit(batch)
+        }
+
+        fn persist(&self) -> Result<(), StoreError> {
+            self.store.persist()
+        }
+    }
+
+    #[test]
+    fn a_read_that_meets_the_install_of_a_snapshot_is_right_or_refused() {
+        let (mut bench, partition) = (Bench::new(), PartitionId::of_group(GROUP).unwrap());
+        let [living, deleted] = ["living", "deleted"].map(|name| bench.ok(create_node(name)).cid);
+        bench.ok(GraphOperation::DeleteNode { cid: deleted });
+        type Read<'r> = &'r dyn Fn(&dyn LocalReads) -> Result<bool, ClusterError>;
+        let reads: [(&str, Read<'_>); 7] = [
+            ("holders", &|reads| Ok(reads.holders(partition, Concern::Everything)?.is_empty())),
+            ("entity", &|reads| Ok(reads.entity(partition, &living)?.is_some())),
+            ("generations", &|reads| Ok(reads.generations(partition, &[living])? == [1])),
+            ("holds", &|reads| reads.holds(partition, &living)),
+            ("block", &|reads| Ok(reads.block(partition, &living)?.is_some())),
+            ("one life", &|reads| Ok(reads.live(partition, &[(deleted, 1)])? == [false])),
+            ("many lives", &|reads| Ok(reads.live(partition, &[(deleted, 1); 100])? == [false; 100])),
+        ];
+        for (name, read) in reads {
+            let answers = (0..8).map(|at| {
+                let store = Interrupted { store: bench.store.clone(), looks: Arc::default(), at };
+                read(&StoredReads::new(Watched::new(store))).map_err(|error| error.code())
+            });
+            let mut answers: Vec<_> = answers.collect();
+            answers.dedup();
+            assert_eq!(answers, [Err(ErrorCode::Unavailable), Ok(true)], "{name}");
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! The accounts as they are stored, and the changes that can be made to them.
+//!
+//! The register is a format byte and the admins' password hashes by name. From feature level 9 on an *extension* may follow, with the
+//! accounts whose roles are not just `admin`. Release 0.2 knows no roles and ignores trailing bytes: restored from a backup, it has
+//! only the admins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kotoba_base::limits::USER_NAME_BYTES_MAX;
+use kotoba_query::IfExists;
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::Role,
+};
+use serde::{Deserialize, Serialize};
+
+/// The first byte of the register.
+const FORMAT: u8 = 1;
+
+/// All accounts, by user name. Unless there are none, one is an admin's.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Accounts(BTreeMap<String, Account>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    /// Of the password, with its parameters and salt.
+    pub(super) hash: String,
+    pub roles: BTreeSet<Role>,
+}
+
+/// A change of the accounts. Its password is in plain text until [`Users::prepare`](super::Users::prepare) replaces it by a hash.
+pub enum Change {
+    /// The first user also becomes an admin.
+    Add {
+        name: String,
+        password: String,
+        role: Option<Role>,
+        if_exists: IfExists,
+    },
+    Alter {
+        name: String,
+        password: Option<String>,
+        if_exists: bool,
+    },
+    Remove {
+        name: String,
+        if_exists: bool,
+        even_the_last: bool,
+    },
+    Grant {
+        roles: BTreeSet<Role>,
+        names: Vec<String>,
+    },
+    Revoke {
+        roles: BTreeSet<Role>,
+        names: Vec<String>,
+    },
+}
+
+impl Account {
+    fn admin(hash: String) -> Self {
+        Self { hash, roles: [Role::Admin].into() }
+    }
+
+    fn is_admin(&self) -> bool {
+        self.roles.contains(&Role::Admin)
+    }
+
+    fn needs_extension(&self) -> bool {
+        !self.roles.iter().eq([&Role::Admin])
+    }
+}
+
+impl Accounts {
+    pub fn decode(bytes: &[u8]) -> Result<Self, ClusterError> {
+        let decode = || {
+            let Some((&FORMAT, rest)) = bytes.split_first() else {
+                return bytes.is_empty().then(BTreeMap::new);
+            };
+            let (admins, extension) = postcard::take_from_bytes::<BTreeMap<String, String>>(rest).ok()?;
+            let mut all =
+                BTreeMap::from_iter(admins.into_iter().map(|(name, hash)| (name, Account::admin(hash))));
+            if !extension.is_empty() {
+                all.append(&mut postcard::from_bytes(extension).ok()?);
+            }
+            Some(all)
+        };
+        decode()
+            .map(Self)
+            .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the list of users cannot be read"))
+    }
+
+    /// No accounts are no bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let admins = self.iter().filter(|(_, account)| account.is_admin());
+        let admins = BTreeMap::from_iter(admins.map(|(name, account)| (name, &account.hash)));
+        let extension = BTreeMap::from_iter(self.iter().filter(|(_, account)| account.needs_extension()));
+        match (self.0.is_empty(), extension.is_empty()) {
+            (true, _) => Ok(Vec::new()),
+            (false, true) => postcard::to_allocvec(&(FORMAT, admins)),
+            (false, false) => postcard::to_allocvec(&(FORMAT, admins, extension)),
+        }
+        .expect("plain data always encodes")
+    }
+
+    /// Whether a member of release 0.2 would miss some of it.
+    pub fn has_extension(&self) -> bool {
+        self.0.values().any(Account::needs_extension)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Account)> {
+        self.0.iter().map(|(name, account)| (name.as_str(), account))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Account> {
+        self.0.get(name)
+    }
+
+    /// The accounts after a change whose password is hashed.
+    pub fn with(&self, change: &Change) -> Result<Self, ClusterError> {
+        let mut next = self.clone();
+        match change {
+            Change::Add { name, password, role, if_exists } => {
+                check_name(name)?;
+                let roles = role.iter().copied().chain(self.0.is_empty().then_some(Role::Admin)).collect();
+                match (self.0.contains_key(name), if_exists) {
+                    (true, IfExists::Fail) => return Err(refused(format!("user {name} already exists"))),
+                    (true, IfExists::Keep) => {}
+                    (true, IfExists::Replace) | (false, _) => {
+                        next.0.insert(name.clone(), Account { hash: password.clone(), roles });
+                    }
+                }
+            }
+            Change::Alter { name, if_exists: true, .. } | Change::Remove { name, if_exists: true, .. }
+                if !self.0.contains_key(name) => {}
+            Change::Alter { name, password, .. } => {
+                let account = next.existing(name)?;
+                if let Some(hash) = password {
+                    account.hash.clone_from(hash);
+                }
+            }
+            Change::Remove { name, even_the_last, .. } => {
+                next.existing(name)?;
+                next.0.remove(name);
+                if next.0.is_empty() && !even_the_last {
+                    return Err(refused(format!(
+                        "{name} is the last user, and without users nobody is asked for a password (--last allows that)"
+                    )));
+                }
+            }
+            Change::Grant { roles, names } => {
+                for name in names {
+                    next.existing(name)?.roles.extend(roles);
+                }
+            }
+            Change::Revoke { roles, names } => {
+                for name in names {
+                    next.existing(name)?.roles.retain(|role| !roles.contains(role));
+                }
+            }
+        }
+        if !next.0.is_empty() && !next.0.values().any(Account::is_admin) {
+            return Err(refused("no admin would be left: first grant the role admin to another user"));
+        }
+        Ok(next)
+    }
+
+    fn existing(&mut self, name: &str) -> Result<&mut Account, ClusterError> {
+        check_name(name)?;
+        self.0.get_mut(name).ok_or_else(|| refused(format!("user {name} does not exist")))
+    }
+}
+
+fn check_name(name: &str) -> Result<(), ClusterError> {
+    let fits = |character: char| character.is_alphanumeric() || "._-@".contains(character);
+    if name.is_empty() || name.len() > USER_NAME_BYTES_MAX || !name.chars().all(fits) {
+        return Err(refused(format!(
+            "a user's name has 1 to {USER_NAME_BYTES_MAX} bytes of letters, digits and . _ - @"
+        )));
+    }
+    Ok(())
+}
+
+/// The error of a change that cannot be made.
+pub fn refused(what: impl Into<String>) -> ClusterError {
+    ClusterError::new(ErrorCode::UsersRefused, what)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(name: &str, if_exists: IfExists) -> Change {
+        Change::Add { name: name.into(), password: "h".into(), role: None, if_exists }
+    }
+
+    fn grant(role: Role, name: &str) -> Change {
+        Change::Grant { roles: [role].into(), names: vec![name.into()] }
+    }
+
+    /// The admin `a` and the reader `r`.
+    fn two() -> Accounts {
+        let changes = [add("a", IfExists::Fail), add("r", IfExists::Fail), grant(Role::Reader, "r")];
+        changes.iter().fold(Accounts::default(), |accounts, change| accounts.with(change).unwrap())
+    }
+
+    #[test]
+    fn the_stored_form_stays_and_an_unknown_one_is_not_taken_for_no_users() {
+        let first = Accounts::default().with(&add("a", IfExists::Fail)).unwrap();
+        assert_eq!(first.encode(), [1, 1, 1, b'a', 1, b'h']);
+        assert_eq!(two().encode(), [1, 1, 1, b'a', 1, b'h', 1, 1, b'r', 1, b'h', 1, 0]);
+        for accounts in [Accounts::default(), first, two(), two().with(&grant(Role::Editor, "a")).unwrap()] {
+            assert_eq!(Accounts::decode(&accounts.encode()).unwrap(), accounts);
+        }
+        for damaged in [&[2, 0][..], &[1, 1], &[1, 0, 1], &[1, 0, 1, 1, b'r', 1, b'h', 1, 3]] {
+            assert!(Accounts::decode(damaged).is_err(), "{damaged:?}");
+        }
+    }
+
+    #[test]
+    fn release_0_2_reads_only_the_admins() {
+        let stored = two().with(&grant(Role::Editor, "a")).unwrap().encode();
+        let read: BTreeMap<String, String> = postcard::from_bytes(&stored[1..]).unwrap();
+        assert_eq!(Vec::from_iter(read.keys()), ["a"]);
+    }
+
+    #[test]
+    fn no_change_leaves_users_without_an_admin() {
+        for change in [
+            Change::Revoke { roles: [Role::Admin].into(), names: vec!["a".into()] },
+            Change::Remove { name: "a".into(), if_exists: true, even_the_last: true },
+            add("a", IfExists::Replace),
+        ] {
+            assert!(two().with(&change).unwrap_err().what().contains("no admin"));
+            assert!(two().with(&grant(Role::Admin, "r")).unwrap().with(&change).is_ok());
+        }
+    }
+
+    #[test]
+    fn a_taken_name_fails_is_kept_or_loses_its_roles() {
+        assert!(two().with(&add("r", IfExists::Fail)).is_err());
+        assert_eq!(two().with(&add("r", IfExists::Keep)).unwrap(), two());
+        assert!(two().with(&add("r", IfExists::Replace)).unwrap().0["r"].roles.is_empty());
+    }
+}

@@ -1,0 +1,210 @@
+//! Authentication and authorization: users with passwords and roles, in a register of the meta group. Without any, everybody is an admin.
+//!
+//! A node decides by what it knows, so a password also works where there is no majority. Roles are looked up at each decision, so a
+//! change holds for open connections.
+//!
+//! | module | is for |
+//! |---|---|
+//! | `accounts` | the stored form, and its changes |
+//! | `passwords` | hashing and verifying |
+//! | `login` | as whom a client is authenticated |
+//! | `audit` | the log |
+
+mod accounts;
+mod audit;
+mod login;
+mod passwords;
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+};
+
+use kotoba_consensus::placement::Register;
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::credentials::Credentials,
+    types::Role,
+};
+
+pub use self::{
+    accounts::{Accounts, Change, refused},
+    audit::log_changes,
+    login::Login,
+};
+use self::{
+    audit::RefusalLog,
+    login::{Identity, Principal},
+    passwords::Hasher,
+};
+use crate::handle::Shared;
+
+/// The users, as one node knows them.
+#[derive(Debug)]
+pub struct Users {
+    shared: Arc<Shared>,
+    /// The accounts, and the version of the registers that they were read from.
+    decoded: Mutex<(u64, Arc<Accounts>)>,
+    hasher: Hasher,
+    refusals: RefusalLog,
+}
+
+/// The credentials of a login are no longer valid.
+#[derive(Debug)]
+struct Expired;
+
+impl Users {
+    pub fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, decoded: Mutex::default(), hasher: Hasher::new(), refusals: RefusalLog::default() }
+    }
+
+    pub fn exist(&self) -> bool {
+        !self.shared.registers.borrow().get(Register::Users).is_empty()
+    }
+
+    pub fn accounts(&self) -> Result<Arc<Accounts>, ClusterError> {
+        let registers = self.shared.registers();
+        let mut decoded = self.decoded.lock().expect("no holder of this lock panics");
+        if decoded.0 < registers.version() {
+            *decoded = (registers.version(), Arc::new(Accounts::decode(registers.get(Register::Users))?));
+            self.hasher.retain(&decoded.1);
+        }
+        Ok(Arc::clone(&decoded.1))
+    }
+
+    /// Checks a client's password. `catch_up` fetches the latest users, and is awaited unless the password is cached.
+    ///
+    /// # Errors
+    /// Where there are users, and it is none of them.
+    pub async fn authenticate(
+        &self,
+        credentials: Option<Credentials>,
+        address: Option<SocketAddr>,
+        catch_up: impl Future<Output = ()>,
+    ) -> Result<Login, ClusterError> {
+        if !self.exist() {
+            return Ok(Login::default());
+        }
+        let Credentials { user, password } = credentials.ok_or_else(unauthenticated)?;
+        let known = self.accounts()?;
+        if let Some(account) =
+            known.get(&user).filter(|account| self.hasher.is_cached(&account.hash, &password))
+        {
+            return Ok(Login::user(&user, &account.hash));
+        }
+        catch_up.await;
+        let accounts = self.accounts()?;
+        let is_right = self.hasher.verify(&accounts, &user, &password).await?;
+        match accounts.get(&user) {
+            Some(account) if is_right => Ok(Login::user(&user, &account.hash)),
+            account => {
+                self.refusals.failed_logon(account.map_or("", |_| &user), address);
+                Err(ClusterError::new(ErrorCode::Unauthenticated, "the user's name or the password is wrong"))
+            }
+        }
+    }
+
+    /// The login of a client that has shown the certificate of a user.
+    ///
+    /// # Errors
+    /// Where there is no such user, even after `catch_up`.
+    pub async fn authenticate_certified(
+        &self,
+        user: &str,
+        address: Option<SocketAddr>,
+        catch_up: impl Future<Output = ()>,
+    ) -> Result<Login, ClusterError> {
+        if self.accounts()?.get(user).is_none() {
+            catch_up.await;
+        }
+        self.accounts()?.get(user).map(|account| Login::user(user, &account.hash)).ok_or_else(|| {
+            self.refusals.failed_logon("", address);
+            ClusterError::new(
+                ErrorCode::Unauthenticated,
+                format!("the certificate is for {user}, who is no user"),
+            )
+        })
+    }
+
+    /// Whether a login is still valid and has a role. `None`: it needs none.
+    pub fn allows(&self, login: &Login, needed: Option<Role>) -> bool {
+        self.highest_role(login).is_ok_and(|role| role >= needed)
+    }
+
+    /// Like [`Self::allows`], with an error that names the action.
+    pub fn authorize(&self, login: &Login, needed: Option<Role>, action: &str) -> Result<(), ClusterError> {
+        match (self.highest_role(login), needed) {
+            (Err(Expired), _) if login.is_anonymous() => Err(unauthenticated()),
+            (Err(Expired), _) => Err(ClusterError::new(
+                ErrorCode::Unauthenticated,
+                "the user was removed, or has another password",
+            )),
+            (Ok(role), Some(needed)) if role < Some(needed) => {
+                let user = login.name();
+                self.refusals.denied(&user, action);
+                let has = role.map_or_else(|| "no role".into(), |role| format!("the role {role}"));
+                let what = format!("{action} needs the role {needed}, and user {user} has {has}");
+                Err(ClusterError::new(ErrorCode::PermissionDenied, what))
+            }
+            (Ok(_), _) => Ok(()),
+        }
+    }
+
+    /// Waits until [`Self::allows`] is false.
+    pub async fn expiry(&self, login: &Login, needed: Option<Role>) {
+        let mut changes = self.shared.registers.subscribe();
+        while self.allows(login, needed) {
+            changes.changed().await.expect("the sender is held here");
+        }
+    }
+
+    /// Admins may make every change, and other users may set their own password.
+    pub fn authorize_change(&self, login: &Login, change: &Change) -> Result<(), ClusterError> {
+        let is_own = matches!(change, Change::Alter { name, .. } if *name == login.name());
+        self.authorize(login, (!is_own).then_some(Role::Admin), "changing users")
+    }
+
+    /// Hashes the password of a change. A client that sets its own password, or creates the first user, stays logged on.
+    pub async fn prepare(&self, login: &Login, change: &mut Change) -> Result<(), ClusterError> {
+        if let Change::Add { name, password, .. } | Change::Alter { name, password: Some(password), .. } =
+            change
+        {
+            *password = self.hasher.hash(std::mem::take(password)).await?;
+            if login.is_anonymous() || login.name() == *name {
+                login.state().successor = Some(Identity { name: name.clone(), hash: password.clone() });
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a password is that of a user.
+    pub async fn has_password(&self, user: &str, password: &str) -> Result<bool, ClusterError> {
+        self.hasher.verify(&*self.accounts()?, user, password).await
+    }
+
+    fn highest_role(&self, login: &Login) -> Result<Option<Role>, Expired> {
+        let role_of = |Identity { name, hash }: &Identity, accounts: &Accounts| {
+            let account = accounts.get(name).filter(|account| account.hash == *hash).ok_or(Expired)?;
+            Ok::<_, Expired>(account.roles.last().copied())
+        };
+        let mut state = login.state();
+        let accounts = match state.principal {
+            Principal::Trusted => return Ok(Some(Role::Admin)),
+            Principal::Anonymous if !self.exist() => return Ok(Some(Role::Admin)),
+            Principal::Anonymous | Principal::User(_) => self.accounts().map_err(|_| Expired)?,
+        };
+        if let Some(successor) = state.successor.take_if(|successor| role_of(successor, &accounts).is_ok()) {
+            state.principal = Principal::User(successor);
+        }
+        if let Principal::User(identity) = &state.principal {
+            role_of(identity, &accounts)
+        } else {
+            Err(Expired)
+        }
+    }
+}
+
+/// The error for a client that names no user.
+pub(crate) fn unauthenticated() -> ClusterError {
+    ClusterError::new(ErrorCode::Unauthenticated, "the cluster has users, and the client names none")
+}

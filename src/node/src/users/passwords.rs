@@ -1,0 +1,102 @@
+//! Hashing and verifying passwords, with Argon2id.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use argon2::{
+    Argon2,
+    password_hash::{PasswordHasher as _, PasswordVerifier as _},
+};
+use kotoba_base::limits::PASSWORD_BYTES_MAX;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::{random, tasks};
+use tokio::sync::Semaphore;
+
+use super::accounts::{Accounts, refused};
+
+const PASSWORD_CHARACTERS_MIN: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Hasher {
+    /// For each stored hash, a fast one of the password that matched it: every gRPC call brings the password anew.
+    verified: Mutex<BTreeMap<String, blake3::Hash>>,
+    /// A hash takes 19 MiB and a processor, and strangers can ask for one: one at a time.
+    permit: Arc<Semaphore>,
+}
+
+impl Hasher {
+    pub(super) fn new() -> Self {
+        Self { verified: Mutex::default(), permit: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// What is stored of a new password.
+    pub(super) async fn hash(&self, password: String) -> Result<String, ClusterError> {
+        if password.len() > PASSWORD_BYTES_MAX || password.chars().count() < PASSWORD_CHARACTERS_MIN {
+            return Err(refused(format!(
+                "a password has at least {PASSWORD_CHARACTERS_MIN} characters and at most {PASSWORD_BYTES_MAX} bytes"
+            )));
+        }
+        let mut salt = [0; 16];
+        random::fill(&mut salt).map_err(internal)?;
+        let permit = Arc::clone(&self.permit).acquire_owned().await;
+        let hashing = tasks::blocking(move || {
+            let _permit = permit;
+            Argon2::default().hash_password_with_salt(password.as_bytes(), &salt).map(|hash| hash.to_string())
+        });
+        hashing.await.map_err(internal)?.map_err(internal)
+    }
+
+    /// Whether a password has matched a hash before.
+    pub(super) fn is_cached(&self, hash: &str, password: &str) -> bool {
+        let cached = self.verified().get(hash).copied();
+        // Hashes of this kind are compared in constant time.
+        cached == Some(fast_hash(hash, password))
+    }
+
+    /// Whether a password matches a user's hash. For a name that is nobody's it takes as long, and never does.
+    pub(super) async fn verify(
+        &self,
+        accounts: &Accounts,
+        name: &str,
+        password: &str,
+    ) -> Result<bool, ClusterError> {
+        let permit = Arc::clone(&self.permit).acquire_owned().await;
+        let account = accounts.get(name);
+        // A pool's connections come all at once.
+        if account.is_some_and(|account| self.is_cached(&account.hash, password)) {
+            return Ok(true);
+        }
+        let any = || accounts.iter().next().map(|(_, account)| account);
+        let hash = account.or_else(any).map(|account| account.hash.clone()).unwrap_or_default();
+        let (stored, given) = (hash.clone(), password.to_owned());
+        let verifying = tasks::blocking(move || {
+            (Argon2::default().verify_password(given.as_bytes(), stored.as_str()).is_ok(), permit)
+        });
+        let (matches, _permit) = verifying.await.map_err(internal)?;
+        let is_right = matches && account.is_some();
+        if is_right {
+            self.verified().insert(hash.clone(), fast_hash(&hash, password));
+        }
+        Ok(is_right)
+    }
+
+    /// Forgets the passwords that are no longer in use.
+    pub(super) fn retain(&self, accounts: &Accounts) {
+        let mut verified = self.verified();
+        *verified = accounts.iter().filter_map(|(_, account)| verified.remove_entry(&account.hash)).collect();
+    }
+
+    fn verified(&self) -> MutexGuard<'_, BTreeMap<String, blake3::Hash>> {
+        self.verified.lock().expect("no holder of this lock panics")
+    }
+}
+
+fn fast_hash(stored: &str, password: &str) -> blake3::Hash {
+    blake3::Hasher::new().update(stored.as_bytes()).update(password.as_bytes()).finalize()
+}
+
+fn internal(error: impl std::fmt::Display) -> ClusterError {
+    ClusterError::new(ErrorCode::Internal, format!("a password cannot be hashed: {error}"))
+}

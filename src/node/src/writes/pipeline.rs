@@ -1,0 +1,558 @@
+//! Many writes under way at once, for one client stream (or one call).
+//!
+//! A pipeline owns its writes in one task: no task, lock or channel of its own for each of them.
+//! A write that this node can propose goes straight to the driver, one that another node leads
+//! goes into the next frame of that node's stream; answers come back over two shared channels.
+//! Only what has to ask first (is the edge's target alive? where is this edge?) leaves the task,
+//! and that in batches.
+//!
+//! A write whose attempt failed is tried again, always under the same session id, until its
+//! deadline; so at most one attempt takes effect and the answer is the first outcome. Past the
+//! deadline the answer tells whether an attempt *may* still take effect.
+
+mod targets;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kotoba_consensus::{placement::PartitionId, raft::PeerId};
+use kotoba_db_cluster_proto::v1::{ClientRequest, ClientResponse};
+use kotoba_graph::{Cid, single::Extras};
+use kotoba_rpc::{
+    error::{ClusterError, Effect, ErrorCode},
+    wire::errors,
+};
+use kotoba_txn::Timestamp;
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, Interval, MissedTickBehavior},
+};
+
+use self::targets::{Target, TargetAnswer, TargetChecks};
+use super::{
+    outcome::{self, Attempt},
+    prepare::{Need, Prepared, Session, Write},
+};
+use crate::{
+    handle::{
+        Command, ProposalResult, Responder,
+        calls::{Call, Ending},
+    },
+    peers::{ForwardResponder, ForwardResult},
+    routing::{Coordinator, EdgePlace, Route, hooks::TransactionHook},
+};
+
+/// How finely retries and deadlines are kept.
+const TICK: Duration = Duration::from_millis(10);
+/// The pause before an attempt when nobody is known to lead; elections take several of them.
+const NO_LEADER_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_millis(160);
+
+/// A channel that belongs to this pipeline alone.
+type Channel<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
+
+/// Something a write had to know first.
+enum Event {
+    /// What the node's transactions were asked for.
+    TransactionHook(u64, Result<(), ClusterError>),
+    /// Generations of edge targets in one partition; 0 for a node that is not alive.
+    Targets(PartitionId, TargetAnswer),
+    /// Where an edge is and the node it enters; `None` where no partition has it.
+    Edge(u64, Result<Option<EdgePlace>, ClusterError>),
+    /// What has the CID of a node that was not found, where something has.
+    Kind(u64, Result<Option<(PartitionId, ClusterError)>, ClusterError>),
+}
+
+/// Writes under way and their answers.
+pub struct Pipeline {
+    coordinator: Arc<Coordinator>,
+    writes: BTreeMap<u64, InFlight>,
+    next_token: u64,
+    answers: VecDeque<ClientResponse>,
+    retries: BTreeSet<(Instant, u64)>,
+    targets: TargetChecks,
+    applied: Channel<(u64, ProposalResult)>,
+    forwarded: Channel<(u64, ForwardResult)>,
+    events: Channel<Event>,
+    leaders: watch::Receiver<u64>,
+    tick: Interval,
+    /// What its writes are in the metrics, unless its owner counts them.
+    call: Option<Call>,
+}
+
+/// One write under way.
+struct InFlight {
+    write: Write,
+    /// Where it goes, once that is known.
+    partition: Option<PartitionId>,
+    /// The entry to propose, once everything about it is known.
+    command: Option<Bytes>,
+    deadline: Instant,
+    attempts: u32,
+    /// The node that has an attempt under way.
+    sent_to: Option<PeerId>,
+    /// An attempt ended without telling whether it took effect.
+    uncertain: bool,
+    /// `uncertain` before the write was last handed to a transaction.
+    was_uncertain: bool,
+    last: Option<ClusterError>,
+    /// The answer, unless the CID turns out to be no node's.
+    refused: Option<ClientResponse>,
+    target: Option<Box<Target>>,
+}
+
+impl InFlight {
+    fn new(write: Write, deadline: Instant) -> Self {
+        Self {
+            write,
+            partition: None,
+            command: None,
+            refused: None,
+            target: None,
+            deadline,
+            attempts: 0,
+            sent_to: None,
+            uncertain: false,
+            was_uncertain: false,
+            last: None,
+        }
+    }
+}
+
+impl std::fmt::Debug for Pipeline {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pipeline").field("in_flight", &self.writes.len()).finish_non_exhaustive()
+    }
+}
+
+impl Pipeline {
+    pub fn new(coordinator: Arc<Coordinator>) -> Self {
+        let mut tick = tokio::time::interval_at(Instant::now() + TICK, TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut leaders = coordinator.handle.shared.changes.subscribe();
+        leaders.mark_unchanged();
+        Self {
+            coordinator,
+            writes: BTreeMap::new(),
+            next_token: 0,
+            answers: VecDeque::new(),
+            retries: BTreeSet::new(),
+            targets: TargetChecks::default(),
+            applied: mpsc::unbounded_channel(),
+            forwarded: mpsc::unbounded_channel(),
+            events: mpsc::unbounded_channel(),
+            leaders,
+            tick,
+            call: None,
+        }
+    }
+
+    /// Counts its writes in the metrics.
+    pub fn counted_as(self, call: Call) -> Self {
+        Self { call: Some(call), ..self }
+    }
+
+    /// Counts a write that has ended. Its deadline tells when it began.
+    fn count(&self, deadline: Option<Instant>, ending: Ending) {
+        let Some(call) = self.call else { return };
+        let took = deadline.map(|deadline| (deadline - self.coordinator.deadline).elapsed());
+        self.coordinator.handle.shared.metrics.calls.count(call, took.unwrap_or_default(), ending);
+    }
+
+    /// Writes and answers not yet handed out. Bounded by the caller, who stops submitting.
+    pub fn in_flight(&self) -> usize {
+        self.writes.len() + self.answers.len()
+    }
+
+    /// Takes a request. Its answer comes from [`Pipeline::next`], in any order.
+    pub fn submit(&mut self, request: ClientRequest) {
+        let (client_id, request_id) = (request.client_id.clone(), request.request_id);
+        match self.coordinator.prepare(request) {
+            Ok(prepared) => self.admit(prepared),
+            Err(failure) => {
+                let session = Session { client_id, request_id, acked_below: 0 };
+                self.count(None, Ending::Failed);
+                self.answers.push_back(outcome::failed(&session, &failure));
+            }
+        }
+    }
+
+    /// Takes a request that is already checked.
+    pub(crate) fn admit(&mut self, prepared: Prepared) {
+        let Prepared { write, need } = prepared;
+        let token = self.add(InFlight::new(write, Instant::now() + self.coordinator.deadline));
+        self.provide(token, need);
+        self.ask_targets();
+    }
+
+    /// Takes a write whose first attempt has ended.
+    pub(super) fn take_up(
+        &mut self,
+        write: Write,
+        (partition, command): (PartitionId, Bytes),
+        deadline: Instant,
+        attempt: Attempt,
+    ) {
+        let new = InFlight::new(write, deadline);
+        let token = self.add(InFlight { partition: Some(partition), command: Some(command), ..new });
+        self.settle(token, attempt);
+    }
+
+    fn add(&mut self, in_flight: InFlight) -> u64 {
+        let token = self.next_token;
+        self.next_token += 1;
+        self.writes.insert(token, in_flight);
+        token
+    }
+
+    /// The next answer. Pends while nothing is in flight; nothing is lost when it is dropped.
+    pub async fn next(&mut self) -> ClientResponse {
+        loop {
+            if let Some(answer) = self.answers.pop_front() {
+                return answer;
+            }
+            if self.writes.is_empty() {
+                std::future::pending::<()>().await;
+            }
+            tokio::select! {
+                biased;
+                // Before the others, which under load have always something.
+                _ = self.tick.tick() => {
+                    self.expire();
+                    self.retry(&Due::Now);
+                }
+                Some((token, result)) = self.applied.1.recv() => self.on_applied(token, result),
+                Some((token, result)) = self.forwarded.1.recv() => self.on_forwarded(token, result),
+                Some(event) = self.events.1.recv() => self.on_event(event),
+                Ok(()) = self.leaders.changed() => self.on_leaders_changed(),
+            }
+            self.drain();
+        }
+    }
+
+    /// Handles everything that is there, so that retries and questions go out together.
+    fn drain(&mut self) {
+        while let Ok((token, result)) = self.applied.1.try_recv() {
+            self.on_applied(token, result);
+        }
+        while let Ok((token, result)) = self.forwarded.1.try_recv() {
+            self.on_forwarded(token, result);
+        }
+        while let Ok(event) = self.events.1.try_recv() {
+            self.on_event(event);
+        }
+        self.ask_targets();
+    }
+
+    /// Moves a write on towards its proposal.
+    fn provide(&mut self, token: u64, need: Need) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        match need {
+            Need::Nothing { partition, command } => {
+                in_flight.partition = Some(partition);
+                in_flight.command = Some(command);
+                self.attempt(token);
+            }
+            Need::Target { partition, target, target_partition } => {
+                in_flight.partition = Some(partition);
+                self.look_at_target(token, target, target_partition);
+            }
+            Need::Number => self.ask_for(token, TransactionHook::LearnTimestamp),
+            Need::RecentTimestamp => self.ask_for(token, TransactionHook::RefreshTimestamp),
+            Need::Level => {
+                let what = "the write needs feature level 4: a member runs an earlier version, is away, or holds the level down";
+                self.again(token, Attempt::not_done(ErrorCode::Unavailable, what));
+            }
+            Need::Edge { edge, hint } => {
+                let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+                tokio::spawn(async move {
+                    let found = coordinator.find_edge(edge, hint).await;
+                    // A pipeline that is gone does not want to know.
+                    let _ = events.send(Event::Edge(token, found));
+                });
+            }
+        }
+    }
+
+    /// Asks whether an edge or a version has the CID of a node that was not found.
+    fn ask_kind(&self, token: u64, cid: Cid) {
+        let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+        tokio::spawn(async move {
+            let why = coordinator.why_no_node(cid).await;
+            let _ = events.send(Event::Kind(token, why));
+        });
+    }
+
+    /// Asks the node's transactions.
+    fn ask_for(&self, token: u64, hook: TransactionHook) {
+        let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+        tokio::spawn(async move {
+            let _ = events.send(Event::TransactionHook(token, coordinator.hook(hook).await));
+        });
+    }
+
+    /// Sends a write to whoever leads its partition, or plans to try again.
+    fn attempt(&mut self, token: u64) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        let (Some(partition), Some(command)) = (in_flight.partition, in_flight.command.clone()) else {
+            return;
+        };
+        let group = partition.group();
+        match self.coordinator.routing.route(group, in_flight.attempts) {
+            Route::Here => {
+                in_flight.sent_to = Some(self.coordinator.handle.shared.peer);
+                let responder = Responder::Many(token, self.applied.0.clone());
+                let proposal = Command::Propose { group, entry: command, responder };
+                match self.coordinator.handle.commands.try_send(proposal) {
+                    Ok(()) => {}
+                    Err(mpsc::error::TrySendError::Full(_)) => self.again(token, Attempt::busy()),
+                    Err(mpsc::error::TrySendError::Closed(_)) => self.again(token, Attempt::stopping()),
+                }
+            }
+            Route::Peer(peer) => {
+                in_flight.sent_to = Some(peer);
+                let responder = ForwardResponder { id: token, to: self.forwarded.0.clone() };
+                self.coordinator.peers.forward_with(peer, partition.0, command, responder);
+            }
+            Route::Nobody => match self.coordinator.routing.dead_end(group) {
+                Some(failure) => self.give_up(token, &failure),
+                None => self.again(token, Attempt::no_leader(partition)),
+            },
+        }
+    }
+
+    /// Nobody will ever take the write.
+    fn give_up(&mut self, token: u64, failure: &ClusterError) {
+        let Some(in_flight) = self.writes.get(&token) else { return };
+        let failure = if in_flight.uncertain {
+            outcome::timed_out(&in_flight.write.session, Effect::Unknown, Some(failure))
+        } else {
+            failure.clone()
+        };
+        self.fail(token, &failure);
+    }
+
+    fn on_applied(&mut self, token: u64, result: ProposalResult) {
+        let Some(in_flight) = self.writes.get(&token) else { return };
+        let Some(partition) = in_flight.partition else { return };
+        let attempt = outcome::of_proposal(&in_flight.write.session, partition, result);
+        self.settle(token, attempt);
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Targets(partition, answer) => self.on_targets(partition, answer),
+            Event::TransactionHook(token, done) => self.on_errand(token, done),
+            Event::Edge(token, found) => self.on_edge(token, found),
+            Event::Kind(token, why) => self.on_kind(token, why),
+        }
+    }
+
+    fn on_forwarded(&mut self, token: u64, result: ForwardResult) {
+        let Some(in_flight) = self.writes.get(&token) else { return };
+        let Some(partition) = in_flight.partition else { return };
+        if let Ok(response) = &result {
+            self.coordinator.routing.learn(partition.group(), &response.leader_address);
+        }
+        let attempt = outcome::of_forward(&in_flight.write.session, partition, result);
+        self.settle(token, attempt);
+    }
+
+    /// Whatever came of it, the partition has the last word.
+    fn on_errand(&mut self, token: u64, done: Result<(), ClusterError>) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        match done {
+            // A number that this node does not know by now is of another cluster.
+            Ok(()) => in_flight.write.extras.after = Timestamp::ZERO,
+            Err(broken) if broken.code() == ErrorCode::Constraint => {
+                in_flight.write.extras.breaks_constraint = true;
+                (in_flight.command, in_flight.last) = (None, Some(broken));
+            }
+            // The constraint check exceeded a memory limit and wrote nothing. It may fit a moment later; if it never does,
+            // a time-out would hide the reason and have the write retried for ever.
+            Err(failure) if failure.code() == ErrorCode::TooLarge => {
+                in_flight.uncertain = in_flight.was_uncertain;
+                if Instant::now() + self.coordinator.deadline * 3 / 4 >= in_flight.deadline {
+                    return self.give_up(token, &failure);
+                }
+                return self.again(token, Attempt::Again { failure, uncertain: false });
+            }
+            Err(failure) => return self.again(token, Attempt::Again { failure, uncertain: false }),
+        }
+        self.resume(token);
+    }
+
+    fn on_edge(&mut self, token: u64, found: Result<Option<EdgePlace>, ClusterError>) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        match found {
+            Ok(Some(EdgePlace { partition, target: Some((target, target_partition)) })) => {
+                self.provide(token, Need::Target { partition, target, target_partition });
+            }
+            Ok(Some(EdgePlace { partition, target: None })) => {
+                // No edge: the state machine says so, in its session.
+                let command = self.coordinator.entry(&in_flight.write, in_flight.write.command());
+                self.provide(token, Need::Nothing { partition, command });
+            }
+            Ok(None) => {
+                let failure = in_flight.write.not_found();
+                self.fail(token, &failure);
+            }
+            Err(failure) => self.not_known(token, failure),
+        }
+    }
+
+    /// A node was not found; what has its CID instead is told, where anybody can tell.
+    fn on_kind(&mut self, token: u64, why: Result<Option<(PartitionId, ClusterError)>, ClusterError>) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        let Some(mut refused) = in_flight.refused.take() else { return };
+        if let Ok(Some((partition, why))) = why {
+            outcome::tell_kind(&mut refused, partition, &why);
+        }
+        self.answer(token, refused);
+    }
+
+    /// What a write needs to know cannot be told now, or never.
+    fn not_known(&mut self, token: u64, failure: ClusterError) {
+        if errors::is_passing(&failure) {
+            self.again(token, Attempt::Again { failure, uncertain: false });
+        } else {
+            self.give_up(token, &failure);
+        }
+    }
+
+    fn settle(&mut self, token: u64, attempt: Attempt) {
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        let Attempt::Answered(mut response) = attempt else { return self.again(token, attempt) };
+        in_flight.sent_to = None;
+        if response.success {
+            return self.confirm_target(token, response);
+        }
+        if !response.transaction.is_empty() {
+            in_flight.was_uncertain = std::mem::replace(&mut in_flight.uncertain, true);
+            return self.ask_for(
+                token,
+                TransactionHook::Commit(PartitionId(response.partition), response.transaction),
+            );
+        }
+        if let Some(cid) = in_flight.write.node_missing(&response) {
+            in_flight.refused = Some(response);
+            return self.ask_kind(token, cid);
+        }
+        if outcome::is(&response, ErrorCode::MalformedValue)
+            && in_flight.command.as_deref().is_some_and(Extras::are_in)
+        {
+            // The cluster has the level, and the partition has yet to hear of it.
+            return self.provide(token, Need::Level);
+        }
+        if outcome::is(&response, ErrorCode::Constraint)
+            && let Some(broken) = in_flight.last.take_if(|last| last.code() == ErrorCode::Constraint)
+        {
+            response.error_message = broken.to_string();
+        }
+        self.answer(token, response);
+    }
+
+    fn answer(&mut self, token: u64, mut response: ClientResponse) {
+        self.coordinator.sign(&mut response);
+        let deadline = self.writes.remove(&token).map(|in_flight| in_flight.deadline);
+        self.count(deadline, Ending::done_if(response.success));
+        self.answers.push_back(response);
+    }
+
+    /// Plans another attempt.
+    fn again(&mut self, token: u64, attempt: Attempt) {
+        let Attempt::Again { failure, uncertain } = attempt else { return };
+        let Some(in_flight) = self.writes.get_mut(&token) else { return };
+        let pause = NO_LEADER_PAUSE.saturating_mul(1 << in_flight.attempts.min(8)).min(PAUSE_MAX);
+        in_flight.attempts = in_flight.attempts.saturating_add(1);
+        in_flight.uncertain |= uncertain;
+        in_flight.last = Some(failure);
+        in_flight.sent_to = None;
+        self.retries.insert((Instant::now() + pause, token));
+    }
+
+    fn retry(&mut self, due: &Due) {
+        let later = match due {
+            Due::Now => self.retries.split_off(&(Instant::now() + Duration::from_nanos(1), 0)),
+            Due::All => BTreeSet::new(),
+        };
+        // Attempts that fail at once plan new ones: those are not this round's.
+        for (_, token) in std::mem::replace(&mut self.retries, later) {
+            self.resume(token);
+        }
+    }
+
+    /// Leaders changed: what waits for one goes out now, and what was sent to a node that no
+    /// longer leads is sent to the one that does. (A node that is cut off or paused may keep a
+    /// write without an answer; the session makes proposing it twice safe.)
+    fn on_leaders_changed(&mut self) {
+        self.retry(&Due::All);
+        let moved: Vec<u64> =
+            self.writes.iter().filter_map(|(&token, write)| self.has_moved(token, write)).collect();
+        for token in moved {
+            if let Some(in_flight) = self.writes.get_mut(&token) {
+                in_flight.uncertain = true;
+            }
+            self.attempt(token);
+        }
+    }
+
+    fn has_moved(&self, token: u64, in_flight: &InFlight) -> Option<u64> {
+        let sent_to = in_flight.sent_to?;
+        let leader = self.coordinator.routing.leader(in_flight.partition?.group())?;
+        (leader != sent_to).then_some(token)
+    }
+
+    /// Takes a write up where it stopped.
+    fn resume(&mut self, token: u64) {
+        let Some(in_flight) = self.writes.get(&token) else { return };
+        if in_flight.command.is_some() {
+            self.attempt(token);
+            return;
+        }
+        let need = self.coordinator.need(&in_flight.write);
+        self.provide(token, need);
+    }
+
+    /// Gives up on writes past their deadline.
+    fn expire(&mut self) {
+        let now = Instant::now();
+        // Tokens and deadlines rise together.
+        while let Some((&token, in_flight)) = self.writes.first_key_value() {
+            if in_flight.deadline > now {
+                break;
+            }
+            if let Some(refused) = in_flight.refused.clone() {
+                self.answer(token, refused);
+                continue;
+            }
+            // An attempt that is still under way may take effect as well.
+            let uncertain = in_flight.uncertain || in_flight.sent_to.is_some();
+            let effect = if uncertain { Effect::Unknown } else { Effect::Nothing };
+            let failure = outcome::timed_out(&in_flight.write.session, effect, in_flight.last.as_ref());
+            self.fail(token, &failure);
+        }
+    }
+
+    fn fail(&mut self, token: u64, failure: &ClusterError) {
+        let Some(in_flight) = self.writes.remove(&token) else { return };
+        self.count(Some(in_flight.deadline), Ending::Failed);
+        let mut response = outcome::failed(&in_flight.write.session, failure);
+        response.partition = in_flight.partition.map_or(0, |partition| partition.0);
+        self.coordinator.sign(&mut response);
+        self.answers.push_back(response);
+    }
+}
+
+/// Which planned attempts to make.
+enum Due {
+    /// Those whose pause is over.
+    Now,
+    /// All: somebody may lead now who did not before.
+    All,
+}

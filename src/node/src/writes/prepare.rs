@@ -1,0 +1,236 @@
+//! From a client's request to the entry of a log: checked, canonical, and addressed.
+
+use bytes::Bytes;
+use kotoba_base::{level::FeatureLevel, limits::CLIENT_ID_BYTES_MAX};
+use kotoba_consensus::placement::PartitionId;
+use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
+use kotoba_graph::{Cid, Generation, GraphOperation, RequestId, RoutingKey, routing_key, single::Extras};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::{convert, entities::marks_from_wire, marks},
+};
+use kotoba_txn::Timestamp;
+
+use super::outcome;
+use crate::routing::Coordinator;
+
+/// The key under which a write takes effect once.
+#[derive(Clone, Debug)]
+pub struct Session {
+    pub client_id: String,
+    pub request_id: u64,
+    pub acked_below: u64,
+}
+
+/// A write whose request was found to be well formed.
+#[derive(Clone, Debug)]
+pub struct Write {
+    pub session: Session,
+    pub operation: GraphOperation,
+    /// The partition the client says the entity is in.
+    pub hint: Option<PartitionId>,
+    pub extras: Extras,
+}
+
+/// A write and what it lacks.
+#[derive(Debug)]
+pub struct Prepared {
+    pub(crate) write: Write,
+    pub(crate) need: Need,
+}
+
+/// What has to be known before a write can be proposed.
+#[derive(Debug)]
+pub(crate) enum Need {
+    /// Nothing: the partition follows from the operation.
+    Nothing { partition: PartitionId, command: Bytes },
+    /// The generation of an edge's target, by a linearizable read.
+    Target { partition: PartitionId, target: Cid, target_partition: PartitionId },
+    /// The partition of an edge and the node it enters; the partition the client names is looked at
+    /// first.
+    Edge { edge: Cid, hint: Option<PartitionId> },
+    /// Whether the client's number was given out. A clock that is raised beyond them would hide writes from all readers.
+    Number,
+    /// A timestamp that tells about when the write was made.
+    RecentTimestamp,
+    /// A feature level that the cluster does not have yet.
+    Level,
+}
+
+impl Session {
+    /// # Errors
+    /// Where the ids cannot name a request.
+    pub fn check(&self) -> Result<(), ClusterError> {
+        let refuse = |code, what: String| Err(ClusterError::new(code, what));
+        if self.client_id.is_empty() {
+            return refuse(ErrorCode::MalformedValue, "the request's client_id is empty".to_owned());
+        }
+        if self.client_id.len() > CLIENT_ID_BYTES_MAX {
+            let length = self.client_id.len();
+            let what =
+                format!("the request's client_id has {length} bytes, {CLIENT_ID_BYTES_MAX} are possible");
+            return refuse(ErrorCode::TooLarge, what);
+        }
+        if self.request_id == 0 {
+            let what = format!("a request of client {} has request_id 0, ids begin at 1", self.client_id);
+            return refuse(ErrorCode::MalformedValue, what);
+        }
+        Ok(())
+    }
+}
+
+impl Write {
+    /// One that says nothing beside its operation.
+    pub fn new(session: Session, operation: GraphOperation, hint: Option<PartitionId>) -> Self {
+        Self { session, operation, hint, extras: Extras::default() }
+    }
+
+    /// The entry to propose for an operation that is complete.
+    pub(crate) fn command(&self) -> Bytes {
+        encode(&self.session, &self.operation)
+    }
+
+    /// The entry to propose for an edge whose target has this generation; 0 where the target is
+    /// not alive. The state machine then refuses the operation: it, not the coordinator, so that a
+    /// repeat of a request that once succeeded still gets the first outcome.
+    pub(crate) fn command_for_target(&self, generation: u64) -> Bytes {
+        let mut operation = self.operation.clone();
+        match &mut operation {
+            GraphOperation::CreateEdge { target_generation, .. }
+            | GraphOperation::UpdateEdge { target_generation, .. }
+            | GraphOperation::DeleteEdge { target_generation, .. } => {
+                *target_generation = Generation(generation);
+            }
+            GraphOperation::CreateNode { .. }
+            | GraphOperation::UpdateNode { .. }
+            | GraphOperation::DeleteNode { .. } => {}
+        }
+        encode(&self.session, &operation)
+    }
+
+    /// The CID that the answer does not find as a node's: something else may have it.
+    pub(super) fn node_missing(&self, answer: &ClientResponse) -> Option<Cid> {
+        self.node_changed().filter(|_| outcome::is(answer, ErrorCode::NotFound))
+    }
+
+    /// The node that is to be changed or deleted.
+    pub(crate) fn node_changed(&self) -> Option<Cid> {
+        match &self.operation {
+            GraphOperation::UpdateNode { cid, .. } | GraphOperation::DeleteNode { cid } => Some(*cid),
+            GraphOperation::CreateNode { .. }
+            | GraphOperation::CreateEdge { .. }
+            | GraphOperation::UpdateEdge { .. }
+            | GraphOperation::DeleteEdge { .. } => None,
+        }
+    }
+
+    /// The entity of an update or deletion.
+    pub(crate) fn entity(&self) -> Option<Cid> {
+        match &self.operation {
+            GraphOperation::UpdateNode { cid, .. }
+            | GraphOperation::DeleteNode { cid }
+            | GraphOperation::UpdateEdge { cid, .. }
+            | GraphOperation::DeleteEdge { cid, .. } => Some(*cid),
+            GraphOperation::CreateNode { .. } | GraphOperation::CreateEdge { .. } => None,
+        }
+    }
+
+    pub(crate) fn not_found(&self) -> ClusterError {
+        let what = match self.entity() {
+            Some(cid) => format!("no partition has an entity {cid}"),
+            None => "no partition has the entity".to_owned(),
+        };
+        ClusterError::new(ErrorCode::NotFound, what)
+    }
+}
+
+fn encode(session: &Session, operation: &GraphOperation) -> Bytes {
+    operation.entry(&session.client_id, RequestId(session.request_id), RequestId(session.acked_below))
+}
+
+impl Coordinator {
+    /// Checks a client's request and finds out what it needs.
+    ///
+    /// # Errors
+    /// Where the request cannot be carried out by anyone.
+    pub fn prepare(&self, request: ClientRequest) -> Result<Prepared, ClusterError> {
+        let session = Session {
+            client_id: request.client_id,
+            request_id: request.request_id,
+            acked_below: request.acked_below,
+        };
+        session.check()?;
+        let operation = request.operation.ok_or_else(|| {
+            let what =
+                format!("request {} of client {} has no operation", session.request_id, session.client_id);
+            ClusterError::new(ErrorCode::MalformedValue, what)
+        })?;
+        let operation = convert::operation_from_wire(operation)?;
+        convert::known::<v1::Consistency>(request.consistency, "consistency")?;
+        let hint = request.partition.map(|partition| self.checked_partition(partition)).transpose()?;
+        let extras = Extras {
+            after: Timestamp(request.after),
+            marks: request.marks.map(marks_from_wire).unwrap_or_default(),
+            if_different: request.if_different,
+            breaks_constraint: false,
+        };
+        marks::check(&extras, &operation)?;
+        Ok(self.prepare_write(Write { session, operation, hint, extras }))
+    }
+
+    /// Finds out what a write needs.
+    pub(crate) fn prepare_write(&self, write: Write) -> Prepared {
+        let need = self.need(&write);
+        Prepared { write, need }
+    }
+
+    /// The number that writes come after: the largest that this node knows of, once all members can be told.
+    pub(super) fn after(&self) -> Option<Timestamp> {
+        (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.shared.known())
+    }
+
+    /// The entry for a write's command. In a cluster without transactions that is mostly the command itself.
+    pub(super) fn entry(&self, write: &Write, command: Bytes) -> Bytes {
+        match self.after().unwrap_or_default() {
+            Timestamp::ZERO if write.extras.are_optional() => command,
+            after => Extras { after, ..write.extras.clone() }.before(&command),
+        }
+    }
+
+    pub(super) fn need(&self, write: &Write) -> Need {
+        match self.after() {
+            None if !write.extras.are_optional() => return Need::Level,
+            // Whoever has a number comes from a node that knows more.
+            None if write.extras.after > Timestamp::ZERO && self.may_have_missed_transactions() => {
+                return Need::Level;
+            }
+            Some(known) if write.extras.after > known => return Need::Number,
+            Some(_) if self.needs_recent_timestamp() => return Need::RecentTimestamp,
+            Some(_) | None => {}
+        }
+        let key = match &write.operation {
+            GraphOperation::CreateNode { block } if !write.extras.marks.is_empty() => {
+                RoutingKey::Identity(Cid::of(&write.extras.mark(block)))
+            }
+            operation => routing_key(operation),
+        };
+        let meta = self.routing.meta();
+        let partition_of = |cid: &Cid| meta.map.partition_of(&cid.to_bytes());
+        match (key, &write.operation) {
+            (RoutingKey::Identity(source), GraphOperation::CreateEdge { target, .. }) => Need::Target {
+                partition: partition_of(&source),
+                target: *target,
+                target_partition: partition_of(target),
+            },
+            (RoutingKey::Identity(cid), _) => {
+                Need::Nothing { partition: partition_of(&cid), command: self.entry(write, write.command()) }
+            }
+            (RoutingKey::Edge(edge), _) => match (self.locations.get(&edge), self.targets.get(&edge)) {
+                (Some(partition), Some(target)) => {
+                    Need::Target { partition, target, target_partition: partition_of(&target) }
+                }
+                (Some(_), None) | (None, _) => Need::Edge { edge, hint: write.hint },
+            },
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! The session of requests that come without one.
+//!
+//! A partition remembers the outcomes of a client's newest requests, so ids must not run far ahead
+//! of a request that is still under way: its id would count as forgotten. A request therefore waits
+//! for its turn while the oldest one under way is too far behind.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+};
+
+use kotoba_base::limits::SESSION_OUTCOMES_MAX;
+use kotoba_consensus::placement::PartitionId;
+use kotoba_db_cluster_proto::v1::ClientResponse;
+use kotoba_graph::GraphOperation;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::random;
+use tokio::sync::Notify;
+
+use super::prepare::{Session, Write};
+use crate::routing::Coordinator;
+
+/// Ids from the oldest request under way to the newest, at most. Tests reach it soon.
+const SPAN_MAX: u64 = if cfg!(test) { 16 } else { SESSION_OUTCOMES_MAX as u64 / 2 };
+
+/// A session of this process, under a client id that nobody else has.
+#[derive(Debug, Default)]
+pub struct OwnSession {
+    client_id: OnceLock<String>,
+    ids: Mutex<Ids>,
+    ended: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Ids {
+    last: u64,
+    under_way: BTreeSet<u64>,
+}
+
+/// A request's place in the session, until it is dropped.
+#[derive(Debug)]
+pub struct Turn<'a> {
+    owner: &'a OwnSession,
+    session: Session,
+}
+
+impl OwnSession {
+    /// The next request's place in the session; waits while too many are under way.
+    ///
+    /// # Errors
+    /// Where the system gives no random bytes for the client id.
+    pub async fn turn(&self) -> Result<Turn<'_>, ClusterError> {
+        let client_id = self.client_id()?;
+        loop {
+            let ended = self.ended.notified();
+            tokio::pin!(ended);
+            // Listening before looking: an end in between is not missed.
+            ended.as_mut().enable();
+            if let Some((request_id, acked_below)) = self.ids().take() {
+                let session = Session { client_id: client_id.to_owned(), request_id, acked_below };
+                return Ok(Turn { owner: self, session });
+            }
+            ended.await;
+        }
+    }
+
+    /// Carries out one operation under this session.
+    pub async fn execute(
+        &self,
+        coordinator: &Arc<Coordinator>,
+        operation: GraphOperation,
+        hint: Option<PartitionId>,
+    ) -> Result<ClientResponse, ClusterError> {
+        let turn = self.turn().await?;
+        Ok(coordinator.execute_write(Write::new(turn.session(), operation, hint)).await)
+    }
+
+    /// The name.
+    ///
+    /// # Errors
+    /// Where the system gives no random bytes for it.
+    pub(crate) fn client_id(&self) -> Result<&str, ClusterError> {
+        if let Some(client_id) = self.client_id.get() {
+            return Ok(client_id);
+        }
+        let mut bytes = [0; 16];
+        random::fill(&mut bytes).map_err(|error| {
+            ClusterError::new(ErrorCode::Internal, format!("the system gives no random bytes: {error}"))
+        })?;
+        Ok(self.client_id.get_or_init(|| format!("node-{:032x}", u128::from_be_bytes(bytes))))
+    }
+
+    fn ids(&self) -> MutexGuard<'_, Ids> {
+        self.ids.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Ids {
+    /// The next id, and the id below which every request has ended.
+    fn take(&mut self) -> Option<(u64, u64)> {
+        let next = self.last + 1;
+        let oldest = self.under_way.first().copied().unwrap_or(next);
+        if next - oldest >= SPAN_MAX {
+            return None;
+        }
+        self.last = next;
+        self.under_way.insert(next);
+        Some((next, oldest))
+    }
+}
+
+impl Turn<'_> {
+    pub fn session(&self) -> Session {
+        self.session.clone()
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.owner.ids().under_way.remove(&self.session.request_id);
+        self.owner.ended.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn ids_rise_and_wait_for_the_oldest_request() {
+        let session = OwnSession::default();
+        let oldest = session.turn().await.expect("there are random bytes");
+        assert_eq!((oldest.session().request_id, oldest.session().acked_below), (1, 1));
+        for expected in 2..=SPAN_MAX {
+            let turn = session.turn().await.expect("there is room");
+            assert_eq!((turn.session().request_id, turn.session().acked_below), (expected, 1));
+        }
+        assert_eq!(session.ids().take(), None);
+        let (next, ()) = tokio::join!(session.turn(), async { drop(oldest) });
+        let next = next.expect("there is room again");
+        assert_eq!((next.session().request_id, next.session().acked_below), (SPAN_MAX + 1, SPAN_MAX + 1));
+    }
+}

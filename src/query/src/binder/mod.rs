@@ -1,0 +1,335 @@
+//! From a tree to a plan: finds out what names mean, and refuses what cannot work.
+//!
+//! Expressions become [`Expr`], which never waits. Where one asks the graph (a pattern as a condition, a subquery), an
+//! operator that fills a slot goes before, for a whole batch of rows at a time, and the expression reads the slot.
+
+mod branches;
+mod budget;
+mod call_subqueries;
+mod calls;
+mod clauses;
+mod creates;
+mod expressions;
+mod grouping;
+mod labels;
+mod load_csv;
+mod merge;
+mod numeric_ids;
+mod operators;
+mod paths;
+mod patterns;
+mod privilege;
+mod projection;
+mod scope;
+mod subqueries;
+mod usage;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use kotoba_base::limits::SUBQUERY_NESTING_MAX;
+
+use self::{
+    budget::{Budget, VARIABLE_UNITS},
+    grouping::Grouping,
+    scope::{Scope, Type},
+    usage::Usage,
+};
+use super::{
+    error::Error,
+    notification::Findings,
+    parser::ast::{Body, Expression, Query, Statement},
+    plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots},
+    procedures::Procedures,
+    schema_command::SchemaCommand,
+};
+use crate::users::{Operand, Privilege, UserCommand};
+
+/// Running a plan inside another takes the stack of so many levels of an expression.
+const SUBQUERY_LEVELS: usize = 4;
+
+/// What a statement means.
+#[derive(Debug, Default)]
+pub(crate) struct BoundStatement {
+    /// What it does, before the graph's indexes are known.
+    pub(crate) plan: Plan,
+    pub(crate) columns: Vec<Arc<str>>,
+    /// The parameters that it cannot do without.
+    pub(crate) parameters: BTreeSet<Arc<str>>,
+    /// The properties that it names.
+    pub(crate) properties: Vec<Arc<str>>,
+    /// The names of the slots before the first projection.
+    pub(crate) names: Names,
+    pub(crate) findings: Findings,
+    pub(crate) writes: bool,
+    pub(crate) privilege: Privilege,
+    /// What it does in place of a plan.
+    pub(crate) user_command: Option<UserCommand<Operand>>,
+    /// The moment whose graph it reads.
+    pub(crate) as_of: Option<Expr>,
+    pub(crate) benefit: Benefit,
+    /// Slots of its widest row.
+    pub(crate) width: usize,
+    /// About the units of a meter that planning it takes.
+    pub(crate) planning_work: usize,
+    /// How deep planning and running it recurse.
+    pub(crate) levels: usize,
+}
+
+pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
+    let bound = bind_body(statement, procedures)?;
+    let Some(moment) = &statement.as_of else { return Ok(bound) };
+    let refuse = |message: &str| Err(Error::syntax("InvalidClauseComposition", moment.at, message));
+    if bound.writes || bound.user_command.is_some() {
+        return refuse("A statement with AS OF only reads: db.revert() brings earlier contents back");
+    }
+    let (budget, usage) = (Budget::default(), Usage::default());
+    let mut binder = Binder::new(procedures, &budget, &usage, Scope::default());
+    let (as_of, _) = binder.expression(moment)?;
+    if !binder.plan.is_empty() {
+        return refuse("The moment of AS OF cannot read the graph: pass it as a parameter");
+    }
+    let width = bound.width.max(budget.width_max.get());
+    // The projection has only the present.
+    Ok(BoundStatement { as_of: Some(as_of), benefit: Benefit::None, width, ..bound })
+}
+
+fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
+    let (mut parameters, usage) = (statement.parameters.clone(), Usage::default());
+    match &statement.body {
+        Body::Query(query) => {
+            let budget = Budget::default();
+            let mut binder = Binder::new(procedures, &budget, &usage, Scope::default());
+
+            let columns = binder.query(query)?;
+            binder.check_budget(query.at)?;
+            let depth = binder.plan.iter().map(Operator::depth).max().unwrap_or(0);
+            if depth > SUBQUERY_NESTING_MAX {
+                return Err(too_deep(query.at));
+            }
+            let (width, levels) = (budget.width_max.get(), statement.levels + depth * SUBQUERY_LEVELS);
+            check_batches(&binder.plan, query.at)?;
+            if let Some(place) =
+                binder.plan.iter().position(|operator| matches!(operator, Operator::Batches(_)))
+                && let [Operator::Batches(batches), rest @ ..] = &mut binder.plan[place..]
+            {
+                batches.exports.extend(live_slots(rest, width, columns.len()));
+                batches.consumer = super::plan::Consumer::of(rest);
+            }
+            keep_row_order(&mut binder.plan);
+            // A call without parentheses takes its arguments from parameters that the statement does not name.
+            if let Some(Operator::Procedure { arguments, .. }) = binder.plan.first() {
+                parameters.extend(arguments.iter().filter_map(|argument| match argument {
+                    Expr::Parameter(name) => Some(Arc::clone(name)),
+                    _ => None,
+                }));
+            }
+            let writes = binder.plan.iter().any(Operator::writes);
+            Ok(BoundStatement {
+                benefit: Benefit::of(&binder.plan, width),
+                privilege: privilege::of_query(&binder.plan),
+                user_command: None,
+                as_of: None,
+                plan: binder.plan,
+                writes,
+                columns,
+                parameters,
+                properties: statement.properties.clone(),
+                names: binder.first_names,
+                findings: usage.findings.take(),
+                width,
+                planning_work: budget.work(),
+                levels,
+            })
+        }
+        Body::Schema(command) => {
+            let budget = Budget::default();
+            let plan =
+                vec![Binder::new(procedures, &budget, &usage, Scope::default()).schema_command(command)?];
+            Ok(BoundStatement {
+                plan,
+                parameters,
+                writes: true,
+                privilege: Privilege::Schema,
+                levels: statement.levels,
+                ..BoundStatement::default()
+            })
+        }
+        Body::Users(command) => Ok(BoundStatement {
+            parameters,
+            writes: true,
+            privilege: command.privilege(),
+            user_command: Some((**command).clone()),
+            ..BoundStatement::default()
+        }),
+    }
+}
+
+fn too_deep(at: usize) -> Error {
+    let message = format!(
+        "More than {SUBQUERY_NESTING_MAX} subqueries are nested: name some of their results in a WITH"
+    );
+    Error::syntax("UnexpectedSyntax", at, message)
+}
+
+/// Other writes would be committed with a batch, or repeated with the statement after batches were.
+fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
+    fn is_batches(operator: &Operator) -> bool {
+        matches!(operator, Operator::Batches { .. })
+    }
+    fn holds_batches(operator: &Operator) -> bool {
+        operator.children().any(|inner| is_batches(inner) || holds_batches(inner))
+    }
+    let is_not_alone =
+        plan.iter().any(is_batches) && plan.iter().filter(|operator| operator.writes()).count() > 1;
+    if is_not_alone || plan.iter().any(holds_batches) {
+        let message = "CALL { } IN TRANSACTIONS is the only clause of its statement that writes, and in no subquery or UNION";
+        return Err(Error::syntax("InvalidClauseComposition", at, message));
+    }
+    Ok(())
+}
+
+struct Binder<'a> {
+    procedures: &'a Procedures,
+    budget: &'a Budget,
+    usage: &'a Usage,
+    /// Subqueries around this one.
+    depth: usize,
+    /// The names of the slots before the first projection.
+    first_names: Names,
+    scope: Scope,
+    plan: Plan,
+    /// Set behind an aggregation, where only what it left can be read.
+    grouping: Option<Grouping>,
+    /// Whether this is a subquery in an expression, which only reads.
+    only_reads: bool,
+    /// Whether this is the argument of a function over many rows.
+    in_aggregate: bool,
+    /// Whether this is a `CALL { }` without a list of variables, which sees only those that a leading WITH imports.
+    imports_by_with: bool,
+}
+
+impl<'a> Binder<'a> {
+    fn new(procedures: &'a Procedures, budget: &'a Budget, usage: &'a Usage, scope: Scope) -> Self {
+        Self {
+            procedures,
+            budget,
+            usage,
+            depth: 0,
+            imports_by_with: false,
+            first_names: scope.slot_names.clone(),
+            scope,
+            plan: Plan::new(),
+            grouping: None,
+            only_reads: false,
+            in_aggregate: false,
+        }
+    }
+
+    /// One for a subquery.
+    fn inner(&self, scope: Scope) -> Self {
+        // Copies of scopes inside one another are alive at the same time.
+        self.budget.spend(
+            (scope.names.len() + scope.outer.len() + scope.hidden.len())
+                * VARIABLE_UNITS
+                * (1 + self.depth).pow(2).min(64),
+        );
+        Self {
+            only_reads: self.only_reads,
+            depth: self.depth + 1,
+            ..Self::new(self.procedures, self.budget, self.usage, scope)
+        }
+    }
+
+    fn check_budget(&self, at: usize) -> Result<(), Error> {
+        self.budget.width_max.update(|width| width.max(self.scope.width));
+        if self.depth > SUBQUERY_NESTING_MAX { Err(too_deep(at)) } else { self.budget.check(at) }
+    }
+
+    /// Binds something, and returns the operators that it needs instead of adding them to the plan.
+    fn capture<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<(Plan, T), Error> {
+        let outer = std::mem::take(&mut self.plan);
+        let result = rule(self);
+        let plan = std::mem::replace(&mut self.plan, outer);
+        Ok((plan, result?))
+    }
+
+    /// Evaluates an expression once for each row, into a slot.
+    fn store(&mut self, value: Expr) -> Expr {
+        if let Expr::Slot(_) = value {
+            return value;
+        }
+        let slot = self.scope.slot();
+        self.plan.push(Operator::Extend(vec![(slot, value)]));
+        Expr::Slot(slot)
+    }
+
+    fn schema_command(&mut self, command: &SchemaCommand<Expression>) -> Result<Operator, Error> {
+        let mut bind = |written: &Option<Expression>| {
+            let bound = written.as_ref().map(|written| match self.operand(written)? {
+                (plan, value) if plan.is_empty() => Ok(value),
+                _ => Err(Error::syntax(
+                    "UnexpectedSyntax",
+                    written.at,
+                    "Options cannot read the graph: pass them as a parameter",
+                )),
+            });
+            bound.transpose()
+        };
+        let (name, options) = (bind(&command.name)?, bind(&command.options)?);
+        let command = SchemaCommand {
+            action: command.action.clone(),
+            name,
+            options,
+            is_conditional: command.is_conditional,
+        };
+        Ok(Operator::ChangeSchema(command.into()))
+    }
+
+    /// Binds a query, whose rows are its columns. Without RETURN there are none.
+    fn query(&mut self, query: &Query) -> Result<Vec<Arc<str>>, Error> {
+        let [part] = &query.parts[..] else { return self.union(query) };
+        self.clauses(part)
+    }
+
+    fn union(&mut self, query: &Query) -> Result<Vec<Arc<str>>, Error> {
+        let mut plans = Vec::new();
+        let mut first: Option<Vec<Arc<str>>> = None;
+        for part in &query.parts {
+            let mut binder = self.inner(self.scope.fork());
+            binder.imports_by_with = self.imports_by_with;
+
+            let columns = binder.clauses(part)?;
+            let at = part.last().map_or(query.at, |clause| clause.at);
+            let wanted = first.get_or_insert_with(|| columns.clone());
+            let by_name: BTreeMap<_, Slot> = columns.iter().zip(0..).collect();
+            let places = wanted.iter().map(|name| by_name.get(name).copied());
+            let Some(places) = places.collect::<Option<Vec<_>>>().filter(|_| columns.len() == wanted.len())
+            else {
+                let wanted = if wanted.is_empty() { "none".to_owned() } else { wanted.join(", ") };
+                let message = format!("All parts of a UNION return the same columns, here {wanted}");
+                return Err(Error::syntax("DifferentColumnsInUnion", at, message));
+            };
+            if !places.iter().copied().eq(0..places.len()) {
+                let items = places.into_iter().map(Expr::Slot).collect();
+                binder.project(0, items, wanted);
+            }
+            plans.push((binder.plan, binder.first_names));
+        }
+        let columns = first.unwrap_or_default();
+        self.plan.push(Operator::Union(plans));
+        if !query.keeps_duplicates && !columns.is_empty() {
+            self.plan.push(Operator::Distinct((0..columns.len()).collect()));
+        }
+        Ok(columns)
+    }
+}
+
+/// The slots below `width` that an expression and its operators read.
+fn slots_read(plan: &Plan, value: &Expr, width: usize) -> BTreeSet<Slot> {
+    let mut slots = live_slots(plan, width, 0);
+    slots.extend(value.slots().range(..width));
+    slots
+}

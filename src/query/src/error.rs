@@ -1,0 +1,151 @@
+//! Why a statement has no result.
+
+use std::fmt;
+
+use super::{graph::Failure, temporal::Problem};
+
+/// A statement that cannot be run, or that ended early.
+///
+/// What it wrote until then is still in its transaction: whoever runs the transaction takes it back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    /// Neo4j's status code. Drivers decide by it whether to try again.
+    pub code: &'static str,
+    /// What, where, and what to do next.
+    pub message: String,
+    /// What openCypher calls this mistake. Empty where it has no name.
+    pub detail: &'static str,
+    /// When it was found.
+    pub phase: Phase,
+    /// Where it is in the statement, if it is in one place.
+    pub position: Option<Position>,
+}
+
+/// When a mistake is found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// Before anything is read or written.
+    Compile,
+    /// While the statement runs.
+    Run,
+}
+
+/// A place in a statement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// Bytes before it.
+    pub offset: usize,
+    /// Lines up to it, its own included.
+    pub line: usize,
+    /// Characters of its line up to it, itself included.
+    pub column: usize,
+}
+
+impl Position {
+    pub(crate) fn in_text(text: &str, offset: usize) -> Self {
+        let before = text.get(..offset).unwrap_or(text);
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        Self { offset, line: before.matches('\n').count() + 1, column: line.chars().count() + 1 }
+    }
+}
+
+impl Error {
+    pub(crate) const ARGUMENT: &'static str = "Neo.ClientError.Statement.ArgumentError";
+    pub(crate) const ARITHMETIC: &'static str = "Neo.ClientError.Statement.ArithmeticError";
+    #[doc(hidden)]
+    pub const CONSTRAINT: &'static str = "Neo.ClientError.Schema.ConstraintValidationFailed";
+    #[doc(hidden)]
+    pub const DATABASE: &'static str = "Neo.DatabaseError.Statement.ExecutionFailed";
+    pub(crate) const ENTITY: &'static str = "Neo.ClientError.Statement.EntityNotFound";
+    #[doc(hidden)]
+    pub const MEMORY: &'static str = "Neo.ClientError.General.TransactionOutOfMemoryError";
+    pub(crate) const PARAMETER: &'static str = "Neo.ClientError.Statement.ParameterMissing";
+    pub(crate) const PROCEDURE: &'static str = "Neo.ClientError.Procedure.ProcedureNotFound";
+    pub(crate) const PROCEDURE_FAILED: &'static str = "Neo.ClientError.Procedure.ProcedureCallFailed";
+    #[doc(hidden)]
+    pub const SEMANTIC: &'static str = "Neo.ClientError.Statement.SemanticError";
+    pub(crate) const SYNTAX: &'static str = "Neo.ClientError.Statement.SyntaxError";
+    pub(crate) const TYPE: &'static str = "Neo.ClientError.Statement.TypeError";
+
+    /// A mistake in the statement itself.
+    pub(crate) fn syntax(detail: &'static str, offset: usize, message: impl Into<String>) -> Self {
+        Self::compile(Self::SYNTAX, detail, offset, message)
+    }
+
+    /// A mistake that is found before the statement runs.
+    pub(crate) fn compile(
+        code: &'static str,
+        detail: &'static str,
+        offset: usize,
+        message: impl Into<String>,
+    ) -> Self {
+        let position = Some(Position { offset, ..Position::default() });
+        Self { code, message: message.into(), detail, phase: Phase::Compile, position }
+    }
+
+    /// A mistake that only the values show.
+    pub(crate) fn run(code: &'static str, detail: &'static str, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), detail, phase: Phase::Run, position: None }
+    }
+
+    pub(crate) fn missing_parameter(name: &str) -> Self {
+        let message = format!("Expected a parameter ${name}: send its value along with the statement");
+        Self { phase: Phase::Compile, ..Self::run(Self::PARAMETER, "MissingParameter", message) }
+    }
+
+    /// An argument of a type that an operator or function does not take.
+    pub(crate) fn type_mismatch(message: impl Into<String>) -> Self {
+        Self::run(Self::TYPE, "InvalidArgumentValue", message)
+    }
+
+    /// An argument of the right type that a function or procedure does not take.
+    pub(crate) fn argument(message: impl Into<String>) -> Self {
+        Self::run(Self::ARGUMENT, "InvalidArgumentValue", message)
+    }
+
+    /// Counts lines and columns, and tells them in the message.
+    pub(crate) fn locate(mut self, text: &str) -> Self {
+        let Some(position) = &mut self.position else { return self };
+        *position = Position::in_text(text, position.offset);
+        self.message = format!("{} (line {}, column {})", self.message, position.line, position.column);
+        self
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        Self { code: failure.code, message: failure.message, detail: "", phase: Phase::Run, position: None }
+    }
+}
+
+impl From<Problem> for Error {
+    fn from(problem: Problem) -> Self {
+        match problem {
+            Problem::Type(message) => Self::type_mismatch(message),
+            Problem::Argument(message) => Self::run(Self::ARGUMENT, "InvalidArgumentValue", message),
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_and_columns_count_from_one() {
+        let text = "MATCH (é)\nRETURN x";
+        for (offset, line, column) in [(0, 1, 1), (9, 1, 9), (11, 2, 1), (18, 2, 8), (99, 2, 9)] {
+            let error = Error::syntax("", offset, "?").locate(text);
+            assert_eq!(error.position, Some(Position { offset, line, column }), "{offset}");
+            assert_eq!(error.message, format!("? (line {line}, column {column})"));
+        }
+    }
+}

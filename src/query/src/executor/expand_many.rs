@@ -1,0 +1,261 @@
+//! Follows relationships over many steps: all ways of one length at a time, with one question for each step.
+
+use std::sync::Arc;
+
+use kotoba_base::hashed::HashMap;
+
+use super::{
+    super::{
+        error::Error,
+        eval::{Values, put},
+        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
+        meter::{node_bytes, relationship_bytes},
+        parser::ast::Length,
+        plan::Expand,
+        value::{Node, NodeId, Path, Relationship, RelationshipId, Value},
+    },
+    BATCH, Output, ROW_WORK, Row, Run, Session, Stage, State,
+    expand::{Matcher, is_node, matches_node},
+    memory::hops_bytes,
+    scan::node_filter,
+};
+
+const NAME: &str = "A path of many steps";
+
+/// Ways from the nodes of some rows, all of the same length.
+#[derive(Debug, Default)]
+pub(super) struct Walking {
+    rows: Vec<Row>,
+    length: u64,
+    ways: Vec<Way>,
+    /// What the node at the end must be like.
+    to: NodeFilter,
+    /// The next of them to follow, and those that are one step longer.
+    next: usize,
+    longer: Vec<Way>,
+    /// The request for the hops of some ways, while it has more pages.
+    request: Option<(Expansion, Option<Vec<u8>>)>,
+    /// The ways that end at each node of that request.
+    places: Vec<Vec<usize>>,
+    hops: std::vec::IntoIter<Hop>,
+    page_bytes: usize,
+    visited: Visited,
+}
+
+/// The nodes that a breadth-first search has reached for each row, with the first relationship of the path there.
+///
+/// Without a direction, a path returns to its start only over another relationship than its first. So a node is entered a second
+/// time, by a path that begins differently. `None`: no further path may enter.
+#[derive(Debug, Default)]
+struct Visited(HashMap<(usize, NodeId), Option<RelationshipId>>);
+
+impl Visited {
+    /// The bytes of an entry, in a table that grows by doubling.
+    const ENTRY_BYTES: usize = 3 * size_of::<((usize, NodeId), Option<RelationshipId>)>();
+
+    /// Whether a hop is worth taking. It is remembered if its path goes on.
+    fn admits(&mut self, way: &Way, hop: &Hop, direction: Direction, goes_on: bool) -> bool {
+        let first = way.steps.first().map_or(&hop.relationship, |(first, _)| first).id;
+        let key = (way.row, hop.node.id);
+        let entry = match self.0.get(&key) {
+            None => (direction == Direction::Both).then_some(first),
+            Some(Some(other)) if *other != first && goes_on => None,
+            Some(_) => return false,
+        };
+        if goes_on {
+            self.0.insert(key, entry);
+        }
+        true
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Way {
+    /// The row that it belongs to.
+    row: usize,
+    start: Arc<Node>,
+    steps: Vec<(Arc<Relationship>, Arc<Node>)>,
+}
+
+impl Way {
+    fn end(&self) -> &Arc<Node> {
+        self.steps.last().map_or(&self.start, |(_, node)| node)
+    }
+
+    fn has(&self, relationship: &Relationship) -> bool {
+        self.steps.iter().any(|(step, _)| step.id == relationship.id)
+    }
+
+    fn weight(&self) -> usize {
+        2 * size_of::<Self>() + self.steps.capacity() * size_of::<(Arc<Relationship>, Arc<Node>)>()
+    }
+}
+
+impl Stage {
+    pub(super) async fn expand_many<G: Graph>(
+        &mut self,
+        expand: &Expand,
+        length: Length,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let State::ExpandMany(walking) = &mut self.state else {
+            return self.begin_walking(expand, length, &session.run);
+        };
+        // Only the last step must lead to a node like the pattern's, and its ways are not kept.
+        let is_last = length.max == Some(walking.length + 1);
+        if walking.hops.len() > 0 {
+            return self.follow_hops(expand, length, &session.run);
+        }
+        if let Some((expansion, resume)) = walking.request.take() {
+            self.held.release_bytes(std::mem::take(&mut walking.page_bytes), &session.run.meter);
+            let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
+            session.run.count_hits(self.place, page.items.len() + expansion.from.len());
+            let bytes = hops_bytes(&page.items);
+            self.held.add(bytes, NAME, &session.run.meter)?;
+            walking.page_bytes = if is_last || expand.is_reachability { bytes } else { 0 };
+            walking.hops = page.items.into_iter();
+            walking.request = page.resume.map(|resume| (expansion, Some(resume)));
+        } else if walking.ways.is_empty() || length.max == Some(walking.length) {
+            self.reset(&session.run.meter);
+        } else if walking.next < walking.ways.len() {
+            walking.request_next(expand, if is_last { walking.to.clone() } else { NodeFilter::default() });
+        } else {
+            let shorter = std::mem::replace(&mut walking.ways, std::mem::take(&mut walking.longer));
+            session.run.meter.tick(shorter.len() * ROW_WORK)?;
+            self.held.release_bytes(shorter.iter().map(Way::weight).sum(), &session.run.meter);
+            (walking.next, walking.length) = (0, walking.length + 1);
+        }
+        Ok(Output::Rows(Vec::new()))
+    }
+
+    fn begin_walking(&mut self, expand: &Expand, length: Length, run: &Run) -> Result<Output, Error> {
+        let Some(rows) = self.inbox.take_many(run.batch) else { return Ok(self.inbox.wait()) };
+        let Some(to) = node_filter(&expand.labels, &expand.equal, &mut Values::new(), &run.env())? else {
+            return Ok(Output::Rows(Vec::new()));
+        };
+        let mut ways = Vec::new();
+        for (row, found) in rows.iter().enumerate() {
+            if let Some(Value::Node(start)) = found.values.get(expand.from) {
+                ways.push(Way { row, start: Arc::clone(run.overlay.node(start)), steps: Vec::new() });
+            }
+        }
+        self.held.add(ways.iter().map(Way::weight).sum(), NAME, &run.meter)?;
+        let walking = Walking { rows, ways, to, ..Walking::default() };
+        let found = walking
+            .ways
+            .iter()
+            .filter(|_| length.min == 0)
+            .filter_map(|way| walking.arrival(way, expand))
+            .collect();
+        self.state = State::ExpandMany(walking);
+        Ok(Output::Rows(found))
+    }
+
+    fn follow_hops(&mut self, expand: &Expand, length: Length, run: &Run) -> Result<Output, Error> {
+        let State::ExpandMany(walking) = &mut self.state else { return Ok(Output::Finished) };
+        let (env, start, mut found) = (run.env(), run.meter.work(), Vec::new());
+        while found.len() < run.batch
+            && !env.meter.is_slice_over(start)
+            && let Some(hop) = walking.hops.next()
+        {
+            for way in walking.places[hop.from].iter().map(|place| &walking.ways[*place]) {
+                env.meter.tick(ROW_WORK + 2 * way.steps.len())?;
+                if self.satisfied.has(&walking.rows[way.row]) {
+                    continue;
+                }
+                let row = &mut walking.rows[way.row].values;
+                if way.has(&hop.relationship)
+                    || !Matcher::new(expand).accepts_step(&hop.relationship, &hop.node, row, &env)?
+                {
+                    continue;
+                }
+                let mut goes_on = length.max != Some(walking.length + 1);
+                if expand.is_reachability {
+                    goes_on &= hop.node.id != way.start.id;
+                    if !walking.visited.admits(way, &hop, expand.direction, goes_on) {
+                        continue;
+                    }
+                    // The page is released, so what remains of it is charged here.
+                    let bytes =
+                        Visited::ENTRY_BYTES + node_bytes(&hop.node) + relationship_bytes(&hop.relationship);
+                    self.held.add(if goes_on { bytes } else { 0 }, NAME, env.meter)?;
+                }
+                let step = [(Arc::clone(&hop.relationship), Arc::clone(&hop.node))];
+                let way = Way {
+                    row: way.row,
+                    start: Arc::clone(&way.start),
+                    steps: [&way.steps[..], &step].concat(),
+                };
+                if walking.length + 1 >= length.min {
+                    found.extend(walking.arrival(&way, expand));
+                }
+                if goes_on {
+                    self.held.add(way.weight(), NAME, env.meter)?;
+                    walking.longer.push(way);
+                }
+            }
+        }
+        Ok(Output::Rows(found))
+    }
+}
+
+impl Walking {
+    /// Prepares the request for the hops of the next ways. Those that end at one node share its hops.
+    fn request_next(&mut self, expand: &Expand, to: NodeFilter) {
+        let end = self.ways.len().min(self.next + BATCH);
+        let mut ends: Vec<(NodeId, usize)> =
+            (self.next..end).map(|place| (self.ways[place].end().id, place)).collect();
+        ends.sort_unstable();
+        let groups = ends.chunk_by(|(a, _), (b, _)| a == b);
+        let from;
+        (from, self.places) = groups
+            .map(|group| (group[0].0, group.iter().map(|(_, place)| *place).collect::<Vec<_>>()))
+            .unzip();
+        self.request =
+            Some((Expansion { from, direction: expand.direction, kinds: expand.kinds.clone(), to }, None));
+        self.next = end;
+    }
+
+    /// The row of a way, if it ends where it should.
+    fn arrival(&self, way: &Way, expand: &Expand) -> Option<Row> {
+        let row = &self.rows[way.row];
+        let arrives = if expand.into {
+            is_node(row.values.get(expand.to), way.end().id)
+        } else {
+            matches_node(way.end(), &self.to)
+        };
+        arrives.then(|| {
+            let mut row = row.clone();
+            put_way(expand, Arc::clone(&way.start), way.steps.clone(), &mut row.values);
+            row
+        })
+    }
+}
+
+/// Puts what was found into a row, in the order of the pattern.
+pub(super) fn put_way(
+    expand: &Expand,
+    start: Arc<Node>,
+    steps: Vec<(Arc<Relationship>, Arc<Node>)>,
+    row: &mut Values,
+) {
+    let (mut relationships, nodes): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
+    let mut nodes: Vec<_> = std::iter::once(start).chain(nodes).collect();
+    if let Some(end) = nodes.last() {
+        put(row, expand.to, Value::Node(Arc::clone(end)));
+    }
+    if expand.is_reversed {
+        relationships.reverse();
+        nodes.reverse();
+    }
+    let mut items = relationships.iter().cloned().map(Value::Relationship);
+    let value = if expand.is_list {
+        Value::List(Arc::new(items.collect()))
+    } else {
+        items.next().unwrap_or(Value::Null)
+    };
+    put(row, expand.relationship, value);
+    if let Some(route) = expand.route {
+        put(row, route, Value::Path(Arc::new(Path { nodes, relationships })));
+    }
+}

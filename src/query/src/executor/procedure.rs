@@ -1,0 +1,123 @@
+//! Calls of procedures.
+
+use super::{Output, Row, Session, Stage, State};
+use crate::{
+    EntityKind, Error, Graph, HistoryProcedure, Procedure, Value,
+    eval::{all, put},
+    plan::{Expr, Slot},
+    search::TextCursor,
+};
+
+/// A call of a procedure about history, for an input row.
+#[derive(Debug)]
+pub(super) struct HistoryCall {
+    row: Row,
+    arguments: Vec<Value>,
+    /// Where its next page begins.
+    after: Option<Vec<u8>>,
+}
+
+impl Stage {
+    pub(super) async fn call<G: Graph>(
+        &mut self,
+        procedure: &Procedure,
+        arguments: &[Expr],
+        columns: &[(usize, Slot)],
+        is_void: bool,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        if let Some(entity) = procedure.text_search() {
+            return Box::pin(self.search_text(procedure, entity, arguments, columns, session)).await;
+        }
+        if let Some(history) = procedure.history() {
+            return Box::pin(self.call_history(procedure, history, arguments, columns, session)).await;
+        }
+        if self.inbox.rows.is_empty() {
+            return Ok(self.inbox.wait());
+        }
+        // What the statement has written may have brought new labels.
+        if procedure.lists_names() {
+            session.run.schema = session.graph.contents().await?;
+        }
+        // A procedure can read the graph as it likes.
+        session.run.meter.read_all_properties();
+        let mut found = Vec::new();
+        while found.len() < session.run.batch
+            && let Some(mut row) = self.inbox.take(1).and_then(|mut rows| rows.pop())
+        {
+            let arguments = all(arguments, &mut row.values, &session.run.env())?;
+            let answers = Box::pin(procedure.call(&arguments, session)).await?;
+            if is_void {
+                found.push(row);
+                continue;
+            }
+            found.extend(answers.iter().map(|answer| joined(&row, answer, columns)));
+        }
+        Ok(Output::Rows(found))
+    }
+
+    async fn call_history<G: Graph>(
+        &mut self,
+        procedure: &Procedure,
+        history: HistoryProcedure,
+        arguments: &[Expr],
+        columns: &[(usize, Slot)],
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let State::History(call) = &mut self.state else {
+            let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
+            session.run.meter.read_all_properties();
+            let arguments = all(arguments, &mut row.values, &session.run.env())?;
+            procedure.check_types(&arguments)?;
+            self.state = State::History(Box::new(HistoryCall { row, arguments, after: None }));
+            return Ok(Output::NOTHING_YET);
+        };
+        let mut rows = Vec::new();
+        if procedure.writes || !self.satisfied.has(&call.row) {
+            let page = session.graph.call_history(history, &call.arguments, call.after.as_deref()).await?;
+            rows.extend(page.items.iter().map(|answer| joined(&call.row, answer, columns)));
+            call.after = page.resume;
+        } else {
+            call.after = None;
+        }
+        if call.after.is_none() {
+            self.reset(&session.run.meter);
+        }
+        Ok(Output::Rows(rows))
+    }
+
+    async fn search_text<G: Graph>(
+        &mut self,
+        procedure: &Procedure,
+        entity: EntityKind,
+        arguments: &[Expr],
+        columns: &[(usize, Slot)],
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        let State::Search(search) = &mut self.state else {
+            let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
+            session.run.meter.read_all_properties();
+            let arguments = all(arguments, &mut row.values, &session.run.env())?;
+            procedure.check_types(&arguments)?;
+            self.state = State::Search(Box::new((row, TextCursor::open(entity, &arguments, session).await?)));
+            return Ok(Output::NOTHING_YET);
+        };
+        let (row, cursor) = &mut **search;
+        if !self.satisfied.has(row)
+            && let Some(answers) = cursor.next(session).await?
+        {
+            return Ok(Output::Rows(answers.iter().map(|answer| joined(row, answer, columns)).collect()));
+        }
+        self.reset(&session.run.meter);
+        Ok(Output::NOTHING_YET)
+    }
+}
+
+/// An input row with the yielded columns of an answer.
+fn joined(row: &Row, answer: &[Value], columns: &[(usize, Slot)]) -> Row {
+    let mut row = row.clone();
+    for (place, slot) in columns {
+        put(&mut row.values, *slot, answer[*place].clone());
+    }
+    row
+}

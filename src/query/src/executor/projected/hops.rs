@@ -1,0 +1,160 @@
+//! The adjacency lists that one relationship of a pattern stands for, and the rows that begin at them.
+
+use super::{
+    super::batch::{Batch, Column},
+    Step,
+};
+use crate::{
+    error::Error,
+    graph::Direction,
+    plan::{Expand, Slot, near_ends},
+    projection::{Adjacency, DenseId, End, EntityKind, Link, NO_ID, Projection, Tag},
+    value::Value,
+};
+
+/// Nodes whose lists are prefetched together. More would push the first ones out of the CPU's cache and TLB.
+const PREFETCHED_NODES: usize = 64;
+
+/// One list of each node for each type and direction.
+#[derive(Debug, Default)]
+pub(super) struct Hops(pub(super) Vec<Part>);
+
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) lists: Adjacency,
+    /// A self-loop is in both lists of its node, and matches an undirected pattern once.
+    pub(super) skips_loops: bool,
+    /// The far node's labels, except those that all relationships of the type have there.
+    pub(super) labels: Vec<Tag>,
+}
+
+impl Hops {
+    pub(super) fn of(expand: &Expand, projection: &Projection) -> Self {
+        Self::new(&expand.kinds, expand.direction, &expand.labels, projection)
+    }
+
+    /// The same, to nodes with any labels.
+    pub(super) fn unlabelled(expand: &Expand, projection: &Projection) -> Self {
+        Self::new(&expand.kinds, expand.direction, &[], projection)
+    }
+
+    pub(super) fn new(
+        types: &[std::sync::Arc<str>],
+        direction: Direction,
+        labels: &[std::sync::Arc<str>],
+        projection: &Projection,
+    ) -> Self {
+        let (mut parts, Some(labels)) = (Vec::new(), projection.labels_named(labels)) else {
+            return Self::default();
+        };
+        for tag in projection.types_named(types) {
+            let (lists, all) =
+                (projection.relationship_type(tag), projection.relationships.members(Some(tag)).count);
+            for end in near_ends(direction) {
+                let count = |label: &Tag| lists.count_with_label(end.opposite(), *label);
+                if labels.iter().all(|label| count(label) > 0) {
+                    parts.push(Part {
+                        lists: lists.lists_at(*end).clone(),
+                        skips_loops: direction == Direction::Both && *end == End::Target,
+                        labels: labels.iter().copied().filter(|label| count(label) < all).collect(),
+                    });
+                }
+            }
+        }
+        Self(parts)
+    }
+
+    /// All links of a node, whatever the labels of their far nodes. A self-loop comes once.
+    #[inline]
+    pub(super) fn links(&self, node: DenseId) -> impl Iterator<Item = Link> {
+        self.0.iter().flat_map(move |part| {
+            part.lists.of(node).iter_from(0).filter(move |link| !part.skips_loops || link.node != node)
+        })
+    }
+
+    /// To be called before each of some nodes is expanded: see [`Adjacency::prefetch`]. The CPU finds ascending nodes by itself,
+    /// as a scan returns them.
+    #[inline]
+    pub(super) fn prefetch(&self, nodes: &[DenseId], next: usize, has_links: bool) {
+        if !next.is_multiple_of(PREFETCHED_NODES) || next >= nodes.len() {
+            return;
+        }
+        let nodes = &nodes[next..nodes.len().min(next + PREFETCHED_NODES)];
+        if !nodes.is_sorted() {
+            self.0.iter().for_each(|part| part.lists.prefetch(nodes, has_links));
+        }
+    }
+
+    pub(super) fn degree(&self, node: DenseId) -> usize {
+        self.0.iter().map(|part| part.lists.of(node).len()).sum()
+    }
+}
+
+impl Part {
+    /// Whether a link from a node matches, unless its relationship is one of those that the row has already.
+    #[inline]
+    pub(super) fn accepts(
+        &self,
+        from: DenseId,
+        link: Link,
+        taken: &[DenseId],
+        projection: &Projection,
+    ) -> bool {
+        !(self.skips_loops && link.node == from || taken.contains(&link.relationship))
+            && (self.labels.is_empty() || projection.nodes.has_tags(link.node, &self.labels))
+    }
+}
+
+/// An input batch of a hop, and the row that is being worked on.
+#[derive(Debug, Default)]
+pub(super) struct Starts {
+    pub(super) batch: Batch,
+    pub(super) from: Vec<DenseId>,
+    /// The second known node of each row, where there is one.
+    pub(super) second: Vec<DenseId>,
+    pub(super) row: usize,
+}
+
+impl Starts {
+    pub(super) fn new(batch: Batch, from: Slot, second: Option<Slot>, step: Step<'_>) -> Result<Self, Error> {
+        let ids = |slot| step.run.dense_ids(batch.column(slot), EntityKind::Node, batch.len());
+        Ok(Self { from: ids(from)?, second: second.map_or(Ok(Vec::new()), ids)?, row: 0, batch })
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.row == self.from.len()
+    }
+
+    /// Whether the current row has its nodes, and a `LIMIT` does not have enough for it.
+    #[inline]
+    pub(super) fn is_open(&self, step: Step<'_>) -> bool {
+        self.from[self.row] != NO_ID
+            && self.second.get(self.row) != Some(&NO_ID)
+            && step.is_wanted(&self.batch, self.row)
+    }
+}
+
+/// Replaces `taken` by the relationships in some slots of a row.
+#[inline]
+pub(super) fn find_taken(
+    batch: &Batch,
+    row: usize,
+    slots: &[Slot],
+    projection: &Projection,
+    taken: &mut Vec<DenseId>,
+) {
+    fn add(value: &Value, projection: &Projection, taken: &mut Vec<DenseId>) {
+        match value {
+            Value::Relationship(relationship) => taken.extend(projection.find_relationship(relationship)),
+            Value::List(items) => items.iter().for_each(|item| add(item, projection, taken)),
+            _ => {}
+        }
+    }
+    taken.clear();
+    for slot in slots {
+        match batch.column(*slot) {
+            Column::Entities(_, ids) => taken.push(ids[row]),
+            column => add(&column.value(row), projection, taken),
+        }
+    }
+}

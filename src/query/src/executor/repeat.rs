@@ -1,0 +1,71 @@
+//! Quantified path patterns. The search is depth-first by batches, so its memory grows only with the length of the paths.
+
+use super::{
+    Output, Row, Session, Stage, State,
+    apply::{Inner, Join},
+    memory::rows_bytes,
+};
+use crate::{
+    Error, Graph,
+    parser::ast::Length,
+    plan::{Plan, RowOrder, Slot},
+};
+
+const NAME: &str = "A quantified path pattern";
+/// Rows of one iteration.
+const WIDTH: usize = 128;
+
+#[derive(Debug)]
+pub(super) struct Iteration {
+    /// The plan's run for some of the rows.
+    inner: Option<Box<Inner>>,
+    waiting: Vec<Row>,
+    bytes: usize,
+}
+
+impl Stage {
+    pub(super) async fn repeat<G: Graph>(
+        &mut self,
+        plan: &Plan,
+        columns: &[Slot],
+        length: Length,
+        order: RowOrder,
+        session: &mut Session<G>,
+    ) -> Result<Output, Error> {
+        if !matches!(self.state, State::Repeat(_)) {
+            self.state = State::Repeat(Vec::new());
+        }
+        let State::Repeat(iterations) = &mut self.state else { return Ok(Output::Finished) };
+        let mut rows = if let Some(last) = iterations.last_mut() {
+            if last.inner.is_none() && !last.waiting.is_empty() {
+                let rows = last.waiting.split_off(last.waiting.len().saturating_sub(bound!(WIDTH, 2)));
+                last.inner = Some(Inner::new(plan, self.place + 1, rows).into());
+            }
+            let Some(inner) = &mut last.inner else {
+                self.held.release_bytes(last.bytes, &session.run.meter);
+                iterations.pop();
+                return Ok(Output::NOTHING_YET);
+            };
+            let Some(mut found) = inner.next(plan, Join::Columns(columns), session).await? else {
+                last.inner = None;
+                return Ok(Output::NOTHING_YET);
+            };
+            inner.restore_origins(&mut found);
+            found
+        } else {
+            let batch = if order == RowOrder::Any { session.run.batch } else { 1 };
+            let Some(rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
+            rows
+        };
+        rows.retain(|row| !self.satisfied.has(row));
+        let (done, meter) = (iterations.len() as u64, &session.run.meter);
+        if length.max.is_none_or(|max| done < max) && !rows.is_empty() {
+            // Each row has its path so far.
+            let bytes = rows_bytes(&rows, meter) + rows.len() * iterations.len() * 2 * size_of::<usize>();
+            meter.tick(rows.len() * iterations.len())?;
+            self.held.add(bytes, NAME, meter)?;
+            iterations.push(Iteration { inner: None, waiting: rows.clone(), bytes });
+        }
+        Ok(if done >= length.min { Output::Rows(rows) } else { Output::NOTHING_YET })
+    }
+}

@@ -1,0 +1,429 @@
+//! The graph that a statement reads and changes.
+
+mod borrowed;
+mod reads;
+mod schema;
+
+use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
+
+pub use self::{
+    reads::{Counted, Direction, Expansion, Hop, NodeFilter, Page, Read, Unread},
+    schema::{Index, Schema, SchemaChange},
+};
+use super::{
+    csv::CsvFiles,
+    error::Error,
+    fragment::{Fragment, Scanned},
+    monitor::Monitor,
+    notification::NameKind,
+    numeric_id::{EntityRef, derived_id, scan_for_ids},
+    pool::Pool,
+    procedures::HistoryProcedure,
+    projection::{EntityKind, IndexKey, Projection},
+    search::{SearchIndex, SearchView},
+    temporary::TemporaryFiles,
+    transactions::{Termination, TransactionInfo},
+    users::{UserCommand, UserInfo},
+    value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
+};
+
+/// What a statement works on: one transaction, which sees one state of the graph and what it has changed itself.
+///
+/// Reads take many questions at once, since each call may cost a round trip to other machines. Answers come in pages: where a
+/// page says that there is more, the same question is asked again behind it.
+pub trait Graph: Send {
+    /// Nodes that pass a filter.
+    fn scan_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Arc<Node>>, Failure>> + Send;
+
+    /// Whether nodes lie on other machines, so that it pays to send a [`Fragment`] there.
+    fn is_spread(&self) -> bool {
+        false
+    }
+
+    /// Nodes with these labels, or what a fragment has made of them where they are.
+    fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        _fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Scanned, Failure>> + Send {
+        async move {
+            let page =
+                self.scan_nodes(&NodeFilter { labels: labels.to_vec(), equal: Vec::new() }, after).await?;
+            Ok(Scanned { rows: Vec::new(), nodes: page.items, resume: page.resume })
+        }
+    }
+
+    /// About how many there are, where that is known. It decides where a pattern is begun, never what is found.
+    fn estimate(&self, _counted: Counted<'_>) -> Option<u64> {
+        None
+    }
+
+    /// The graph in memory, as this transaction sees it now. A statement reads it instead of the graph, up to its first write.
+    fn projection(&self) -> Option<Arc<Projection>> {
+        None
+    }
+
+    /// Why there is no projection, where that is not a passing state. `EXPLAIN` shows it.
+    fn why_no_projection(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// A plan would be faster if later projections had these indexes.
+    fn want_indexes(&self, _keys: &[IndexKey]) {}
+
+    /// Whether the transaction has to be told what a statement reads from the projection.
+    fn records_reads(&self) -> bool {
+        false
+    }
+
+    /// A statement has read something from the projection.
+    fn record_read(&mut self, _read: Read) {}
+
+    /// Where a statement may put rows that do not fit in its memory. Without, it is refused.
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        None
+    }
+
+    /// What `LOAD CSV` reads. Without, it is refused.
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        None
+    }
+
+    /// Whether a name is or was in use, for a warning about one that is not. `None`: that cannot be told cheaply.
+    fn knows_name(&mut self, _kind: NameKind, _name: &Arc<str>) -> impl Future<Output = Option<bool>> + Send {
+        async { None }
+    }
+
+    /// The memory that a statement shares with others.
+    fn pool(&self) -> Pool {
+        Pool::new(usize::MAX)
+    }
+
+    /// The supervisor of the statement that begins now, if it has one.
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        None
+    }
+
+    /// Nodes that the transaction has deleted while they still had relationships. Statements strip such a node of its labels
+    /// and properties, keep it in this set, and delete it once its relationships are gone. The transaction must not commit
+    /// unless the set is empty. `None`: each statement fails at its end if it leaves such a node.
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        None
+    }
+
+    /// The open transactions, for `SHOW TRANSACTIONS`.
+    fn transactions(&mut self) -> impl Future<Output = Result<Vec<TransactionInfo>, Failure>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Terminates transactions. Returns one outcome for each id, in the same order.
+    fn terminate_transactions(
+        &mut self,
+        ids: &[Arc<str>],
+    ) -> impl Future<Output = Result<Vec<Termination>, Failure>> + Send {
+        async { Ok(vec![Termination::not_found(); ids.len()]) }
+    }
+
+    /// Lets time pass, for `apoc.util.sleep`.
+    fn sleep(&mut self, _duration: Duration) -> impl Future<Output = Result<(), Failure>> + Send {
+        let message = "This graph has no timer: leave out apoc.util.sleep".to_owned();
+        async { Err(Failure { code: Error::PROCEDURE_FAILED, message }) }
+    }
+
+    /// A statement begins that may write.
+    fn expect_changes(&mut self) {}
+
+    /// Such a statement has made all its changes. It fails if this does.
+    fn end_changes(&mut self) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Commits what was changed, and goes on as a new transaction. Returns false where another transaction was in the way: then
+    /// the changes are gone, and can be made again.
+    fn commit_batch(&mut self) -> impl Future<Output = Result<bool, Failure>> + Send {
+        async { Err(Failure::no_batches()) }
+    }
+
+    /// Discards what was changed since [`Graph::commit_batch`], whether that has succeeded or not, and goes on as a new transaction.
+    fn roll_back_batch(&mut self) -> impl Future<Output = Result<(), Failure>> + Send {
+        let message = "This graph cannot roll a batch back: leave out ON ERROR".to_owned();
+        async { Err(Failure { code: Error::SEMANTIC, message }) }
+    }
+
+    /// Whether the first [`Graph::commit_batch`] sets the statement's snapshot aside, so that its input can be read on between
+    /// batches. Otherwise all input is read before the first one.
+    fn keeps_input_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Switches from the next batch's transaction to that snapshot, or back.
+    fn swap_input_snapshot(&mut self) {}
+
+    /// For each filter, the nodes that pass it. They are few, since an index finds them.
+    fn find_nodes(
+        &mut self,
+        filters: &[NodeFilter],
+    ) -> impl Future<Output = Result<Vec<Vec<Arc<Node>>>, Failure>> + Send {
+        async move {
+            let mut found = Vec::with_capacity(filters.len());
+            for filter in filters {
+                let mut page = self.scan_nodes(filter, None).await?;
+                let mut nodes = page.items;
+                while let Some(resume) = page.resume {
+                    page = self.scan_nodes(filter, Some(&resume)).await?;
+                    nodes.append(&mut page.items);
+                }
+                found.push(nodes);
+            }
+            Ok(found)
+        }
+    }
+
+    /// Relationships of these types, or of any where none is named.
+    fn scan_relationships(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Arc<Relationship>>, Failure>> + Send;
+
+    /// Like [`Graph::scan_relationships`]. What the statement does not read may be left empty.
+    fn scan_relationships_without(
+        &mut self,
+        kinds: &[Arc<str>],
+        _unread: Unread,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Arc<Relationship>>, Failure>> + Send {
+        self.scan_relationships(kinds, after)
+    }
+
+    /// Nodes by name, in the same order. `None`: there is none, or it was deleted.
+    fn nodes(
+        &mut self,
+        ids: &[NodeId],
+    ) -> impl Future<Output = Result<Vec<Option<Arc<Node>>>, Failure>> + Send;
+
+    /// Relationships by name, likewise.
+    fn relationships(
+        &mut self,
+        ids: &[RelationshipId],
+    ) -> impl Future<Output = Result<Vec<Option<Arc<Relationship>>>, Failure>> + Send;
+
+    /// The same, where the node that each leaves is known.
+    fn relationships_from(
+        &mut self,
+        ids: &[(NodeId, RelationshipId)],
+    ) -> impl Future<Output = Result<Vec<Option<Arc<Relationship>>>, Failure>> + Send {
+        async move { self.relationships(&Vec::from_iter(ids.iter().map(|(_, id)| *id))).await }
+    }
+
+    /// What `id()` returns for each entity, also for one that the transaction has deleted. By default that is the first 63 bits of
+    /// its identity. A [`Projection`] must have the same ids.
+    fn numeric_ids(
+        &mut self,
+        entities: &[EntityRef],
+    ) -> impl Future<Output = Result<Vec<i64>, Failure>> + Send {
+        async { Ok(entities.iter().map(|entity| derived_id(entity.identity())).collect()) }
+    }
+
+    /// For each of some distinct numeric ids, the nodes or the relationships that have it. By default this is a scan.
+    fn seek_numeric_ids(
+        &mut self,
+        kind: EntityKind,
+        ids: &[i64],
+    ) -> impl Future<Output = Result<Vec<Vec<Value>>, Failure>> + Send {
+        scan_for_ids(self, kind, ids)
+    }
+
+    /// The relationships of many nodes, and where they lead.
+    fn expand(
+        &mut self,
+        expansion: &Expansion,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Hop>, Failure>> + Send;
+
+    /// Like [`Graph::expand`]. What the statement does not read may be left empty.
+    fn expand_without(
+        &mut self,
+        expansion: &Expansion,
+        _unread: Unread,
+        after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Hop>, Failure>> + Send {
+        self.expand(expansion, after)
+    }
+
+    /// Creates a node. It has a name from now on, which it keeps.
+    fn create_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> impl Future<Output = Result<Arc<Node>, Failure>> + Send;
+
+    /// Creates a relationship between two nodes that are there.
+    fn create_relationship(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> impl Future<Output = Result<Arc<Relationship>, Failure>> + Send;
+
+    /// Replaces a node's labels and properties.
+    fn set_node(&mut self, node: Node) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// Replaces a relationship's properties.
+    fn set_relationship(
+        &mut self,
+        relationship: Relationship,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// A relationship is about to be deleted, which the statement may have read from the projection.
+    fn expect_deletion(&mut self, _relationship: &Relationship) {}
+
+    /// Deletes a relationship.
+    fn delete_relationship(&mut self, id: RelationshipId)
+    -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// Deletes a node that has no relationships any more: the statement has looked.
+    fn delete_node(&mut self, id: NodeId) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// What statements are planned by: indexes, and what else finds nodes. Every statement asks for it.
+    fn schema(&mut self) -> impl Future<Output = Result<Schema, Failure>> + Send;
+
+    /// The same, with all names. Few statements ask for them: they may take a look at everything there is.
+    fn contents(&mut self) -> impl Future<Output = Result<Schema, Failure>> + Send {
+        self.schema()
+    }
+
+    /// Changes indexes and constraints. Tells whether that made a difference.
+    fn change_schema(&mut self, change: SchemaChange) -> impl Future<Output = Result<bool, Failure>> + Send;
+
+    /// The indexes and constraints on relationships. Their label is a type.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Like [`Graph::change_schema`], for those. Nodes and relationships share the names, and either method drops any.
+    fn change_relationship_schema(
+        &mut self,
+        _change: SchemaChange,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        let message = "This graph has no indexes or constraints on relationships".to_owned();
+        async { Err(Failure { code: Error::SEMANTIC, message }) }
+    }
+
+    /// The full-text, vector, text and point indexes.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// The contents of one of those, which count as read. `None`: a search has to scan.
+    #[doc(hidden)]
+    fn search_view(
+        &mut self,
+        _index: &SearchIndex,
+    ) -> impl Future<Output = Result<Option<SearchView>, Failure>> + Send {
+        async { Ok(None) }
+    }
+
+    /// Waits until some of those are built. Returns false after the timeout.
+    fn await_search_indexes(
+        &mut self,
+        _indexes: &[SearchIndex],
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        async { Ok(true) }
+    }
+
+    /// Adds one of those, and tells whether that made a difference. They share the names of other indexes, and are dropped like them.
+    fn create_search_index(
+        &mut self,
+        index: SearchIndex,
+        _if_missing: bool,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        let message = format!("This graph has no {} indexes", index.kind.name());
+        async { Err(Failure { code: Error::SEMANTIC, message }) }
+    }
+
+    /// Has the rest of a statement read the graph as it was at the point in time of its `AS OF`.
+    #[doc(hidden)]
+    fn read_as_of(&mut self, _moment: &Value) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Err(Failure::no_history()) }
+    }
+
+    /// A page of the rows of a procedure about history.
+    #[doc(hidden)]
+    fn call_history(
+        &mut self,
+        _procedure: HistoryProcedure,
+        _arguments: &[Value],
+        _after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Vec<Value>>, Failure>> + Send {
+        async { Err(Failure::no_history()) }
+    }
+
+    /// The user who runs the statement.
+    ///
+    /// # Errors
+    ///
+    /// Where the users cannot be read.
+    fn current_user(&self) -> Result<UserInfo, Failure> {
+        Ok(UserInfo { name: String::new(), roles: vec!["admin".into()] })
+    }
+
+    /// The names of the roles that users can have.
+    fn roles(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// All users, for `SHOW USERS`.
+    fn users(&mut self) -> impl Future<Output = Result<Vec<UserInfo>, Failure>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// Changes users, at once and outside the transaction.
+    fn change_users(&mut self, _command: UserCommand) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Err(Failure { code: Error::SEMANTIC, message: "This graph has no users".into() }) }
+    }
+}
+
+/// Why the graph does not answer. A statement ends with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// What a Neo4j driver is told: it decides by that whether to try again.
+    pub code: &'static str,
+    /// What, where, and what to do next.
+    pub message: String,
+}
+
+impl Failure {
+    fn no_history() -> Self {
+        Self { code: Error::SEMANTIC, message: "This graph keeps no history".into() }
+    }
+
+    /// A transaction is not that of one statement, and cannot be committed by it.
+    #[doc(hidden)]
+    pub fn no_batches() -> Self {
+        // Libraries look for the words "tried to execute in an explicit transaction", and then repeat the statement by itself.
+        let message = "CALL { } IN TRANSACTIONS commits by itself, but you tried to execute in an explicit transaction: run it outside of a transaction".to_owned();
+        Self { code: Error::SEMANTIC, message }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Failure {}

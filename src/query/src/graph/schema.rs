@@ -1,0 +1,121 @@
+//! Indexes, constraints, and changes to them.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::Failure;
+use crate::value::{Node, Value};
+
+/// What the graph knows of its contents.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Schema {
+    /// All labels that nodes have.
+    pub labels: BTreeSet<Arc<str>>,
+    /// All types that relationships have.
+    pub kinds: BTreeSet<Arc<str>>,
+    /// All names that properties have.
+    pub property_names: BTreeSet<Arc<str>>,
+    /// All indexes and constraints, by name.
+    pub indexes: Vec<Index>,
+    /// Nodes with a label are found by the value of any property, as if each had an index.
+    pub finds_any_value: bool,
+}
+
+/// Finds nodes of one label by the values of properties.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Index {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Of the nodes with this label.
+    pub label: Arc<str>,
+    /// By these properties together.
+    pub properties: Vec<Arc<str>>,
+    /// No two nodes may have the same values: it is a constraint.
+    pub is_unique: bool,
+    /// Every node with the label must have these properties: that is a constraint too.
+    pub is_required: bool,
+    /// How much of the graph it covers by now, from 0 to 1. A constraint holds when that is 1.
+    pub progress: f64,
+}
+
+impl Index {
+    /// Whether it forbids anything.
+    #[must_use]
+    pub fn is_constraint(&self) -> bool {
+        self.is_unique || self.is_required
+    }
+
+    /// The values that a node must not share with another one. None where it lacks the label or a property.
+    #[must_use]
+    pub fn values_of(&self, node: &Node) -> Option<Vec<Value>> {
+        let values = self.properties.iter().map(|name| node.properties.get(name).cloned());
+        node.labels.contains(&self.label).then(|| values.collect()).flatten()
+    }
+
+    /// A property that a node must have and has not.
+    #[must_use]
+    pub fn lacking(&self, node: &Node) -> Option<&str> {
+        let lacking = self.properties.iter().find(|name| !node.properties.contains_key(*name));
+        lacking.filter(|_| self.is_required && node.labels.contains(&self.label)).map(|name| &**name)
+    }
+}
+
+impl SchemaChange {
+    /// Whether it makes a difference where there are these.
+    ///
+    /// # Errors
+    /// Where it does not, and was meant to.
+    pub fn is_needed(&self, known: &[Index]) -> Result<bool, Failure> {
+        let (may_be_needless, code, message) = match self {
+            Self::Create { index, if_missing } => {
+                let is_equivalent = |known: &&Index| {
+                    **known
+                        == Index { name: Arc::clone(&known.name), progress: known.progress, ..index.clone() }
+                };
+                if let Some(known) = known.iter().find(is_equivalent) {
+                    // Libraries search for these words.
+                    let what = match (known.is_constraint(), known.name == index.name) {
+                        (true, _) => "An equivalent constraint already exists,",
+                        (false, true) => "An equivalent index already exists,",
+                        (false, false) => "There already exists an index with this definition,",
+                    };
+                    let message = format!("{what} {}: add IF NOT EXISTS", known.name);
+                    (if_missing, "Neo.ClientError.Schema.EquivalentSchemaRuleAlreadyExists", message)
+                } else if let Some(known) = known.iter().find(|known| known.name == index.name) {
+                    let (kind, code) = match known.is_constraint() {
+                        true => ("constraint", "Neo.ClientError.Schema.ConstraintWithNameAlreadyExists"),
+                        false => ("index", "Neo.ClientError.Schema.IndexWithNameAlreadyExists"),
+                    };
+                    let message = format!("A different {kind} is named {}: choose another name", known.name);
+                    (if_missing, code, message)
+                } else {
+                    return Ok(true);
+                }
+            }
+            Self::Drop { name, .. } if known.iter().any(|known| known.name == *name) => return Ok(true),
+            Self::Drop { name, if_there } => {
+                let message = format!("There is no index or constraint {name}: SHOW INDEXES lists them");
+                (if_there, "Neo.DatabaseError.Schema.SchemaRuleNotFound", message)
+            }
+        };
+        if *may_be_needless { Ok(false) } else { Err(Failure { code, message }) }
+    }
+}
+
+/// What a statement does to the schema.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SchemaChange {
+    /// Creates an index or constraint.
+    Create {
+        /// What it is to be. Its progress says nothing.
+        index: Index,
+        /// One that is there already is no error.
+        if_missing: bool,
+    },
+    /// Removes it.
+    Drop {
+        /// Its name.
+        name: Arc<str>,
+        /// One that is not there is no error.
+        if_there: bool,
+    },
+}

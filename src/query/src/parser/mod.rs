@@ -1,0 +1,24 @@
+//! From text to a tree.
+//!
+//! [`lexer`] cuts a statement into tokens, [`cursor`] walks over them, and the other files have a function for each rule of
+//! the grammar. The tree says what was written; what names mean is found out in `binder`.
+
+pub(crate) mod ast;
+mod clauses;
+mod composition;
+mod cursor;
+mod expressions;
+mod labels;
+mod lexer;
+mod load_csv;
+mod patterns;
+mod predicates;
+mod primary;
+mod schema;
+mod show;
+mod special_forms;
+mod users;
+
+pub(crate) use self::cursor::parse;
+pub(crate) use self::lexer::offset_of_name;
+pub use self::lexer::{before_password, outline};

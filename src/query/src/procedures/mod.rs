@@ -1,0 +1,264 @@
+//! Procedures: what `CALL` finds by name.
+//!
+//! | module | is for |
+//! |---|---|
+//! | `registry` | the built-in procedures; `docs/procedures.md` is generated from it |
+//! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
+//! | `history` | the procedures that the graph runs itself |
+//! | `native` | the other bodies, which only read |
+//! | `rules` | the rows of `SHOW INDEXES` and `SHOW CONSTRAINTS` |
+//! | `subgraph` | the search of `apoc.path` |
+//! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
+
+mod history;
+mod native;
+mod registry;
+mod rules;
+mod subgraph;
+mod users;
+
+use std::sync::{Arc, LazyLock};
+
+pub use self::history::HistoryProcedure;
+pub(super) use self::native::KERNEL_VERSION;
+use self::native::Native;
+use super::{
+    error::Error,
+    eval::{Kind, equal, kind_name},
+    executor::Session,
+    graph::Graph,
+    parser::{
+        self,
+        ast::{self, Query},
+    },
+    plan::Expr,
+    projection::EntityKind,
+    users::Privilege,
+    value::Value,
+};
+
+/// Seeks nodes by labels that are computed.
+pub(super) const FIND_NODES: &str = "db.findNodes";
+
+/// A procedure, with the names and types of what it takes and gives.
+#[derive(Clone, Debug)]
+pub struct Procedure {
+    pub(crate) name: Arc<str>,
+    pub(crate) arguments: Vec<(Arc<str>, Kind)>,
+    /// The values of the last arguments, where a call leaves them out.
+    defaults: Vec<Value>,
+    pub(crate) columns: Vec<(Arc<str>, Kind)>,
+    pub(crate) signature: Arc<str>,
+    description: &'static str,
+    pub(crate) writes: bool,
+    body: Body,
+}
+
+#[derive(Clone, Debug)]
+enum Body {
+    /// Rows with what was asked and what is answered.
+    Table(Vec<Vec<Value>>),
+    Native(Native),
+    /// A full-text search, whose rows come a page at a time.
+    TextSearch(EntityKind),
+    /// The graph runs it, a page of rows at a time.
+    History(HistoryProcedure),
+    /// A query that sees the arguments as variables. A column that it does not return is null.
+    Cypher(Arc<Query>),
+}
+
+/// The procedures that a statement can call.
+#[derive(Clone, Debug)]
+pub struct Procedures(Vec<Arc<Procedure>>);
+
+static BUILT_IN: LazyLock<Procedures> =
+    LazyLock::new(|| Procedures(registry::built_in().map(Arc::new).collect()));
+
+impl Default for Procedures {
+    /// The built-in ones.
+    fn default() -> Self {
+        BUILT_IN.clone()
+    }
+}
+
+impl Procedures {
+    /// The built-in ones, without a copy.
+    #[doc(hidden)]
+    pub fn built_in() -> &'static Self {
+        &BUILT_IN
+    }
+
+    /// Adds one. Of two with the same name, the later one is called.
+    pub fn add(&mut self, procedure: Procedure) {
+        self.0.insert(0, Arc::new(procedure));
+    }
+
+    #[doc(hidden)]
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|procedure| &*procedure.name)
+    }
+
+    pub(crate) fn named(&self, name: &str) -> Option<&Arc<Procedure>> {
+        self.0.iter().find(|procedure| procedure.name.eq_ignore_ascii_case(name))
+    }
+}
+
+impl Procedure {
+    /// A procedure that answers from a table. Its signature is written like
+    /// `people.find(name :: STRING?) :: (city :: STRING?, age :: INTEGER?)`; a row holds arguments, then columns.
+    ///
+    /// # Errors
+    ///
+    /// Where the signature is not like that, or a row has another length.
+    pub fn table(signature: &str, rows: Vec<Vec<Value>>) -> Result<Self, Error> {
+        let is_whole = |procedure: &Self| matches!(&procedure.body, Body::Table(rows) if rows.iter().all(|row| row.len() == procedure.arguments.len() + procedure.columns.len()));
+        Self::new(signature, "", Body::Table(rows)).filter(is_whole).ok_or_else(|| {
+            Error::argument("A signature is like name(argument :: TYPE) :: (column :: TYPE), and a row has a value for each")
+        })
+    }
+
+    fn new(signature: &str, description: &'static str, body: Body) -> Option<Self> {
+        let (name, rest) = signature.split_once('(')?;
+        let (arguments, rest) = rest.split_once(')')?;
+        let columns = rest.trim().strip_prefix("::")?.trim().trim_start_matches('(').split(')').next()?;
+        let mut defaults = Vec::new();
+        let (arguments, columns) = (fields(arguments, &mut defaults)?, fields(columns, &mut Vec::new())?);
+        Some(Self {
+            name: name.trim().into(),
+            arguments,
+            defaults,
+            columns,
+            signature: signature.into(),
+            description,
+            writes: false,
+            body,
+        })
+    }
+
+    /// The number of arguments without a default.
+    pub(crate) fn required(&self) -> usize {
+        self.arguments.len() - self.defaults.len()
+    }
+
+    /// Adds the arguments that a call has left out.
+    pub(crate) fn with_defaults(&self, mut given: Vec<Expr>) -> Vec<Expr> {
+        given.extend(self.defaults[given.len() - self.required()..].iter().cloned().map(Expr::Constant));
+        given
+    }
+
+    /// Its body, if that is written in Cypher.
+    pub(crate) fn query(&self) -> Option<&Query> {
+        if let Body::Cypher(query) = &self.body { Some(query) } else { None }
+    }
+
+    /// What a call needs. A body in Cypher becomes a part of the plan, and counts there.
+    pub(crate) fn privilege(&self) -> Privilege {
+        match self.body {
+            Body::Native(native) => native.privilege(),
+            Body::Table(_) | Body::TextSearch(_) => Privilege::Read,
+            Body::History(procedure) => procedure.privilege(),
+            Body::Cypher(_) => Privilege::default(),
+        }
+    }
+
+    /// Whether it tells what things in the graph are called.
+    pub(crate) fn lists_names(&self) -> bool {
+        matches!(&*self.name, "db.labels" | "db.relationshipTypes" | "db.propertyKeys")
+    }
+
+    /// What it finds, if it is a full-text search.
+    pub(crate) fn text_search(&self) -> Option<EntityKind> {
+        if let Body::TextSearch(entity) = self.body { Some(entity) } else { None }
+    }
+
+    pub(crate) fn history(&self) -> Option<HistoryProcedure> {
+        if let Body::History(procedure) = self.body { Some(procedure) } else { None }
+    }
+
+    pub(crate) fn check_types(&self, arguments: &[Value]) -> Result<(), Error> {
+        let mut typed = arguments.iter().zip(&self.arguments);
+        typed.find(|(value, (_, kind))| !Kind::of_value(value).meets(*kind)).map_or(
+            Ok(()),
+            |(value, (name, _))| {
+                Err(Error::type_mismatch(format!(
+                    "{} does not take {} for {name}",
+                    self.name,
+                    kind_name(value)
+                )))
+            },
+        )
+    }
+
+    /// Its rows for these arguments.
+    pub(crate) async fn call<G: Graph>(
+        &self,
+        arguments: &[Value],
+        session: &mut Session<G>,
+    ) -> Result<Vec<Vec<Value>>, Error> {
+        let is_same = |(asked, given): (&Value, &Value)| {
+            equal(asked, given) == Some(true) || (*asked == Value::Null && *given == Value::Null)
+        };
+        match &self.body {
+            Body::Native(native) => {
+                self.check_types(arguments)?;
+                native.call(arguments, session).await
+            }
+            Body::Table(rows) => {
+                let hits = rows.iter().filter(|row| row.iter().zip(arguments).all(is_same));
+                Ok(hits.map(|row| row[self.arguments.len()..].to_vec()).collect())
+            }
+            Body::TextSearch(_) | Body::History(_) => unreachable!("the executor opens a cursor"),
+            Body::Cypher(_) => unreachable!("the binder makes it a subquery"),
+        }
+    }
+}
+
+impl Body {
+    fn cypher(text: &str) -> Self {
+        match parser::parse(text).map(|statement| statement.body) {
+            Ok(ast::Body::Query(query)) => Self::Cypher(query.into()),
+            other => panic!("a built-in procedure is no query: {other:?}"),
+        }
+    }
+}
+
+/// `name :: TYPE?, name = default :: TYPE, ..`
+fn fields(text: &str, defaults: &mut Vec<Value>) -> Option<Vec<(Arc<str>, Kind)>> {
+    let fields = text.split(',').map(str::trim).filter(|field| !field.is_empty());
+    fields
+        .map(|field| {
+            let (name, kind) = field.split_once("::")?;
+            let (name, default) = name.split_once('=').unwrap_or((name, ""));
+            match default.trim() {
+                "" if defaults.is_empty() => {}
+                "null" => defaults.push(Value::Null),
+                "{}" => defaults.push(Value::Map(Arc::default())),
+                number => defaults.push(Value::Integer(number.parse().ok()?)),
+            }
+            let kind = match kind.trim().trim_end_matches('?') {
+                "BOOLEAN" => Kind::BOOLEAN,
+                "INTEGER" => Kind::INTEGER,
+                // An integer is a float, too, if need be.
+                "FLOAT" | "NUMBER" => Kind::NUMBER,
+                "STRING" => Kind::STRING,
+                "MAP" => Kind::MAP,
+                "NODE" => Kind::NODE,
+                "RELATIONSHIP" => Kind::RELATIONSHIP,
+                "PATH" => Kind::PATH,
+                "DURATION" => Kind::OTHER,
+                kind if kind.starts_with("LIST") => Kind::LIST,
+                "ANY" => Kind::ANY,
+                _ => return None,
+            };
+            Some((name.trim().into(), kind))
+        })
+        .collect()
+}
+
+fn text(text: &str) -> Value {
+    Value::String(text.into())
+}
+
+fn texts<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> Value {
+    Value::List(Arc::new(items.into_iter().map(|item| text(item.as_ref())).collect()))
+}

@@ -1,0 +1,168 @@
+//! The procedures that are written in Rust.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{Procedures, rules, subgraph, text, texts, users};
+use crate::{
+    Analyzer, Context, EntityKind, Error, Graph, NodeFilter, Privilege, Schema, Value,
+    eval::{
+        functions::{reference, validate},
+        label_names,
+    },
+    executor::Session,
+    search, transactions,
+};
+
+/// The version of Neo4j whose language and procedures are followed. Libraries choose their statements by it.
+pub(crate) const KERNEL_VERSION: &str = "5.26.0";
+
+type Rows = Vec<Vec<Value>>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Native {
+    /// Tells something about the graph or the program.
+    Report(fn(&Schema, &Context) -> Rows),
+    Databases,
+    Indexes,
+    Constraints,
+    Users(users::Listing),
+    ShowTransactions,
+    TerminateTransactions,
+    FindNodes,
+    Nearest(EntityKind),
+    AwaitIndexes,
+    Sleep,
+    Subgraph,
+    Validate,
+}
+
+impl Native {
+    /// No arm is a wildcard, so that a new procedure has to be classified.
+    pub(super) fn privilege(self) -> Privilege {
+        match self {
+            Self::Users(listing) => listing.privilege(),
+            // The graph limits these to the transactions that the user may see.
+            Self::ShowTransactions | Self::TerminateTransactions => Privilege::Read,
+            Self::Report(_)
+            | Self::Databases
+            | Self::Indexes
+            | Self::Constraints
+            | Self::FindNodes
+            | Self::Nearest(_)
+            | Self::AwaitIndexes
+            | Self::Sleep
+            | Self::Subgraph
+            | Self::Validate => Privilege::Read,
+        }
+    }
+
+    pub(super) async fn call<G: Graph>(
+        self,
+        arguments: &[Value],
+        session: &mut Session<G>,
+    ) -> Result<Rows, Error> {
+        let Session { graph, run } = session;
+        match self {
+            Self::Report(report) => Ok(report(&run.schema, &run.context)),
+            Self::Databases => Ok(databases(&arguments[0], &run.context)),
+            Self::Indexes | Self::Constraints => {
+                rules::rows(matches!(self, Self::Constraints), &arguments[0], &run.schema, graph)
+            }
+            Self::Users(listing) => listing.rows(graph).await,
+            Self::ShowTransactions => transactions::show(graph, &arguments[0], &run.context.database).await,
+            Self::TerminateTransactions => transactions::terminate(graph, &arguments[0]).await,
+            Self::FindNodes => find_nodes(&arguments[0], &arguments[1], session).await,
+            Self::Nearest(entity) => search::nearest(entity, arguments, session).await,
+            Self::AwaitIndexes => search::await_indexes(arguments, graph).await.map(|()| Rows::new()),
+            Self::Sleep => {
+                let milliseconds = if let Value::Integer(number) = arguments[0] { number } else { 0 };
+                graph.sleep(Duration::from_millis(milliseconds.try_into().unwrap_or(0))).await?;
+                Ok(Rows::new())
+            }
+            Self::Subgraph => subgraph::nodes(arguments, session).await,
+            Self::Validate => validate(arguments).map(|_| Rows::new()),
+        }
+    }
+}
+
+async fn find_nodes<G: Graph>(
+    labels: &Value,
+    properties: &Value,
+    session: &mut Session<G>,
+) -> Result<Rows, Error> {
+    let (labels, Value::Map(properties)) = (label_names(labels)?, properties) else { return Ok(Rows::new()) };
+    if properties.is_empty() {
+        return Err(Error::argument(
+            "db.findNodes needs a property to seek by: use MATCH for all nodes of a label",
+        ));
+    }
+    if properties.values().any(|value| *value == Value::Null) {
+        return Ok(Rows::new());
+    }
+    let filter = NodeFilter {
+        labels,
+        equal: properties.iter().map(|(name, value)| (Arc::clone(name), value.clone())).collect(),
+    };
+    let found = session.graph.find_nodes(&[filter]).await?.into_iter().flatten().map(Value::Node);
+    Ok(found.filter(|node| session.run.env().check(node).is_ok()).map(|node| vec![node]).collect())
+}
+
+pub(super) fn column<'a>(items: impl IntoIterator<Item = &'a Arc<str>>) -> Rows {
+    items.into_iter().map(|item| vec![Value::String(Arc::clone(item))]).collect()
+}
+
+pub(super) fn components(_: &Schema, context: &Context) -> Rows {
+    let (name, version) = &context.product;
+    Vec::from(
+        [("Neo4j Kernel", KERNEL_VERSION), (name, version)]
+            .map(|(name, version)| vec![text(name), texts([version]), text("community")]),
+    )
+}
+
+fn databases(name: &Value, context: &Context) -> Rows {
+    let (yes, none) = (|| Value::Boolean(true), || Value::List(Arc::default()));
+    let row = [
+        text(&context.database),
+        text("standard"),
+        text("read-write"),
+        yes(),
+        text("online"),
+        text("online"),
+        yes(),
+        yes(),
+    ];
+    let row = row.into_iter().chain([Value::Null, text("primary"), none(), none(), text("")]).collect();
+    Vec::from_iter((*name == Value::Null || *name == text(&context.database)).then_some(row))
+}
+
+pub(super) fn procedures(_: &Schema, _: &Context) -> Rows {
+    let row = |own: &Arc<super::Procedure>| {
+        vec![
+            text(&own.name),
+            text(own.description),
+            text(if own.writes { "WRITE" } else { "READ" }),
+            Value::Boolean(!own.writes),
+            text(&own.signature),
+        ]
+    };
+    Procedures::built_in().0.iter().map(row).collect()
+}
+
+pub(super) fn functions(_: &Schema, _: &Context) -> Rows {
+    let row = |entry: reference::Entry| {
+        let is_aggregating = Value::Boolean(entry.category == "Aggregates");
+        vec![
+            text(&entry.name),
+            text(entry.category),
+            text(entry.description),
+            text(&entry.signature),
+            Value::Boolean(true),
+            is_aggregating,
+        ]
+    };
+    reference::entries().into_iter().map(row).collect()
+}
+
+pub(super) fn analyzers(_: &Schema, _: &Context) -> Rows {
+    Analyzer::all().map(|analyzer| vec![text(analyzer.name())]).collect()
+}

@@ -1,0 +1,202 @@
+//! Search indexes as the catalogue has them. Their encoding is stored: add variants only at the end.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Analyzer, Similarity};
+use crate::{EntityKind, Error, Failure, Index, Map, SchemaChange, Value, eval::show, excerpt::excerpt};
+
+const DIMENSIONS_MAX: u16 = 4096;
+
+/// An index that is no range index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SearchIndex {
+    /// Its name.
+    pub name: Arc<str>,
+    /// What it finds by.
+    pub kind: SearchKind,
+    /// Whether it finds nodes or relationships.
+    pub entity: EntityKind,
+    /// Those with any of these labels or types.
+    pub labels: Vec<Arc<str>>,
+    /// By these properties.
+    pub properties: Vec<Arc<str>>,
+}
+
+/// What a [`SearchIndex`] finds by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SearchKind {
+    /// Terms.
+    FullText(Analyzer),
+    /// Similarity.
+    Vector {
+        /// `None`: a query is compared with the vectors of its own length.
+        dimensions: Option<u16>,
+        /// How vectors are compared.
+        similarity: Similarity,
+        /// Whether a search may miss a neighbour, to be faster.
+        is_approximate: bool,
+    },
+    /// `CONTAINS` and `ENDS WITH`. The planner scans a column with or without it.
+    Text,
+    /// Distances and boxes, likewise.
+    Point,
+}
+
+impl SearchIndex {
+    pub(crate) fn new(
+        kind: SearchKind,
+        entity: EntityKind,
+        labels: Vec<Arc<str>>,
+        properties: Vec<Arc<str>>,
+    ) -> Self {
+        let name =
+            format!("{}_{}_{}", kind.name().to_lowercase(), labels.join("_"), properties.join("_")).into();
+        Self { name, kind, entity, labels, properties }
+    }
+
+    /// An index that has only its name in common with any other, for [`SchemaChange::is_needed`].
+    #[must_use]
+    pub fn as_name(&self) -> Index {
+        let name = Arc::clone(&self.name);
+        Index {
+            label: Arc::clone(&name),
+            name,
+            properties: Vec::new(),
+            is_unique: false,
+            is_required: false,
+            progress: 1.0,
+        }
+    }
+
+    /// Whether creating it makes a difference where there are these.
+    ///
+    /// # Errors
+    /// Where it does not, and `if_missing` is not set.
+    pub fn is_needed(&self, if_missing: bool, known: &[Self], others: &[Index]) -> Result<bool, Failure> {
+        let is_equivalent = |own: &Self| {
+            (own.kind.name(), own.entity, &own.labels, &own.properties)
+                == (self.kind.name(), self.entity, &self.labels, &self.properties)
+        };
+        let label = |is_equivalent: bool| Arc::from(if is_equivalent { "equivalent" } else { "" });
+        let known = known.iter().map(|own| Index { label: label(is_equivalent(own)), ..own.as_name() });
+        let others = others.iter().map(|other| Index { label: label(false), ..other.clone() });
+        let index = Index { label: label(true), ..self.as_name() };
+        SchemaChange::Create { index, if_missing }.is_needed(&Vec::from_iter(known.chain(others)))
+    }
+}
+
+impl SearchKind {
+    /// Its keyword.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::FullText(_) => "FULLTEXT",
+            Self::Vector { .. } => "VECTOR",
+            Self::Text => "TEXT",
+            Self::Point => "POINT",
+        }
+    }
+
+    /// Applies the `OPTIONS` of a command. Those that tune Neo4j's storage are ignored.
+    pub(crate) fn configured(mut self, options: Option<&Value>) -> Result<Self, Error> {
+        let config = match options {
+            None => return Ok(self),
+            Some(Value::Map(options)) => options
+                .iter()
+                .find(|(key, _)| key.eq_ignore_ascii_case("indexConfig"))
+                .map(|(_, value)| value),
+            other => other,
+        };
+        let config = match config {
+            None => return Ok(self),
+            Some(Value::Map(config)) => config,
+            Some(_) => {
+                return Err(Error::type_mismatch(
+                    "The options of an index are a map, like {indexConfig: {..}}",
+                ));
+            }
+        };
+        for (key, value) in config.iter().filter(|(_, value)| **value != Value::Null) {
+            let text = if let Value::String(text) = value { text } else { "" };
+            let refusal = |valid: &str| {
+                Error::argument(format!(
+                    "The option {} is {valid}, not {}",
+                    excerpt(key),
+                    excerpt(&show(value))
+                ))
+            };
+            match (&mut self, key.to_lowercase().as_str()) {
+                (Self::FullText(analyzer), "fulltext.analyzer") => {
+                    let named = Analyzer::all().find(|analyzer| analyzer.name() == text);
+                    *analyzer = named.ok_or_else(|| {
+                        refusal(&format!(
+                            "one of {}",
+                            Vec::from_iter(Analyzer::all().map(Analyzer::name)).join(", ")
+                        ))
+                    })?;
+                }
+                (Self::Vector { similarity, .. }, "vector.similarity_function") => {
+                    let named = [Similarity::Cosine, Similarity::Euclidean]
+                        .into_iter()
+                        .find(|known| known.name().eq_ignore_ascii_case(text));
+                    *similarity = named.ok_or_else(|| refusal("'cosine' or 'euclidean'"))?;
+                }
+                (Self::Vector { dimensions, .. }, "vector.dimensions") => {
+                    let count =
+                        if let Value::Integer(count) = value { u16::try_from(*count).ok() } else { None };
+                    let count = count.filter(|count| (1..=DIMENSIONS_MAX).contains(count));
+                    *dimensions = Some(
+                        count
+                            .ok_or_else(|| refusal(&format!("a whole number from 1 to {DIMENSIONS_MAX}")))?,
+                    );
+                }
+                (Self::Vector { is_approximate, .. }, "vector.approximate") => {
+                    let Value::Boolean(wanted) = value else { return Err(refusal("true or false")) };
+                    *is_approximate = *wanted;
+                }
+                (_, "fulltext.eventually_consistent") => {}
+                (_, key)
+                    if ["vector.hnsw.", "vector.quantization.", "spatial."]
+                        .iter()
+                        .any(|prefix| key.starts_with(prefix)) => {}
+                _ => {
+                    return Err(Error::argument(format!(
+                        "A {} index has no option {}: leave it out",
+                        self.name(),
+                        excerpt(key)
+                    )));
+                }
+            }
+        }
+        if let Self::Vector { dimensions: None, is_approximate: true, .. } = self {
+            return Err(Error::argument("An approximate index needs the option vector.dimensions: add it"));
+        }
+        Ok(self)
+    }
+
+    /// Its `indexConfig`.
+    pub(crate) fn config(self) -> Map {
+        let entries = match self {
+            Self::FullText(analyzer) => {
+                vec![
+                    ("fulltext.analyzer", Value::String(analyzer.name().into())),
+                    ("fulltext.eventually_consistent", Value::Boolean(false)),
+                ]
+            }
+            Self::Vector { dimensions, similarity, is_approximate } => {
+                let dimensions = dimensions.map(|count| ("vector.dimensions", Value::Integer(count.into())));
+                dimensions
+                    .into_iter()
+                    .chain([("vector.similarity_function", Value::String(similarity.name().into()))])
+                    .chain(is_approximate.then_some(("vector.approximate", Value::Boolean(true))))
+                    .collect()
+            }
+            Self::Text | Self::Point => Vec::new(),
+        };
+        entries.into_iter().map(|(key, value)| (key.into(), value)).collect()
+    }
+}

@@ -1,0 +1,114 @@
+//! Reads the entities that an index covers from the transaction.
+
+use std::sync::Arc;
+
+use super::{EntityKey, SearchIndex};
+use crate::{
+    EntityKind, Error, Graph, Map, Node, NodeFilter, NodeId, Projection, RelationshipId, Value,
+    executor::Session,
+    meter::{Meter, node_bytes, relationship_bytes},
+};
+
+/// Entities that are read by key at a time.
+pub(super) const FETCH_MAX: usize = 256;
+
+/// Visits each covered entity once: those among `keys`, or else all.
+pub(super) async fn visit<G: Graph>(
+    index: &SearchIndex,
+    keys: Option<&[EntityKey]>,
+    session: &mut Session<G>,
+    mut visitor: impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send,
+) -> Result<(), Error> {
+    let Some(keys) = keys else { return scan(index, session, visitor).await };
+    for keys in keys.chunks(bound!(FETCH_MAX)) {
+        let entities = fetch(index, keys, session).await?;
+        visit_page(entities.into_iter().flatten().collect(), session, &mut visitor).await?;
+    }
+    Ok(())
+}
+
+/// The entity of each key, if it exists and is covered.
+pub(super) async fn fetch<G: Graph>(
+    index: &SearchIndex,
+    keys: &[EntityKey],
+    session: &mut Session<G>,
+) -> Result<Vec<Option<Value>>, Error> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    if index.entity == EntityKind::Node {
+        let ids = Vec::from_iter(keys.iter().map(|key| NodeId(key.id)));
+        let nodes = match session.graph.projection().and_then(|projection| projected(&projection, &ids)) {
+            Some(nodes) => nodes,
+            None => session.graph.nodes(&ids).await?,
+        };
+        let covered = nodes.into_iter().map(|node| {
+            node.filter(|node| index.labels.iter().any(|label| node.labels.contains(label))).map(Value::Node)
+        });
+        return Ok(covered.collect());
+    }
+    let ids = Vec::from_iter(keys.iter().map(|key| (NodeId(key.source), RelationshipId(key.id))));
+    let covered = session.graph.relationships_from(&ids).await?.into_iter().map(|relationship| {
+        relationship.filter(|relationship| index.labels.contains(&relationship.kind)).map(Value::Relationship)
+    });
+    Ok(covered.collect())
+}
+
+/// `None`: one of the nodes has to be read from the store. The index's view has put them into the read set.
+fn projected(projection: &Projection, ids: &[NodeId]) -> Option<Vec<Option<Arc<Node>>>> {
+    let node = |id| projection.node(id).map(|node| Some(Arc::new(node)));
+    ids.iter().map(|id| projection.find_node(*id).map_or(Some(None), node)).collect()
+}
+
+async fn scan<G: Graph>(
+    index: &SearchIndex,
+    session: &mut Session<G>,
+    mut visitor: impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send,
+) -> Result<(), Error> {
+    let passes = if index.entity == EntityKind::Node { index.labels.len() } else { 1 };
+    for pass in 0..passes {
+        let mut after = None;
+        loop {
+            let entities: Vec<_> = if index.entity == EntityKind::Node {
+                let filter = NodeFilter { labels: vec![Arc::clone(&index.labels[pass])], equal: Vec::new() };
+                let mut page = session.graph.scan_nodes(&filter, after.as_deref()).await?;
+                page.items
+                    .retain(|node| !index.labels[..pass].iter().any(|label| node.labels.contains(label)));
+                after = page.resume;
+                page.items.into_iter().map(Value::Node).collect()
+            } else {
+                let page = session.graph.scan_relationships(&index.labels, after.as_deref()).await?;
+                after = page.resume;
+                page.items.into_iter().map(Value::Relationship).collect()
+            };
+            visit_page(entities, session, &mut visitor).await?;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn visit_page<G: Graph>(
+    entities: Vec<Value>,
+    session: &mut Session<G>,
+    visitor: &mut (impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send),
+) -> Result<(), Error> {
+    for entity in entities {
+        session.checkpoint(1).await?;
+        let env = session.run.env();
+        if env.check(&entity).is_ok() {
+            visitor(&entity, env.properties(&entity)?, env.meter)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn entity_bytes(entity: &Value) -> usize {
+    match entity {
+        Value::Node(node) => node_bytes(node),
+        Value::Relationship(relationship) => relationship_bytes(relationship),
+        _ => 0,
+    }
+}

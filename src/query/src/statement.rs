@@ -1,0 +1,390 @@
+//! A statement, and the rows that it gives.
+
+use std::{cell::Cell, collections::VecDeque, future::poll_fn, sync::Arc};
+
+use kotoba_base::limits::STATEMENT_BYTES_MAX;
+
+use super::{
+    binder::{BoundStatement, bind},
+    context::Context,
+    error::Error,
+    eval::evaluate,
+    executor::{Pipeline, Row, Run, Session, rows_bytes},
+    graph::{Counted, Graph},
+    meter::{Holding, Meter},
+    notification::{Checks, Notification},
+    parser::{self, ast::Mode},
+    plan::{Benefit, Operator, Statistics, describe, estimate_rows},
+    planned::{Known, Latest, Planned},
+    procedures::Procedures,
+    stack,
+    summary::{Kind, Summary},
+    transactions::TERMINATE,
+    users::Privilege,
+    value::{Map, Value},
+};
+
+/// Encoded bytes of the rows after which [`Cursor::next_batch`] returns.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// A statement that makes sense. It can run as often as wanted, with other parameters.
+#[derive(Clone, Debug)]
+pub struct Statement {
+    bound: Arc<BoundStatement>,
+    mode: Mode,
+    latest: Latest,
+    checks: Option<Arc<Checks>>,
+}
+
+impl Statement {
+    /// Reads a statement.
+    ///
+    /// # Errors
+    ///
+    /// Where it is no Cypher, or cannot work whatever the graph holds.
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        Self::parse_with(text, Procedures::built_in())
+    }
+
+    /// Reads a statement that can call these procedures.
+    ///
+    /// # Errors
+    ///
+    /// Like [`Statement::parse`].
+    pub fn parse_with(text: &str, procedures: &Procedures) -> Result<Self, Error> {
+        if text.len() > STATEMENT_BYTES_MAX {
+            let message = format!(
+                "The statement is longer than {STATEMENT_BYTES_MAX} bytes: send its data as parameters"
+            );
+            return Err(Error::syntax("", 0, message).locate(text));
+        }
+        let parse = || {
+            let tree = parser::parse(text)?;
+            stack::with_levels(tree.levels, move || {
+                let mut bound = bind(&tree, procedures)?;
+                Ok(Self {
+                    checks: Checks::new(text, std::mem::take(&mut bound.findings)).map(Arc::new),
+                    bound: Arc::new(bound),
+                    mode: tree.mode,
+                    latest: Latest::default(),
+                })
+            })
+        };
+        parse().map_err(|error: Error| error.locate(text))
+    }
+
+    /// The names of its columns. A statement that only writes has none.
+    #[must_use]
+    pub fn fields(&self) -> &[Arc<str>] {
+        &self.bound.columns
+    }
+
+    /// Whether it leaves the graph as it is.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.mode == Mode::Explain || !self.bound.writes
+    }
+
+    /// What its user must be allowed to do. The engine checks nothing: whoever runs the statement does.
+    #[must_use]
+    pub fn privilege(&self) -> Privilege {
+        if self.mode == Mode::Explain { Privilege::Read } else { self.bound.privilege }
+    }
+
+    /// Whether it runs a [`UserCommand`](super::UserCommand).
+    #[doc(hidden)]
+    pub fn changes_users(&self) -> bool {
+        self.mode != Mode::Explain && self.bound.user_command.is_some()
+    }
+
+    /// What it would gain from a projection.
+    #[doc(hidden)]
+    pub fn benefit(&self) -> Benefit {
+        self.bound.benefit
+    }
+
+    /// Whether it has `IN TRANSACTIONS`.
+    #[doc(hidden)]
+    pub fn commits_in_batches(&self) -> bool {
+        self.bound.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
+    }
+
+    /// Whether it begins with a procedure whose name has this prefix, and reads the graph nowhere.
+    #[doc(hidden)]
+    pub fn only_calls(&self, prefix: &str) -> bool {
+        let is_call = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.name.starts_with(prefix));
+        let plan = &self.bound.plan;
+        plan.first().is_some_and(is_call)
+            && plan.iter().all(|operator| is_call(operator) || operator.is_relational())
+    }
+
+    /// Plans the statement for what there is in a graph. It runs while rows are taken from the cursor.
+    ///
+    /// The graph can be borrowed or given away: the cursor gives it back.
+    ///
+    /// # Errors
+    ///
+    /// Where a parameter is missing, or the graph does not answer.
+    pub async fn run<G: Graph>(
+        &self,
+        mut graph: G,
+        parameters: Map,
+        context: Context,
+    ) -> Result<Cursor<G>, Error> {
+        let missing = self.bound.parameters.iter().find(|name| !parameters.contains_key(*name));
+        if let Some(name) = missing.filter(|_| self.mode != Mode::Explain) {
+            return Err(Error::missing_parameter(name));
+        }
+        if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.changes_users()) {
+            graph.change_users(command.resolve(&parameters)?).await?;
+        }
+        let schema = graph.schema().await?;
+        let BoundStatement { plan, levels, width, .. } = &*self.bound;
+        let meter = Meter::new(graph.pool(), context.memory_bytes_max, graph.monitor());
+        meter.monitor().inspect(|monitor| monitor.reads_properties(&self.bound.properties));
+        meter.hold(stack::bytes(*levels), "A deeply nested statement")?;
+        meter.tick(self.bound.planning_work)?;
+        // A fragment would count the nodes whose deletion is pending.
+        let may_push_down = graph.pending_deletes().is_none_or(|pending| pending.is_empty());
+        let projection = graph.projection().filter(|_| self.bound.benefit != Benefit::None);
+        let (planned, estimates) = stack::with_levels(*levels, || {
+            let (is_spread, estimate) =
+                (&|| may_push_down && graph.is_spread(), &|counted: Counted<'_>| graph.estimate(counted));
+            let planned = self.latest.plan(
+                &self.bound,
+                &Known { schema: &schema, estimate, is_spread, projection: projection.as_deref() },
+            );
+            let statistics = match projection.as_deref() {
+                _ if self.mode == Mode::Run => None,
+                Some(projection) => Some(Statistics::Projection(projection)),
+                None => estimate(Counted::Nodes("")).map(|_| Statistics::Store(estimate)),
+            };
+            let estimates = statistics.map(|statistics| estimate_rows(&planned.plan, statistics));
+            (planned, estimates.unwrap_or_default())
+        });
+        if !planned.wanted.is_empty() {
+            graph.want_indexes(&planned.wanted);
+        }
+        if !self.is_read_only() {
+            graph.expect_changes();
+        }
+        let mut session = Session { run: Run::new(context, parameters, *width, meter)?, graph };
+        if let Some(moment) = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain) {
+            let moment =
+                stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))?;
+            Box::pin(session.graph.read_as_of(&moment)).await?;
+        } else if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {
+            session.run.notifications = Box::pin(checks.run(&mut session.graph, &schema)).await;
+        }
+        (session.run.schema, session.run.temporary_files) = (schema, session.graph.temporary_files());
+        if let Some(projection) = projection {
+            session.use_projection(projection, Arc::clone(&planned.annotations), plan);
+        }
+        if self.mode == Mode::Profile {
+            session.run.profile = vec![Cell::default(); planned.plan.iter().map(Operator::size).sum()];
+        }
+        session.resume_deletes(plan);
+        Ok(Cursor {
+            pipeline: Pipeline::new(&planned.plan, 0, vec![Vec::new()]),
+            session,
+            bound: Arc::clone(&self.bound),
+            ready_bytes: 0,
+            ready_memory: Holding::default(),
+            ready: VecDeque::new(),
+            is_complete: self.mode == Mode::Explain,
+            mode: self.mode,
+            kind: self.kind(),
+            planned,
+            estimates,
+        })
+    }
+
+    /// Whether it has `TERMINATE TRANSACTIONS`, which leaves the graph as it is and yet is no read.
+    #[doc(hidden)]
+    pub fn terminates(&self) -> bool {
+        let (mut plan, mut inner) = (&self.bound.plan, Vec::new());
+        loop {
+            for operator in plan {
+                if matches!(operator, Operator::Procedure { procedure, .. } if *procedure.name == *TERMINATE)
+                {
+                    return true;
+                }
+                inner.extend(operator.plans());
+            }
+            let Some(next) = inner.pop() else { return false };
+            plan = next;
+        }
+    }
+
+    /// Under EXPLAIN too it is that of the statement itself: tools tell reads from writes by it.
+    fn kind(&self) -> Kind {
+        match (&self.bound.plan[..], !self.bound.writes, self.bound.columns.is_empty()) {
+            ([Operator::ChangeSchema { .. }], ..) => Kind::Schema,
+            _ if self.bound.user_command.is_some() => Kind::Schema,
+            (_, true, _) if self.terminates() => Kind::Schema,
+            (_, true, _) => Kind::Read,
+            (_, false, true) => Kind::Write,
+            (_, false, false) => Kind::ReadWrite,
+        }
+    }
+}
+
+/// The result of a statement, as far as somebody wants it.
+#[derive(Debug)]
+pub struct Cursor<G> {
+    planned: Arc<Planned>,
+    /// The estimated rows of each operator, for EXPLAIN and PROFILE.
+    estimates: Vec<f64>,
+    pipeline: Pipeline,
+    session: Session<G>,
+    bound: Arc<BoundStatement>,
+    /// Rows that wait, each with its encoded bytes, and the sum of those.
+    ready: VecDeque<(Vec<Value>, usize)>,
+    ready_bytes: usize,
+    ready_memory: Holding,
+    is_complete: bool,
+    mode: Mode,
+    kind: Kind,
+}
+
+impl<G: Graph> Cursor<G> {
+    /// The names of the columns.
+    pub fn fields(&self) -> &[Arc<str>] {
+        &self.bound.columns
+    }
+
+    /// The next rows, at most so many. Fewer only where there are no more.
+    ///
+    /// # Errors
+    ///
+    /// Where the statement cannot go on. There are no rows after an error.
+    pub async fn next(&mut self, max: usize) -> Result<Vec<Vec<Value>>, Error> {
+        self.take(max, usize::MAX).await
+    }
+
+    /// Like [`Cursor::next`], but fewer rows where they are large. [`Cursor::is_complete`] tells whether there are more.
+    ///
+    /// # Errors
+    ///
+    /// Like [`Cursor::next`].
+    pub async fn next_batch(&mut self, max: usize) -> Result<Vec<Vec<Value>>, Error> {
+        self.take(max, BATCH_BYTES).await
+    }
+
+    async fn take(&mut self, rows_max: usize, bytes_max: usize) -> Result<Vec<Vec<Value>>, Error> {
+        // One more than wanted: then it is known whether there are more.
+        while !self.is_complete && self.ready.len() <= rows_max && self.ready_bytes < bytes_max {
+            self.read().await?;
+        }
+        let (mut rows, mut taken) = (Vec::with_capacity(rows_max.min(self.ready.len())), 0);
+        while rows.len() < rows_max
+            && taken < bytes_max
+            && let Some((row, bytes)) = self.ready.pop_front()
+        {
+            taken += bytes;
+            rows.push(row);
+        }
+        self.ready_bytes -= taken;
+        self.ready_memory.release_part(rows.len(), rows.len() + self.ready.len(), &self.session.run.meter);
+        Ok(rows)
+    }
+
+    /// Adds to the caller's own error how many rows of `IN TRANSACTIONS` are committed.
+    #[doc(hidden)]
+    pub fn after_batches(&self, error: Error) -> Error {
+        self.session.run.after_batches(error)
+    }
+
+    #[doc(hidden)]
+    pub fn graph_mut(&mut self) -> &mut G {
+        &mut self.session.graph
+    }
+
+    /// Whether all rows were taken.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete && self.ready.is_empty()
+    }
+
+    async fn read(&mut self) -> Result<(), Error> {
+        let mut next = self.pipeline.next(&self.planned.plan, &mut self.session);
+        let levels = self.bound.levels;
+        let outcome =
+            match poll_fn(move |context| stack::with_levels(levels, || next.as_mut().poll(context))).await {
+                Ok(Some(rows)) => self.enqueue(rows),
+                Ok(None) => {
+                    self.is_complete = true;
+                    self.end().await
+                }
+                Err(error) => Err(error),
+            };
+        if outcome.is_err() {
+            self.is_complete = true;
+            self.ready.clear();
+            self.pipeline.close(&self.session.run.meter);
+        }
+        outcome.map_err(|error| self.session.run.after_batches(error))
+    }
+
+    async fn end(&mut self) -> Result<(), Error> {
+        self.session.settle_deletes().await?;
+        if self.bound.writes {
+            self.session.graph.end_changes().await?;
+        }
+        Ok(())
+    }
+
+    fn enqueue(&mut self, mut rows: Vec<Row>) -> Result<(), Error> {
+        let (Run { overlay, meter, .. }, columns) = (&self.session.run, self.bound.columns.len());
+        if columns == 0 {
+            return Ok(());
+        }
+        rows.iter_mut().for_each(|row| row.values.resize(columns, Value::Null));
+        overlay.apply(rows.iter_mut().flat_map(|row| &mut row.values), meter)?;
+        self.ready_memory.add(rows_bytes(&rows, meter), "The result", meter)?;
+        for row in rows {
+            let bytes = meter.encoded_bytes(&row.values)?;
+            self.ready_bytes += bytes;
+            self.ready.push_back((row.values, bytes));
+        }
+        Ok(())
+    }
+
+    /// Ends the statement: what it writes is written, even where its rows are not wanted.
+    ///
+    /// # Errors
+    ///
+    /// Where that does not work.
+    pub async fn finish(mut self) -> Result<(Summary, G), Error> {
+        self.discard_rows().await?;
+        Ok((self.summary(), self.session.graph))
+    }
+
+    /// Runs a statement that writes to its end.
+    #[doc(hidden)]
+    pub async fn discard_rows(&mut self) -> Result<(), Error> {
+        while !self.is_complete && self.kind != Kind::Read {
+            self.next_batch(usize::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// What its author should know about the statement, so far.
+    pub fn notifications(&self) -> &[Notification] {
+        &self.session.run.notifications
+    }
+
+    /// What the statement did so far.
+    pub fn summary(&self) -> Summary {
+        let profile = (self.mode == Mode::Profile)
+            .then(|| Vec::from_iter(self.session.run.profile.iter().map(Cell::get)));
+        let described =
+            || describe(&self.planned.plan, &self.bound.names, &self.estimates, profile.as_deref());
+        let mut plan = (self.mode != Mode::Run).then(|| stack::with_levels(self.bound.levels, described));
+        if let Some(first) = plan.iter_mut().flatten().next().filter(|_| self.bound.benefit != Benefit::None)
+            && let Some(reason) = self.session.graph.why_no_projection()
+        {
+            first.add_note(&format!("on the store: {reason}"));
+        }
+        Summary { kind: self.kind, counters: self.session.run.counters, plan }
+    }
+}

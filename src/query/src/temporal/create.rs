@@ -1,0 +1,63 @@
+//! `date()`, `localtime()`, `time()`, `localdatetime()` and `datetime()`.
+
+use super::{
+    Problem, clock,
+    components::Components,
+    parts::{Kind, Parts},
+    place::Place,
+    read,
+};
+use crate::{DateTime, Value, excerpt::excerpt};
+
+/// The value that a string, a map or another value says.
+pub(super) fn create(kind: Kind, argument: &Value, now: &DateTime) -> Result<Value, Problem> {
+    let parts = match argument {
+        Value::String(text) => parse(kind, text)?,
+        Value::DateTime(_) if kind == Kind::DateTime => return Ok(argument.clone()),
+        Value::Map(map) => Components::read(kind, map)?.parts(kind, now)?,
+        value => Parts::of(value).ok_or_else(|| {
+            Problem::Type(format!(
+                "{}() takes a string, a map, or a value that has a day or a time",
+                kind.name()
+            ))
+        })?,
+    };
+    parts.value(kind, now)
+}
+
+/// What `now` is, at another place if one is named.
+pub(super) fn current(kind: Kind, place: Option<&str>, now: &DateTime) -> Result<Value, Problem> {
+    let parts = Parts::from(now);
+    match place {
+        Some(place) => parts.told_at(Place::parse(place)?, now)?.value(kind, now),
+        None => parts.value(kind, now),
+    }
+}
+
+/// The instant so many seconds and nanoseconds after the start of 1970, in UTC.
+pub(super) fn from_epoch(seconds: i64, nanoseconds: i64) -> Result<Value, Problem> {
+    let seconds = seconds
+        .checked_add(nanoseconds.div_euclid(clock::NANOSECONDS_OF_SECOND))
+        .ok_or_else(clock::out_of_range)?;
+    let nanoseconds = nanoseconds.rem_euclid(clock::NANOSECONDS_OF_SECOND) as u32;
+    Place::Offset(0).tell(seconds, nanoseconds).map(Value::DateTime)
+}
+
+pub(super) fn parse(kind: Kind, text: &str) -> Result<Parts, Problem> {
+    let parts = match kind {
+        Kind::Date => Parts { date: Some(read::date(text)?), time: None, place: None },
+        Kind::LocalTime | Kind::Time => {
+            let (time, place) = read::time_and_place(text)?;
+            Parts { date: None, time: Some(time), place }
+        }
+        Kind::LocalDateTime | Kind::DateTime => read::date_and_time(text)?,
+    };
+    if parts.place.is_some() && !kind.has_place() {
+        return Err(Problem::Argument(format!(
+            "'{}' has a time zone, and a {} has none",
+            excerpt(text),
+            kind.name()
+        )));
+    }
+    Ok(parts)
+}

@@ -1,0 +1,142 @@
+//! Dates and times of day as ISO 8601 writes them.
+
+use super::{
+    Problem,
+    clock::{self, NANOSECONDS_OF_SECOND},
+    fields::{Field, Fields},
+    parts::Parts,
+    place::{self, Place},
+    zones,
+};
+use crate::{Date, excerpt::excerpt};
+
+/// What can follow a year. Lower-case letters are digits of a field; anything else is itself.
+const DATES: [&str; 15] = [
+    "", "-mm", "mm", "-mm-dd", "mmdd", "-Www", "Www", "-Www-k", "Wwwk", "-ooo", "ooo", "-Qq", "Qq", "-Qq-rr",
+    "Qqrr",
+];
+
+/// Times of day, in the same writing.
+const TIMES: [&str; 5] = ["hh", "hh:ii", "hhii", "hh:ii:ss", "hhiiss"];
+
+/// Reads a day, such as `2015-07-21`, `2015-W30-2`, `2015-202` or `-0044-03-15`.
+pub(super) fn date(text: &str) -> Result<Date, Problem> {
+    let fields = date_fields(text).ok_or_else(|| {
+        Problem::Argument(format!(
+            "'{}' is no date: write one as 2015-07-21, 2015-W30-2, 2015-Q3-21 or 2015-202",
+            excerpt(text)
+        ))
+    })?;
+    fields.date(None)
+}
+
+/// Reads a time of day, such as `21:40:32.142` or `2140`, as nanoseconds since midnight.
+pub(super) fn time(text: &str) -> Result<i64, Problem> {
+    let fields = text.strip_prefix('T').unwrap_or(text);
+    let fields = clock_fields(fields).ok_or_else(|| {
+        Problem::Argument(format!(
+            "'{}' is no time of day: write one as 21:40:32.142 or 21:40",
+            excerpt(text)
+        ))
+    })?;
+    fields.time(None)
+}
+
+/// Reads a time of day and the place that tells it, such as `21:40:32.142+01:00[Europe/Stockholm]`.
+pub(super) fn time_and_place(text: &str) -> Result<(i64, Option<Place>), Problem> {
+    let (time_of_day, place) = text.split_at(text.find(['Z', 'z', '+', '-', '[']).unwrap_or(text.len()));
+    let (offset, zone) = match place.strip_suffix(']').and_then(|place| place.split_once('[')) {
+        Some((offset, zone)) => (offset, Some(Place::parse(zone)?)),
+        None => (place, None),
+    };
+    let offset = if offset.is_empty() { None } else { Some(Place::parse(offset)?) };
+    let place = match (zone, offset) {
+        (Some(Place::Zone(name, _)), Some(Place::Offset(offset))) => Some(Place::Zone(name, Some(offset))),
+        (Some(zone), Some(offset)) if zone != offset => {
+            return Err(Problem::Argument(format!(
+                "'{}' has two different time zones: remove one",
+                excerpt(text)
+            )));
+        }
+        (zone, offset) => zone.or(offset),
+    };
+    Ok((time(time_of_day)?, place))
+}
+
+/// Reads a day, and a time of day and a place if they are there.
+pub(super) fn date_and_time(text: &str) -> Result<Parts, Problem> {
+    let Some((day, clock)) = text.split_once('T') else {
+        return Ok(Parts { date: Some(date(text)?), time: None, place: None });
+    };
+    let (time, place) = time_and_place(clock)?;
+    let date = date(day)?;
+    // An offset that does not hold in the zone says that one of the two is wrong.
+    if let Some(place @ Place::Zone(name, Some(offset))) = &place
+        && place::offset_of(&place.instant(clock::join(date, time)?)?.zone) != *offset
+    {
+        return Err(Problem::Argument(format!(
+            "the offset in '{}' does not hold in {name} at that time (tzdata {}): remove the offset or the zone",
+            excerpt(text),
+            zones::version()
+        )));
+    }
+    Ok(Parts { date: Some(date), time: Some(time), place })
+}
+
+/// The fields of a time of day, or of an offset from UTC.
+pub(super) fn clock_fields(text: &str) -> Option<Fields> {
+    let (whole, fraction) = match text.split_once(['.', ',']) {
+        Some((whole, fraction)) => (whole, Some(fraction)),
+        None => (text, None),
+    };
+    let mut fields = TIMES.into_iter().find_map(|shape| fit(shape, whole, Fields::default()))?;
+    if let Some(fraction) = fraction {
+        let digits = u32::try_from(fraction.len()).ok().filter(|digits| (1..=9).contains(digits))?;
+        fields.get(Field::Second)?;
+        fields.set(Field::Nanosecond, number(fraction)? * NANOSECONDS_OF_SECOND / 10_i64.pow(digits));
+    }
+    Some(fields)
+}
+
+/// The fields of a day.
+pub(super) fn date_fields(text: &str) -> Option<Fields> {
+    let signed = text.starts_with(['+', '-']);
+    // A year without a sign has four digits, and more may follow at once. With one it has all that there are.
+    let digits = if signed { 1 + text[1..].bytes().take_while(u8::is_ascii_digit).count() } else { 4 };
+    let (year, rest) = text.split_at_checked(digits)?;
+    let magnitude = number(&year[usize::from(signed)..]).filter(|_| digits <= 10)?;
+    let mut fields = Fields::default();
+    fields.set(Field::Year, if year.starts_with('-') { -magnitude } else { magnitude });
+    DATES.into_iter().find_map(|shape| fit(shape, rest, fields))
+}
+
+/// The fields with those that the text has in this shape.
+fn fit(shape: &str, text: &str, mut fields: Fields) -> Option<Fields> {
+    if shape.len() != text.len() {
+        return None;
+    }
+    for (shape, character) in shape.bytes().zip(text.bytes()) {
+        let field = match shape {
+            b'm' => Field::Month,
+            b'd' => Field::Day,
+            b'w' => Field::Week,
+            b'k' => Field::DayOfWeek,
+            b'o' => Field::OrdinalDay,
+            b'q' => Field::Quarter,
+            b'r' => Field::DayOfQuarter,
+            b'h' => Field::Hour,
+            b'i' => Field::Minute,
+            b's' => Field::Second,
+            _ if shape == character => continue,
+            _ => return None,
+        };
+        let digit = char::from(character).to_digit(10)?;
+        fields.set(field, fields.get(field).unwrap_or(0) * 10 + i64::from(digit));
+    }
+    Some(fields)
+}
+
+/// A number of nothing but digits.
+fn number(text: &str) -> Option<i64> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
+}

@@ -1,0 +1,55 @@
+//! Errors as Neo4j's drivers know them: they decide by the code whether to run a transaction again.
+
+use super::{ClusterError, ErrorCode, Retry};
+
+/// Another transaction was in the way: drivers run theirs again.
+pub const CONFLICT: &str = "Neo.TransientError.Transaction.Outdated";
+/// Nobody knows whether a transaction has committed: drivers do not repeat it.
+pub const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.TransactionCommitFailed";
+/// Nothing has changed, and it may work soon: drivers try again.
+pub const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
+/// The node has no snapshot that is recent enough. Drivers try again, and keep the node in their tables.
+pub const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
+const FORBIDDEN: &str = "Neo.ClientError.Security.Forbidden";
+const USERS_REFUSED: &str = "Neo.ClientError.General.InvalidArguments";
+/// A snapshot or a cursor is below the horizon.
+const EXPIRED: &str = "Neo.ClientError.History.Expired";
+const CONSTRAINT: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
+
+/// What a driver is told of an error.
+pub fn statement_code(error: &ClusterError) -> &'static str {
+    match error.code() {
+        ErrorCode::Conflict => CONFLICT,
+        ErrorCode::Constraint => CONSTRAINT,
+        ErrorCode::Expired => EXPIRED,
+        ErrorCode::UnknownOutcome => UNKNOWN_OUTCOME,
+        ErrorCode::Statement | ErrorCode::TooLarge | ErrorCode::MalformedValue => {
+            "Neo.ClientError.Statement.ArgumentError"
+        }
+        ErrorCode::Unauthenticated => "Neo.ClientError.Security.Unauthorized",
+        ErrorCode::PermissionDenied => FORBIDDEN,
+        ErrorCode::UsersRefused => USERS_REFUSED,
+        ErrorCode::EndpointMissing => "Neo.ClientError.Statement.EntityNotFound",
+        code if code.retry() == Retry::Same && code != ErrorCode::Internal => UNAVAILABLE,
+        _ => "Neo.DatabaseError.General.UnknownError",
+    }
+}
+
+/// The same backwards: what a statement failed with, for those who know this database's codes.
+pub fn of_statement(code: &str, message: &str) -> ClusterError {
+    let of_code = match code {
+        CONFLICT => ErrorCode::Conflict,
+        UNKNOWN_OUTCOME => ErrorCode::UnknownOutcome,
+        // Drivers know a node that still has relationships under the same code.
+        CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
+        EXPIRED => ErrorCode::Expired,
+        FORBIDDEN => ErrorCode::PermissionDenied,
+        USERS_REFUSED => ErrorCode::UsersRefused,
+        UNAVAILABLE | TOO_STALE => ErrorCode::Unavailable,
+        code if code.starts_with("Neo.DatabaseError") && !code.contains(".Schema.") => ErrorCode::Internal,
+        _ => ErrorCode::Statement,
+    };
+    // It may have been one of ours before: its advice is given again.
+    let what = message.split_once("; next: ").map_or(message, |(what, _)| what);
+    ClusterError::new(of_code, what.trim_end_matches('.'))
+}

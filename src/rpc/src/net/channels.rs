@@ -1,0 +1,139 @@
+//! One gRPC channel to each other node, shared by everything that asks it something.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+};
+
+use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
+use kotoba_db_cluster_proto::v1::{
+    cluster_service_client::ClusterServiceClient, read_service_client::ReadServiceClient,
+    replication_service_client::ReplicationServiceClient,
+    transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
+};
+use tokio::sync::watch;
+
+use crate::{
+    error::{ClusterError, ErrorCode},
+    net::{
+        credentials::{Caller, Signature, Signed},
+        path::{Path, Tunnel},
+        secret::ClusterSecret,
+        serve::endpoint,
+        tls::{Tls, whole_story},
+    },
+    types::config::NetworkTuning,
+};
+
+/// Addresses remembered at most. Members are few; more than that are stale ones.
+const CHANNELS_MAX: usize = 1024;
+
+/// A pool of channels by address. Channels connect when first used and reconnect by themselves.
+#[derive(Debug)]
+pub struct Channels {
+    tls: Option<Tls>,
+    network: NetworkTuning,
+    signature: OnceLock<Signature>,
+    pool: Mutex<Pool>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    channels: BTreeMap<String, PooledChannel>,
+    /// For the addresses that are not dialled directly.
+    tunnels: BTreeMap<String, Arc<dyn Tunnel>>,
+}
+
+#[derive(Debug)]
+struct PooledChannel {
+    channel: Signed,
+    abandon: watch::Sender<bool>,
+    was_used: bool,
+}
+
+impl Channels {
+    pub fn new(tls: Option<Tls>, network: NetworkTuning) -> Self {
+        Self { tls, network, signature: OnceLock::new(), pool: Mutex::default() }
+    }
+
+    /// Calls are those of the member with this data directory from now on.
+    pub fn sign_as(&self, directory: [u8; 16], secret: Option<&ClusterSecret>) {
+        self.signature.get_or_init(|| Caller::Member(directory).signature().with_secret(secret));
+        self.pool().channels.clear();
+    }
+
+    /// Calls to an address use this tunnel from now on, and those under way on the broken path fail. `None`: they go directly
+    /// again, and those under way finish.
+    pub fn reroute(&self, address: &str, tunnel: Option<Arc<dyn Tunnel>>) {
+        let mut pool = self.pool();
+        if let Some(former) = pool.channels.remove(address) {
+            former.abandon.send_replace(tunnel.is_some());
+        }
+        pool.tunnels.remove(address);
+        pool.tunnels.extend(tunnel.map(|tunnel| (address.to_owned(), tunnel)));
+    }
+
+    /// Whether an address was called since this was last asked.
+    pub fn take_used(&self, address: &str) -> bool {
+        self.pool().channels.get_mut(address).is_some_and(|pooled| std::mem::take(&mut pooled.was_used))
+    }
+
+    /// A client of the services that applications use, at `HOST:PORT`.
+    pub fn cluster(&self, address: &str) -> Result<ClusterServiceClient<Signed>, ClusterError> {
+        let client = ClusterServiceClient::new(self.channel(address)?);
+        let client = client.max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX);
+        Ok(client.max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    /// A client of the service that nodes use for reads, at `HOST:PORT`.
+    pub fn reads(&self, address: &str) -> Result<ReadServiceClient<Signed>, ClusterError> {
+        let client = ReadServiceClient::new(self.channel(address)?);
+        let client = client.max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX);
+        Ok(client.max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    /// A client of the service for transactions, at `HOST:PORT`.
+    pub fn transactions(&self, address: &str) -> Result<TransactionServiceClient<Signed>, ClusterError> {
+        let client = TransactionServiceClient::new(self.channel(address)?);
+        let client = client.max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX);
+        Ok(client.max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    /// A client of the service for the condition of replicas, at `HOST:PORT`.
+    pub fn replication(&self, address: &str) -> Result<ReplicationServiceClient<Signed>, ClusterError> {
+        Ok(ReplicationServiceClient::new(self.channel(address)?))
+    }
+
+    /// A client of the service for users, at `HOST:PORT`.
+    pub fn users(&self, address: &str) -> Result<UserServiceClient<Signed>, ClusterError> {
+        Ok(UserServiceClient::new(self.channel(address)?))
+    }
+
+    fn channel(&self, address: &str) -> Result<Signed, ClusterError> {
+        let mut pool = self.pool();
+        if let Some(pooled) = pool.channels.get_mut(address) {
+            pooled.was_used = true;
+            return Ok(pooled.channel.clone());
+        }
+        let endpoint = endpoint(address, self.tls.as_ref(), &self.network).map_err(|error| {
+            let what = format!("{address} is no address of a node: {}", whole_story(&error));
+            ClusterError::new(ErrorCode::Network, what)
+        })?;
+        if pool.channels.len() >= CHANNELS_MAX {
+            pool.channels.clear();
+        }
+        let (abandon, abandoned) = watch::channel(false);
+        let path = Path { tunnel: pool.tunnels.get(address).cloned(), abandoned: Some(abandoned) };
+        let channel = Signed::new(
+            endpoint.over(path).connect_lazy(),
+            self.signature.get().cloned().unwrap_or_default(),
+        );
+        pool.channels
+            .insert(address.to_owned(), PooledChannel { channel: channel.clone(), abandon, was_used: true });
+        Ok(channel)
+    }
+
+    fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock().expect("no holder of this lock panics")
+    }
+}

@@ -1,0 +1,120 @@
+//! How a gRPC call says whose it is: the header `authorization`, and that of the cluster secret.
+
+use std::fmt;
+
+use data_encoding::BASE64;
+use tonic::{
+    Request, Status,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::Channel,
+};
+
+use super::secret::{ClusterSecret, SECRET_HEADER};
+
+/// The header's name.
+pub const AUTHORIZATION: &str = "authorization";
+
+/// A user's name and password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Credentials {
+    #[doc(hidden)]
+    pub user: String,
+    #[doc(hidden)]
+    pub password: String,
+}
+
+impl Credentials {
+    /// Those of this user.
+    pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
+        Self { user: user.into(), password: password.into() }
+    }
+}
+
+/// Never shows the password.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").field("user", &self.user).finish_non_exhaustive()
+    }
+}
+
+/// Who a call says it is from.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// A user, as in HTTP's scheme `Basic` (RFC 7617).
+    User(Credentials),
+    /// The member with this data directory.
+    Member([u8; 16]),
+}
+
+impl Caller {
+    /// Reads the header.
+    pub fn parse(header: &str) -> Option<Self> {
+        let (scheme, bytes) = header.split_once(' ')?;
+        let bytes = BASE64.decode(bytes.trim().as_bytes()).ok()?;
+        if scheme == "Member" {
+            return bytes.try_into().ok().map(Self::Member);
+        }
+        let (user, password) = str::from_utf8(&bytes).ok()?.split_once(':')?;
+        scheme.eq_ignore_ascii_case("Basic").then(|| Self::User(Credentials::new(user, password)))
+    }
+
+    /// What writes it.
+    pub fn signature(&self) -> Signature {
+        let header = match self {
+            Self::User(Credentials { user, password }) => {
+                format!("Basic {}", BASE64.encode(format!("{user}:{password}").as_bytes()))
+            }
+            Self::Member(directory) => format!("Member {}", BASE64.encode(directory)),
+        };
+        let mut header = AsciiMetadataValue::try_from(header).expect("base64 fits into a header");
+        header.set_sensitive(true);
+        Signature { authorization: Some(header), secret: None }
+    }
+}
+
+/// Gives each call the headers; by default none.
+#[derive(Clone, Debug, Default)]
+pub struct Signature {
+    authorization: Option<AsciiMetadataValue>,
+    secret: Option<AsciiMetadataValue>,
+}
+
+impl Signature {
+    pub fn with_secret(self, secret: Option<&ClusterSecret>) -> Self {
+        Self { secret: secret.map(ClusterSecret::header), ..self }
+    }
+}
+
+impl Interceptor for Signature {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        for (name, header) in [(AUTHORIZATION, &self.authorization), (SECRET_HEADER, &self.secret)] {
+            if let Some(header) = header {
+                request.metadata_mut().insert(name, header.clone());
+            }
+        }
+        Ok(request)
+    }
+}
+
+/// A channel whose calls say whose they are.
+pub type Signed = InterceptedService<Channel, Signature>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_is_read_as_it_was_written_and_never_shown() {
+        for caller in [Caller::User(Credentials::new("ann", "sésame: open")), Caller::Member([7; 16])] {
+            let signature = caller.signature();
+            let shown = format!("{caller:?} {signature:?}");
+            assert!(!shown.contains("open") && !shown.contains("Basic"), "{shown}");
+            assert_eq!(Caller::parse(signature.authorization.unwrap().to_str().unwrap()), Some(caller));
+        }
+        assert_eq!(Caller::parse("basic YTpi"), Some(Caller::User(Credentials::new("a", "b"))));
+        for wrong in ["", "Basic", "Basic !", "Bearer YTpi", "Member YTpi"] {
+            assert_eq!(Caller::parse(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The indexes and constraints of a cluster, as the meta group keeps them.
+
+use kotoba_graph::guard::Guard;
+use kotoba_query::{EntityKind, Index, IndexKey, SchemaChange, SearchIndex};
+use serde::{Deserialize, Serialize};
+
+use crate::error::{ClusterError, ErrorCode};
+
+/// All of them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Catalogue {
+    /// Rises whenever constraints come or go.
+    pub version: u64,
+    /// Every partition knows this version, or a later one.
+    pub spread: u64,
+    pub rules: Vec<Rule>,
+    /// From feature level 9.
+    #[serde(skip)]
+    pub search_indexes: Vec<SearchIndex>,
+}
+
+/// An index or a constraint.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Rule {
+    pub name: String,
+    /// The version that it came with: another one may have had its name.
+    pub since: u64,
+    label: String,
+    properties: Vec<String>,
+    is_unique: bool,
+    is_required: bool,
+    /// Nothing that was there before breaks it. New writes keep to it either way.
+    pub is_ready: bool,
+    /// The label is a type of relationships. From feature level 9.
+    #[serde(skip)]
+    pub is_of_relationships: bool,
+}
+
+impl Rule {
+    /// As statements know it.
+    pub fn index(&self) -> Index {
+        Index {
+            name: self.name.as_str().into(),
+            label: self.label.as_str().into(),
+            properties: self.properties.iter().map(|name| name.as_str().into()).collect(),
+            is_unique: self.is_unique,
+            is_required: self.is_required,
+            progress: f64::from(self.is_ready),
+        }
+    }
+
+    pub fn kind(&self) -> EntityKind {
+        if self.is_of_relationships { EntityKind::Relationship } else { EntityKind::Node }
+    }
+
+    /// The index that a projection keeps for it.
+    pub fn sorted_index(&self) -> Option<IndexKey> {
+        let Index { label, properties, .. } = self.index();
+        (self.is_unique || !self.is_required).then(|| IndexKey {
+            kind: self.kind(),
+            tag: Some(label),
+            properties,
+        })
+    }
+
+    /// As a change for one kind of entities compares it: a rule of the other kind can only have its name in common.
+    pub fn compared_for(&self, kind: EntityKind) -> Index {
+        if self.kind() == kind { self.index() } else { Index { properties: Vec::new(), ..self.index() } }
+    }
+
+    pub fn is_constraint(&self) -> bool {
+        self.is_unique || self.is_required
+    }
+}
+
+impl Catalogue {
+    pub fn decode(bytes: &[u8]) -> Result<Self, ClusterError> {
+        if bytes.is_empty() {
+            return Ok(Self::default());
+        }
+        let unreadable =
+            |_| ClusterError::new(ErrorCode::Internal, "the catalogue of indexes cannot be read");
+        let (mut catalogue, rest) = postcard::take_from_bytes::<Self>(bytes).map_err(unreadable)?;
+        if !rest.is_empty() {
+            let (rules, rest) = postcard::take_from_bytes::<Vec<Rule>>(rest).map_err(unreadable)?;
+            catalogue.rules.extend(rules.into_iter().map(|rule| Rule { is_of_relationships: true, ..rule }));
+            if !rest.is_empty() {
+                catalogue.search_indexes = postcard::from_bytes(rest).map_err(unreadable)?;
+            }
+        }
+        Ok(catalogue)
+    }
+
+    /// The rules of relationships and the search indexes follow the rest, where a released program that restores a backup does not look.
+    pub fn encode(&self) -> Vec<u8> {
+        let (of_relationships, rules): (Vec<_>, _) =
+            self.rules.iter().cloned().partition(|rule| rule.is_of_relationships);
+        let of_nodes = Self { rules, search_indexes: Vec::new(), ..*self };
+        let bytes = match (of_relationships.is_empty(), self.search_indexes.is_empty()) {
+            (true, true) => postcard::to_allocvec(&of_nodes),
+            (false, true) => postcard::to_allocvec(&(of_nodes, of_relationships)),
+            (_, false) => postcard::to_allocvec(&(of_nodes, of_relationships, &self.search_indexes)),
+        };
+        bytes.expect("plain data always encodes")
+    }
+
+    pub fn indexes(&self, kind: EntityKind) -> Vec<Index> {
+        self.rules.iter().filter(|rule| rule.kind() == kind).map(Rule::index).collect()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty() && self.search_indexes.is_empty()
+    }
+
+    /// All that a change for one kind of entities can clash with.
+    pub fn compared_for(&self, kind: EntityKind) -> Vec<Index> {
+        self.rules
+            .iter()
+            .map(|rule| rule.compared_for(kind))
+            .chain(self.search_indexes.iter().map(SearchIndex::as_name))
+            .collect()
+    }
+
+    pub fn constraints(&self) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().filter(|rule| rule.is_constraint())
+    }
+
+    /// What partitions have to know.
+    pub fn guard(&self) -> Guard {
+        let watched = self.constraints().flat_map(|rule| {
+            let label =
+                if rule.is_of_relationships { Guard::edge_label(&rule.label) } else { rule.label.clone() };
+            rule.properties.iter().map(move |name| (label.clone(), name.clone()))
+        });
+        Guard { version: self.version, watched: watched.collect() }
+    }
+
+    /// Whether nothing is left to do.
+    pub fn is_settled(&self) -> bool {
+        self.spread == self.version && self.rules.iter().all(|rule| rule.is_ready)
+    }
+
+    /// Makes a change that is needed.
+    pub fn change(&mut self, kind: EntityKind, change: &SchemaChange) {
+        match change {
+            SchemaChange::Create { index, .. } => {
+                self.version += u64::from(index.is_constraint());
+                self.rules.push(Rule {
+                    name: index.name.to_string(),
+                    since: self.version,
+                    label: index.label.to_string(),
+                    properties: index.properties.iter().map(ToString::to_string).collect(),
+                    is_unique: index.is_unique,
+                    is_required: index.is_required,
+                    // An index changes no result, so nothing has to wait for it.
+                    is_ready: !index.is_constraint(),
+                    is_of_relationships: kind == EntityKind::Relationship,
+                });
+            }
+            SchemaChange::Drop { name, .. } => {
+                self.remove(|rule| rule.name == **name);
+                self.search_indexes.retain(|index| index.name != *name);
+            }
+        }
+    }
+
+    pub fn remove(&mut self, is_it: impl Fn(&Rule) -> bool) {
+        let is_constraint = self.constraints().any(&is_it);
+        self.version += u64::from(is_constraint);
+        self.rules.retain(|rule| !is_it(rule));
+    }
+}

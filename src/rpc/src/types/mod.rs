@@ -1,0 +1,35 @@
+//! What applications say and are told: settings, questions, answers.
+
+#[doc(hidden)]
+pub mod catalogue;
+pub mod cluster;
+pub mod config;
+mod freshness;
+mod health;
+mod query;
+mod read_level;
+mod receipt;
+pub mod resources;
+mod role;
+mod table;
+
+pub use kotoba_consensus::placement::health::{LinkFault, Sickness};
+
+pub use self::{
+    cluster::{
+        ClusterEvent, ClusterStats, ClusterStatus, LogEntry, NodeId, NodeInfo, NodeRole, PartitionId,
+        ReplicationHealth,
+    },
+    config::{
+        ClusterConfig, ConfigError, LogTuning, MembershipConfig, NetworkTuning, RaftTuning,
+        ReplicationConfig, StoreTuning, TlsConfig, Tuning,
+    },
+    freshness::{Answer, Consistency, ReadOptions, ReadPlace, SessionToken, Staleness},
+    health::HealthProblem,
+    query::{Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult, Version},
+    read_level::{Bookmark, Freshness, QueryOptions, ReadLevel},
+    receipt::Receipt,
+    resources::{AllowedHost, FullCopy, ResourceLimits},
+    role::Role,
+    table::Table,
+};

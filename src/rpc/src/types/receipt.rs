@@ -1,0 +1,26 @@
+//! What an operation gives back.
+
+use std::fmt;
+
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::Cid;
+
+/// The answer to an operation that was carried out. Prints as the entity's CID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Receipt {
+    /// The entity's identity.
+    pub cid: Cid,
+    /// The CID of its current version.
+    pub version: Cid,
+    /// The partition it lives in.
+    pub partition: PartitionId,
+    /// Where in the partition's log the operation stands. A read with a [`SessionToken`](super::SessionToken)
+    /// that remembers this receipt sees it on any replica.
+    pub index: u64,
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.cid.fmt(f)
+    }
+}

@@ -1,0 +1,92 @@
+//! Checking what a client says beside an operation.
+//!
+//! Indexes and constraints know a value by its type and its text. So a type must fit, and the text be the one that a statement
+//! would store.
+
+use kotoba_graph::{Block, GraphOperation, Properties, Value, single::Extras};
+use kotoba_query::temporal;
+
+use crate::error::{ClusterError, ErrorCode};
+
+/// Types of properties that stand for times.
+pub const TEMPORAL: [&str; 6] = ["date", "localtime", "time", "localdatetime", "datetime", "duration"];
+
+/// # Errors
+/// Names what does not fit the operation.
+pub fn check(extras: &Extras, operation: &GraphOperation) -> Result<(), ClusterError> {
+    extras.check(operation)?;
+    if extras.marks.types.is_empty() {
+        return Ok(());
+    }
+    let properties = match operation {
+        GraphOperation::CreateNode { block } => {
+            &Block::decode(block).map(Block::into_properties).unwrap_or_default()
+        }
+        GraphOperation::CreateEdge { properties, .. } => properties,
+        GraphOperation::UpdateNode { changes, .. } | GraphOperation::UpdateEdge { changes, .. } => {
+            &changes.set
+        }
+        GraphOperation::DeleteNode { .. } | GraphOperation::DeleteEdge { .. } => &Properties::new(),
+    };
+    let mut types = extras.marks.types.iter();
+    match types.find(|(name, kind)| !properties.get(*name).is_some_and(|value| fits(value, kind))) {
+        Some((name, kind)) => {
+            let what = format!("the property {name:?} is no {kind} as `export` writes it");
+            Err(ClusterError::new(ErrorCode::MalformedValue, what))
+        }
+        None => Ok(()),
+    }
+}
+
+fn fits(value: &Value, kind: &str) -> bool {
+    match (value, kind) {
+        (Value::Array(items), "point") if let [Value::Int(_), place @ ..] = &items[..] => {
+            matches!(place.len(), 2 | 3) && place.iter().all(|it| matches!(it, Value::Float(_)))
+        }
+        (Value::Array(items), "float") => {
+            let mut marked =
+                items.iter().filter(|item| !matches!(item, Value::Int(_) | Value::Float(_))).peekable();
+            marked.peek().is_some() && marked.all(|item| fits(item, kind))
+        }
+        (Value::Array(items), _) => !items.is_empty() && items.iter().all(|item| fits(item, kind)),
+        (Value::String(text), "float") => matches!(text.as_str(), "NaN" | "inf" | "-inf"),
+        (Value::String(text), _) => {
+            TEMPORAL.contains(&kind) && stored_time(kind, text).as_ref() == Some(text)
+        }
+        _ => false,
+    }
+}
+
+/// The text that is stored for a time of ISO 8601.
+pub fn stored_time(kind: &str, text: &str) -> Option<String> {
+    temporal::to_text(&temporal::from_external_text(kind, text)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn datetimes_fit_in_canonical_form_under_any_zone_rules() {
+        for (text, expected) in [
+            ("2020-01-15T09:00+01:00[Europe/Berlin]", true),
+            ("2020-01-15T09:00+05:00[Europe/Berlin]", true),
+            ("2020-01-15T09:00+05:00[Asia/Newtown]", true),
+            ("2020-01-15T09:00:00+01:00[Europe/Berlin]", false),
+            ("2020-01-15T09:00+01:00[europe/berlin]", false),
+            ("2020-01-15T09:00+05:00[europe/berlin]", false),
+            ("2020-01-15T09:00+05:00[GMT+02]", false),
+            ("2020-01-15T09:00+05:00[]", false),
+            ("2020-01-15T09:00[Asia/Newtown]", false),
+        ] {
+            assert_eq!(fits(&text.into(), "datetime"), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_list_is_marked_as_float_only_if_an_item_is_not_finite() {
+        for (item, expected) in [("NaN".into(), true), (Value::Int(1), false), ("1".into(), false)] {
+            assert_eq!(fits(&Value::Array(vec![Value::Float(1.5), item]), "float"), expected);
+        }
+    }
+}

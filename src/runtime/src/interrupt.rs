@@ -1,0 +1,24 @@
+//! Why the scheduler stops a computation.
+
+/// The error of a [`checkpoint`](super::scheduler::checkpoint).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(madsim, expect(dead_code, reason = "simulated computations take no time"))]
+pub enum Interrupt {
+    /// Nobody waits for the result any more, or the node stops.
+    Cancelled,
+    /// The computation needs a thread of its own, and all are taken.
+    NoThread,
+    /// An [`attempt`](super::scheduler::attempt) has used up its time.
+    Overrun,
+}
+
+/// The work that follows a checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The next checkpoint comes within a millisecond.
+    Short,
+    /// It may take longer.
+    Long,
+    /// It is short, but must not be repeated: an [`attempt`](super::scheduler::attempt) ends before it.
+    Irreversible,
+}

@@ -1,0 +1,679 @@
+//! [`KotobaCluster`]: one node of a cluster, inside an application.
+
+use std::{
+    fmt,
+    net::SocketAddr,
+    num::NonZeroU32,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{PartitionId, absence, manager::PartitionManager},
+    raft::GroupId,
+};
+use kotoba_graph::{Cid, Operation, OperationDetails};
+use kotoba_node::{
+    launch::{self, Loader},
+    reads::{
+        neighbors::Question,
+        terms::{Terms, Wanted},
+    },
+    writes::Session,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::{channels::Channels, secret::ClusterSecret, tls::Tls},
+    types::{
+        Answer, Consistency, Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult,
+        ReadOptions, Receipt, ResourceLimits,
+        cluster::{ClusterStatus, NodeId, NodeInfo, NodeRole, ReplicationHealth},
+        config::{ClusterConfig, MembershipConfig, ReplicationConfig, TlsConfig, Tuning},
+    },
+    wire::convert,
+};
+use kotoba_storage::graph_store::{BufferedStore, GraphStore};
+use tokio::task::JoinHandle;
+
+use super::{
+    events::ClusterEvents, network::ClusterNetwork, replication::ReplicationManager, shared::Shared,
+};
+#[cfg(not(madsim))]
+use crate::service::bolt::BoltConfig;
+use crate::{
+    service::{Services, Serving, config::split_address},
+    start::{self, NodeConfig, RunningNode},
+};
+
+/// Starts a node on a store of some type.
+
+/// One node of a cluster. It listens for the other nodes and for clients, holds its share of the
+/// data, and takes any operation: what other nodes must do, they are asked to do.
+///
+/// Alone ([`ClusterConfig::nodes`] empty, no peers) it is a cluster of one that serves at once.
+pub struct KotobaCluster {
+    shared: Arc<Shared>,
+    settings: Settings,
+    network: ClusterNetwork,
+    loader: Option<Loader>,
+    running: Option<Running>,
+}
+
+/// What a node needs to know of itself.
+#[derive(Clone, Debug)]
+struct Settings {
+    data_dir: PathBuf,
+    peers: Vec<String>,
+    tls: Option<TlsConfig>,
+    cluster_secret: Option<ClusterSecret>,
+    zone: String,
+    limits: ResourceLimits,
+    max_feature_level: FeatureLevel,
+    rebuild_after: Option<Duration>,
+    #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
+    bolt: Option<SocketAddr>,
+}
+
+struct Running {
+    node: RunningNode,
+    watching: JoinHandle<()>,
+}
+
+impl fmt::Debug for KotobaCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (node, running) = (&self.shared.node_id, self.running.is_some());
+        f.debug_struct("KotobaCluster").field("node", node).field("running", &running).finish_non_exhaustive()
+    }
+}
+
+/// Sets up a [`KotobaCluster`]; what is not set has its default.
+#[derive(Clone, Debug)]
+#[must_use = "a builder does nothing until `build`"]
+pub struct KotobaClusterBuilder {
+    node_id: NodeId,
+    config: ClusterConfig,
+    membership: MembershipConfig,
+    replication: ReplicationConfig,
+    tuning: Tuning,
+    tls: Option<TlsConfig>,
+    cluster_secret: Option<ClusterSecret>,
+    data_dir: Option<PathBuf>,
+    peers: Vec<String>,
+    zone: String,
+    limits: ResourceLimits,
+    max_feature_level: FeatureLevel,
+    rebuild_after: Option<Duration>,
+    bolt: Option<SocketAddr>,
+}
+
+impl KotobaClusterBuilder {
+    /// The cluster as a whole: nodes, replication factor, partitions.
+    pub fn config(mut self, config: ClusterConfig) -> Self {
+        self.config = config;
+        self
+    }
+
+    /// How heartbeats are judged.
+    pub fn membership(mut self, membership: MembershipConfig) -> Self {
+        self.membership = membership;
+        self
+    }
+
+    /// How replication is watched. The cluster's replication factor is that of
+    /// [`KotobaClusterBuilder::config`].
+    pub fn replication(mut self, replication: ReplicationConfig) -> Self {
+        self.replication = replication;
+        self
+    }
+
+    /// Elections, log, store and connections.
+    pub fn tuning(mut self, tuning: Tuning) -> Self {
+        self.tuning = tuning;
+        self
+    }
+
+    /// The memory and time that statements may use. By default the node sizes itself as if it had the process to itself.
+    pub fn limits(mut self, limits: ResourceLimits) -> Self {
+        self.limits = limits;
+        self
+    }
+
+    /// Mutual TLS, between nodes and for clients.
+    pub fn tls(mut self, tls: TlsConfig) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
+    /// Authenticates calls between nodes, without mutual TLS. All nodes need the same one.
+    pub fn cluster_secret(mut self, secret: ClusterSecret) -> Self {
+        self.cluster_secret = Some(secret);
+        self
+    }
+
+    /// Where the node keeps its data. The default is `./kotoba-data/NODE-ID`.
+    pub fn data_dir(mut self, data_dir: impl Into<PathBuf>) -> Self {
+        self.data_dir = Some(data_dir.into());
+        self
+    }
+
+    /// The other nodes to begin a cluster with, `HOST:PORT` each; their ids are learnt from them.
+    pub fn peers<A: Into<String>>(mut self, peers: impl IntoIterator<Item = A>) -> Self {
+        self.peers = peers.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// What may fail together with this node: a rack, a building, a region. The copies of each partition are spread over
+    /// as many zones as there are.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.zone = zone.into();
+        self
+    }
+
+    /// Holds the cluster's feature level down: until this node is started without it, its program can be replaced by an
+    /// earlier version that can do this level. The default is the highest that this version can do.
+    pub fn max_feature_level(mut self, level: FeatureLevel) -> Self {
+        self.max_feature_level = level;
+        self
+    }
+
+    /// How long a member may be dead or sick before its replicas are rebuilt on the others: at least a second, by default five
+    /// minutes. `None` turns that off. The value of the meta group's leader counts, so give all nodes the same.
+    pub fn rebuild_after(mut self, delay: Option<Duration>) -> Self {
+        self.rebuild_after = delay;
+        self
+    }
+
+    /// Serves the drivers of Neo4j at this address (port 0 takes any free one), to other machines once there are users.
+    /// Without it the node does not.
+    pub fn bolt(mut self, address: SocketAddr) -> Self {
+        self.bolt = Some(address);
+        self
+    }
+
+    /// Checks the settings. Nothing is opened yet but the TLS files.
+    ///
+    /// # Errors
+    /// The first setting that cannot work.
+    pub async fn build(self) -> Result<KotobaCluster, ClusterError> {
+        if !self.node_id.is_valid() {
+            let what = format!("{:?} cannot be a node id: 1 to 128 printable characters", self.node_id.0);
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
+        if !self.zone.is_empty() && !NodeId(self.zone.clone()).is_valid() {
+            let what = format!("{:?} cannot be a zone: 1 to 128 printable characters", self.zone);
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
+        if let Some(delay) = self.rebuild_after.filter(|delay| *delay < absence::DELAY_MIN) {
+            let what = format!("rebuild_after is {delay:?}: give at least {:?}, or None", absence::DELAY_MIN);
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
+        self.config.check()?;
+        self.membership.check()?;
+        self.replication.check()?;
+        self.tuning.check()?;
+        self.limits.check()?;
+        let tls = self.tls.as_ref().map(Tls::load).transpose()?;
+        let network = ClusterNetwork::new(Arc::new(Channels::new(tls, self.tuning.network.clone())));
+        let partition_count = u32::try_from(self.config.partition_count).ok().and_then(NonZeroU32::new);
+        let partition_count = partition_count.expect("the configuration was checked");
+        let partitioning = PartitionManager::new(partition_count, self.config.replication_factor);
+        let data_dir = self.data_dir.unwrap_or_else(|| Path::new("kotoba-data").join(&self.node_id.0));
+        let shared = Shared::new(
+            self.node_id,
+            self.config,
+            self.membership,
+            self.replication,
+            self.tuning,
+            partitioning,
+        );
+        Ok(KotobaCluster {
+            shared: Arc::new(shared),
+            settings: Settings {
+                data_dir,
+                peers: self.peers,
+                tls: self.tls,
+                cluster_secret: self.cluster_secret,
+                zone: self.zone,
+                limits: self.limits,
+                max_feature_level: self.max_feature_level,
+                rebuild_after: self.rebuild_after,
+                bolt: self.bolt,
+            },
+            network,
+            loader: Some(launch::default_loader()),
+            running: None,
+        })
+    }
+}
+
+impl KotobaCluster {
+    /// A node with default settings; its data is in `./kotoba-data/NODE-ID`. Nothing runs before
+    /// [`KotobaCluster::start`].
+    ///
+    /// # Errors
+    /// Where the configuration cannot work.
+    pub async fn new(node_id: NodeId, config: ClusterConfig) -> Result<Self, ClusterError> {
+        Self::builder(node_id).config(config).build().await
+    }
+
+    /// A node with settings of its own.
+    pub fn builder(node_id: NodeId) -> KotobaClusterBuilder {
+        KotobaClusterBuilder {
+            node_id,
+            config: ClusterConfig::default(),
+            membership: MembershipConfig::default(),
+            replication: ReplicationConfig::default(),
+            tuning: Tuning::default(),
+            tls: None,
+            cluster_secret: None,
+            data_dir: None,
+            peers: Vec::new(),
+            zone: String::new(),
+            limits: ResourceLimits::default(),
+            max_feature_level: FeatureLevel::CURRENT,
+            rebuild_after: Some(absence::DELAY),
+            bolt: None,
+        }
+    }
+
+    /// Starts the node: it listens at `address` when this returns (port 0 takes any free one, see
+    /// [`KotobaCluster::address`]). A cluster of one serves then, too; with other nodes operations
+    /// wait until the cluster is there.
+    ///
+    /// # Errors
+    /// Where the address, the data directory or the certificates cannot be used, or the node runs
+    /// already.
+    pub async fn start(&mut self, address: SocketAddr) -> Result<(), ClusterError> {
+        let Some(loader) = self.loader.take() else {
+            let what = format!("node {} was started before", self.shared.node_id);
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        };
+        let config = self.node_config(address);
+        let alone = config.peers.is_empty();
+        let node = start::start(config, loader).await?;
+        self.network.channels.sign_as(node.incarnation.0, self.settings.cluster_secret.as_ref());
+        let services = node.services.clone();
+        self.shared.run(services.clone());
+        let watching = tokio::spawn(watch(Arc::clone(&self.shared), services.clone()));
+        self.running = Some(Running { node, watching });
+        if alone { self.until_ready(&services).await } else { Ok(()) }
+    }
+
+    /// Where the node listens, while it runs.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.running.as_ref().map(|running| running.node.address)
+    }
+
+    /// Returns once the cluster serves: every group has a leader that answers.
+    ///
+    /// # Errors
+    /// Where the node does not run, or stopped by itself.
+    pub async fn ready(&self) -> Result<(), ClusterError> {
+        let services = self.shared.services()?;
+        tokio::select! {
+            biased;
+            () = services.ready() => Ok(()),
+            () = self.until_ended() => {
+                let what = format!("node {} has stopped by itself", self.shared.node_id);
+                Err(ClusterError::new(ErrorCode::NotRunning, what))
+            }
+        }
+    }
+
+    /// Keeps the data in this store instead of one in the data directory. Before
+    /// [`KotobaCluster::start`] only; the store must be empty, or this node's from before.
+    ///
+    /// # Errors
+    /// Where the node was started already.
+    pub async fn add_database(&mut self, database: impl GraphStore) -> Result<(), ClusterError> {
+        if self.loader.is_none() {
+            let what =
+                format!("node {} was started before, its store cannot be changed", self.shared.node_id);
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
+        self.loader = Some(launch::loader(move |_, _| Ok(BufferedStore::new(database))));
+        Ok(())
+    }
+
+    /// Carries out an operation: returns once a quorum of its partition has it on disk. It takes
+    /// effect exactly once, whatever fails on the way.
+    ///
+    /// # Errors
+    /// See [`ClusterError`]: each says whether anything changed.
+    pub async fn execute_operation(&self, operation: Operation) -> Result<Receipt, ClusterError> {
+        self.execute_with(operation, OperationDetails::default(), None).await
+    }
+
+    /// The same with details: a node's key, the properties an update removes, the partition of an
+    /// edge (a receipt told it; saves looking for it).
+    ///
+    /// # Errors
+    /// See [`ClusterError`].
+    pub async fn execute_with(
+        &self,
+        operation: Operation,
+        details: OperationDetails,
+        partition: Option<PartitionId>,
+    ) -> Result<Receipt, ClusterError> {
+        let operation = convert::canonical(operation, details)?;
+        self.shared.execute(operation, partition).await
+    }
+
+    /// The same with labels, types of properties or an edge's key. Also tells whether the entity was created, changed or
+    /// there already, which a cluster below feature level 4 may not know.
+    ///
+    /// # Errors
+    /// See [`ClusterError`].
+    pub async fn execute_marked(
+        &self,
+        operation: Operation,
+        details: OperationDetails,
+        marks: kotoba_graph::Marks,
+    ) -> Result<(Receipt, Option<kotoba_graph::Change>), ClusterError> {
+        self.shared.execute_marked(convert::canonical(operation, details)?, marks).await
+    }
+
+    /// The same as one request of a client that outlives this call: `(client_id, request_id)` names it for
+    /// ever. Repeating it, here or at another node, also after the application itself has crashed, takes
+    /// effect at most once and gives the first outcome, as long as the partition remembers it
+    /// ([`SESSION_OUTCOMES_MAX`](kotoba_base::limits::SESSION_OUTCOMES_MAX) requests of a client).
+    ///
+    /// # Errors
+    /// See [`ClusterError`]; also where the ids cannot name a request, or name another operation.
+    pub async fn execute_as(
+        &self,
+        client_id: &str,
+        request_id: u64,
+        operation: Operation,
+        details: OperationDetails,
+    ) -> Result<Receipt, ClusterError> {
+        let operation = convert::canonical(operation, details)?;
+        let session = Session { client_id: client_id.to_owned(), request_id, acked_below: 0 };
+        self.shared.execute_as(session, operation, None).await
+    }
+
+    pub(super) fn shared(&self) -> &Shared {
+        &self.shared
+    }
+
+    /// Answers a query, linearizably for each entity. Partitions are read one after the other: [`KotobaCluster::query`] sees
+    /// one state of all.
+    ///
+    /// # Errors
+    /// Where the query concerns other partitions than it says, or cannot be answered now.
+    pub async fn execute_query(&self, query: DistributedQuery) -> Result<QueryResult, ClusterError> {
+        Ok(self.execute_query_with(query, ReadOptions::default()).await?.value)
+    }
+
+    /// Answers a query as the options say: how fresh, what a strong answer may rest on, who reads.
+    ///
+    /// # Errors
+    /// Where the query concerns other partitions than it says, or cannot be answered now.
+    pub async fn execute_query_with(
+        &self,
+        query: DistributedQuery,
+        options: ReadOptions,
+    ) -> Result<Answer<QueryResult>, ClusterError> {
+        self.execute_query_from(query, options, &[]).await
+    }
+
+    /// The same from `resume` of an earlier answer to this query on. What changes meanwhile may be found or not; of
+    /// [`Query::ByLabel`] a node may come again with its further edges.
+    ///
+    /// # Errors
+    /// As above; where no answer said this `resume`.
+    pub async fn execute_query_from(
+        &self,
+        query: DistributedQuery,
+        options: ReadOptions,
+        resume: &[u8],
+    ) -> Result<Answer<QueryResult>, ClusterError> {
+        let services = self.shared.services()?;
+        let serving = self.shared.opened(&services).await?;
+        let wanted = Wanted::from(options);
+        let (query, terms) = match query {
+            DistributedQuery::MultiPartition { query } => (query, wanted.terms()),
+            DistributedQuery::SinglePartition { query } => {
+                let partition = single_partition(serving, &query)?;
+                (query, Terms { partition, ..wanted.terms() })
+            }
+        };
+        let value = serving.reads.query(&query, resume, 0, None, terms).await?;
+        Ok(Answer { value, staleness: wanted.staleness() })
+    }
+
+    /// A node by its identity, deleted or not; `None` where there is no such node.
+    ///
+    /// # Errors
+    /// Where the question cannot be answered now.
+    pub async fn get_node(&self, cid: &Cid) -> Result<Option<Entity>, ClusterError> {
+        let entity = self.get_entity(cid, Consistency::Strong).await?;
+        Ok(entity.filter(|entity| matches!(entity.kind, EntityKind::Node { .. })))
+    }
+
+    /// An edge by its identity, deleted or not; `None` where there is no such edge.
+    ///
+    /// # Errors
+    /// Where the question cannot be answered now.
+    pub async fn get_edge(&self, cid: &Cid) -> Result<Option<Entity>, ClusterError> {
+        let entity = self.get_entity(cid, Consistency::Strong).await?;
+        Ok(entity.filter(|entity| matches!(entity.kind, EntityKind::Edge { .. })))
+    }
+
+    /// A node or an edge by its identity, as fresh as asked for.
+    ///
+    /// # Errors
+    /// Where the question cannot be answered now.
+    pub async fn get_entity(
+        &self,
+        cid: &Cid,
+        consistency: Consistency,
+    ) -> Result<Option<Entity>, ClusterError> {
+        Ok(self.get_entity_with(cid, consistency.into()).await?.value)
+    }
+
+    /// The same as the options say, and how old the answer may be.
+    ///
+    /// # Errors
+    /// Where the question cannot be answered now.
+    pub async fn get_entity_with(
+        &self,
+        cid: &Cid,
+        options: ReadOptions,
+    ) -> Result<Answer<Option<Entity>>, ClusterError> {
+        let services = self.shared.services()?;
+        let reads = &self.shared.opened(&services).await?.reads;
+        let wanted = Wanted::from(options);
+        let found = reads.entity(*cid, wanted.terms()).await?;
+        Ok(Answer { value: found.map(|found| found.value), staleness: wanted.staleness() })
+    }
+
+    /// The nodes at the other ends of a node's edges, both those that leave it and those that
+    /// enter it.
+    ///
+    /// # Errors
+    /// Where there is no such node, it has more than [`NEIGHBORS_MAX`](kotoba_base::limits::NEIGHBORS_MAX) neighbours,
+    /// or the question cannot be answered now.
+    pub async fn neighbors(&self, cid: &Cid) -> Result<Vec<Neighbor>, ClusterError> {
+        let services = self.shared.services()?;
+        let reads = &self.shared.opened(&services).await?.reads;
+        let question = Question { node: *cid, direction: Direction::Both, label: None };
+        reads.neighbors(question, Terms::default()).await
+    }
+
+    /// The cluster as this node sees it.
+    pub async fn get_status(&self) -> ClusterStatus {
+        let (factor, partitions) = self.shared.counts();
+        let mut status = ClusterStatus::default();
+        status.replication = self.shared.health().await;
+        status.membership = self.shared.members().stats(factor, partitions);
+        let Ok(services) = self.shared.services() else { return status };
+        if let Ok(serving) = services.serving() {
+            describe(serving, &mut status);
+            status.serving = services.is_serving().await;
+        }
+        status
+    }
+
+    /// How far the replicas are behind. Asks the other nodes, and does without those that take over a second.
+    pub async fn check_health(&self) -> ReplicationHealth {
+        self.shared.health().await
+    }
+
+    /// The sick nodes and broken links that this node knows of.
+    #[must_use]
+    pub fn health_problems(&self) -> Vec<kotoba_rpc::types::HealthProblem> {
+        let Ok(services) = self.shared.services() else { return Vec::new() };
+        services.serving().map(|serving| serving.coordinator.handle.health_problems()).unwrap_or_default()
+    }
+
+    /// What happens in the cluster from now on.
+    pub async fn subscribe_events(&self) -> ClusterEvents {
+        ClusterEvents::new(self.shared.subscribe())
+    }
+
+    /// Which nodes are responsible for which keys.
+    #[must_use]
+    pub fn partitioning(&self) -> PartitionManager {
+        self.shared.partitioning.clone()
+    }
+
+    /// How the data gets to where it belongs.
+    #[must_use]
+    pub fn replication(&self) -> ReplicationManager {
+        ReplicationManager::new(Arc::clone(&self.shared))
+    }
+
+    /// The unary consensus RPCs to other nodes.
+    #[must_use]
+    pub fn network(&self) -> ClusterNetwork {
+        self.network.clone()
+    }
+
+    /// Stops the node: what is under way is answered, everything is durable, the data directory is
+    /// free. A node that does not run is left as it is.
+    ///
+    /// # Errors
+    /// Where the node failed before or while it stopped.
+    pub async fn stop(&mut self) -> Result<(), ClusterError> {
+        let Some(running) = self.running.take() else { return Ok(()) };
+        running.watching.abort();
+        self.shared.end();
+        running.node.stop().await
+    }
+
+    /// Returns when the node has stopped by itself, which it only does where it failed; then
+    /// [`KotobaCluster::stop`] says why.
+    pub async fn until_ended(&self) {
+        while self.running.as_ref().is_some_and(|running| !running.node.has_ended()) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits until a cluster of one serves.
+    async fn until_ready(&mut self, services: &Services) -> Result<(), ClusterError> {
+        let ready = tokio::select! {
+            biased;
+            () = services.ready() => true,
+            () = self.until_ended() => false,
+        };
+        if ready { Ok(()) } else { self.stop().await }
+    }
+
+    fn node_config(&self, listen: SocketAddr) -> NodeConfig {
+        let config = &self.shared.config;
+        let own = config.nodes.get(&self.shared.node_id).map(address_of);
+        let others = config.nodes.values().filter(|node| node.id != self.shared.node_id);
+        let expected: Vec<(String, NodeId)> =
+            others.map(|node| (address_of(node), node.id.clone())).collect();
+        let listed = expected.iter().map(|(address, _)| address.clone());
+        let mut peers: Vec<String> = self.settings.peers.iter().cloned().chain(listed).collect();
+        peers.sort_unstable();
+        peers.dedup();
+        NodeConfig {
+            node_id: self.shared.node_id.clone(),
+            listen,
+            address: own,
+            data_dir: self.settings.data_dir.clone(),
+            peers,
+            expected,
+            partition_count: Some(u32::try_from(config.partition_count).unwrap_or(u32::MAX)),
+            replication_factor: Some(u32::try_from(config.replication_factor).unwrap_or(u32::MAX)),
+            tuning: self.shared.tuning.clone(),
+            tls: self.settings.tls.clone(),
+            cluster_secret: self.settings.cluster_secret.clone(),
+            zone: self.settings.zone.clone(),
+            limits: self.settings.limits.clone(),
+            replication: self.shared.replication.clone(),
+            membership: self.shared.membership.clone(),
+            rebuild_after: self.settings.rebuild_after,
+            max_feature_level: self.settings.max_feature_level,
+            #[cfg(not(madsim))]
+            bolt: self
+                .settings
+                .bolt
+                .map(|address| BoltConfig { listen: Some(address), ..BoltConfig::default() }),
+            without_passwords: false,
+            tie_breaker: false,
+        }
+    }
+}
+
+async fn watch(shared: Arc<Shared>, services: Services) {
+    shared.watch(services).await;
+}
+
+fn address_of(node: &NodeInfo) -> String {
+    format!("{}:{}", node.address, node.port)
+}
+
+/// The one partition that a query concerns.
+fn single_partition(serving: &Serving, query: &Query) -> Result<Option<PartitionId>, ClusterError> {
+    match query {
+        Query::Get(cid) | Query::Neighbors { cid, direction: Direction::Out, .. } => {
+            Ok(Some(serving.reads.home(cid)))
+        }
+        Query::Neighbors { .. } | Query::ByLabel(_) | Query::ByProperty { .. } => {
+            let what = "a query for one partition names no node whose partition it could be";
+            Err(ClusterError::new(ErrorCode::Usage, what))
+        }
+    }
+}
+
+/// Fills in what this node knows of the cluster.
+fn describe(serving: &Serving, status: &mut ClusterStatus) {
+    let routing = &serving.coordinator.routing;
+    let meta = routing.meta();
+    let leader = routing.leader(GroupId::META);
+    status.leader = leader.and_then(|peer| meta.members.get(&peer)).map(|member| member.node.clone());
+    status.map_epoch = meta.map.epoch;
+    let mut nodes: Vec<NodeInfo> = meta
+        .active()
+        .map(|(peer, member)| {
+            let (address, port) = split_address(&member.address);
+            let votes = meta.map.groups[0].replicas.iter().any(|place| place.peer == peer);
+            let role = match leader {
+                Some(leader) if leader == peer => NodeRole::Leader,
+                _ if votes => NodeRole::Follower,
+                _ => NodeRole::Learner,
+            };
+            let partitions = meta
+                .map
+                .replicas_of(peer)
+                .filter_map(|(group, _)| PartitionId::of_group(group))
+                .filter(|_| !peer.is_tie_breaker());
+            NodeInfo {
+                id: member.node.clone(),
+                address,
+                port: u16::try_from(port).unwrap_or_default(),
+                role,
+                partitions: partitions.collect(),
+            }
+        })
+        .collect();
+    nodes.sort_by(|a, b| a.id.cmp(&b.id));
+    status.nodes = nodes;
+}

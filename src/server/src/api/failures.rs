@@ -1,0 +1,96 @@
+//! Failures that the application has reported. `rebalance` turns a report into a request to skip the rebuild delay.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use kotoba_consensus::{placement::gossip::Health, raft::PeerId};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
+
+use super::shared::Shared;
+use crate::service::{Services, Serving};
+
+/// The pause between two checks while any report is open.
+const POLL: Duration = Duration::from_millis(250);
+
+/// The open reports.
+#[derive(Debug, Default)]
+pub(super) struct FailureReports {
+    open: Mutex<BTreeMap<PeerId, Report>>,
+    added: Notify,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Report {
+    made: Instant,
+    /// Calls of `rebalance` before it.
+    rebalances: u64,
+}
+
+impl FailureReports {
+    fn open(&self) -> MutexGuard<'_, BTreeMap<PeerId, Report>> {
+        self.open.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Shared {
+    pub(super) fn report_failure(&self, serving: &Serving, peer: PeerId) {
+        let report = Report { made: Instant::now(), rebalances: self.partitioning.rebalances() };
+        self.failures.open().entry(peer).or_insert(report).made = report.made;
+        self.failures.added.notify_one();
+        self.adopt_map(serving);
+    }
+
+    /// Updates the partition manager. Its plan counts a reported node as absent once gossip holds it failed.
+    pub(super) fn adopt_map(&self, serving: &Serving) {
+        let (handle, open) = (&serving.coordinator.handle, self.failures.open());
+        let (meta, mut absent) = (handle.meta(), handle.shared.absent());
+        absent.extend(serving.failed_members().into_iter().filter(|peer| open.contains_key(peer)));
+        if !self.partitioning.has_adopted(meta.map.epoch, &absent)
+            && let Err(error) = self.partitioning.adopt_with_absent(&meta, &absent, handle.shared.level())
+        {
+            kotoba_runtime::warn!("the partition map of epoch {} cannot be shown: {error}", meta.map.epoch);
+        }
+    }
+
+    /// Follows up each report until its node is marked absent or proves alive. Never ends.
+    pub(super) async fn pursue_failures(&self, services: &Services, serving: &Serving) {
+        loop {
+            if self.failures.open().is_empty() {
+                self.failures.added.notified().await;
+            }
+            sleep(POLL).await;
+            self.close_reports(serving);
+            self.adopt_map(serving);
+            for peer in self.requested().intersection(&serving.failed_members()) {
+                let meta = serving.coordinator.handle.meta();
+                if let Err(error) = services.request_absence(&meta.members[peer].node).await {
+                    kotoba_runtime::debug!("{error}");
+                }
+            }
+        }
+    }
+
+    fn close_reports(&self, serving: &Serving) {
+        let (absent, sightings) =
+            (serving.coordinator.handle.shared.absent(), serving.coordinator.peers.sightings());
+        // The application may know of a failure before gossip can.
+        let grace =
+            self.membership.failure_timeout.saturating_add(self.membership.failure_detection_interval);
+        self.failures.open().retain(|peer, report| {
+            let is_missing = sightings.get(peer).is_some_and(|seen| seen.health != Health::Alive);
+            !absent.contains(peer) && (is_missing || report.made.elapsed() < grace)
+        });
+    }
+
+    /// The nodes whose report was followed by `rebalance`.
+    fn requested(&self) -> BTreeSet<PeerId> {
+        let (rebalances, open) = (self.partitioning.rebalances(), self.failures.open());
+        open.iter().filter(|(_, report)| report.rebalances < rebalances).map(|(peer, _)| *peer).collect()
+    }
+}

@@ -1,0 +1,278 @@
+//! What all handles of one [`KotobaCluster`](super::KotobaCluster) share.
+
+use std::{
+    sync::{Mutex, MutexGuard, OnceLock, RwLock},
+    time::Duration,
+};
+
+use kotoba_base::limits::EVENTS_MAX;
+use kotoba_consensus::placement::{PartitionId, manager::PartitionManager};
+use kotoba_graph::{Change, GraphOperation, Marks, single::Extras};
+use kotoba_node::writes::{Session, Write};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{
+        Receipt,
+        cluster::{ClusterEvent, NodeId, ReplicationHealth},
+        config::{ClusterConfig, MembershipConfig, ReplicationConfig, Tuning},
+    },
+    wire::entities::{change_from_wire, receipt_from_wire},
+};
+use tokio::{
+    sync::{broadcast, mpsc, oneshot},
+    time::{Instant, MissedTickBehavior, interval, timeout},
+};
+
+use super::{
+    failures::FailureReports,
+    members::{Members, Report},
+};
+use crate::service::{Services, Serving};
+
+/// How often the heartbeats are looked at, at least.
+const OBSERVE_MAX: Duration = Duration::from_millis(250);
+
+/// The node, while it runs, and what is known of its cluster.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) node_id: NodeId,
+    pub(super) config: ClusterConfig,
+    pub(super) membership: MembershipConfig,
+    pub(super) replication: ReplicationConfig,
+    pub(super) tuning: Tuning,
+    pub(super) partitioning: PartitionManager,
+    pub(super) failures: FailureReports,
+    /// Set once the node is in its cluster. The node's own task measures the lag, so callers need no Tokio runtime.
+    lag_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<Duration>>>,
+    members: Mutex<Members>,
+    services: RwLock<Option<Services>>,
+    /// `None` once the node was stopped: subscribers are told by the end of the channel.
+    events: Mutex<Option<broadcast::Sender<ClusterEvent>>>,
+}
+
+impl Shared {
+    pub(super) fn new(
+        node_id: NodeId,
+        config: ClusterConfig,
+        membership: MembershipConfig,
+        replication: ReplicationConfig,
+        tuning: Tuning,
+        partitioning: PartitionManager,
+    ) -> Self {
+        Self {
+            node_id,
+            config,
+            membership,
+            replication,
+            tuning,
+            partitioning,
+            failures: FailureReports::default(),
+            lag_requests: OnceLock::new(),
+            members: Mutex::default(),
+            services: RwLock::default(),
+            events: Mutex::new(Some(broadcast::channel(EVENTS_MAX).0)),
+        }
+    }
+
+    pub(super) fn run(&self, services: Services) {
+        *self.services.write().expect("no holder of this lock panics") = Some(services);
+    }
+
+    pub(super) fn end(&self) {
+        *self.services.write().expect("no holder of this lock panics") = None;
+        *self.events.lock().expect("no holder of this lock panics") = None;
+    }
+
+    /// The running node's services.
+    ///
+    /// # Errors
+    /// Where the node does not run.
+    pub(super) fn services(&self) -> Result<Services, ClusterError> {
+        let services = self.services.read().expect("no holder of this lock panics").clone();
+        services.ok_or_else(|| {
+            let what = format!("node {} is not started, or was stopped", self.node_id);
+            ClusterError::new(ErrorCode::NotRunning, what)
+        })
+    }
+
+    /// Carries out an operation under the node's own session. Waits for the node to come into its
+    /// cluster as long as a request may take.
+    pub(super) async fn execute(
+        &self,
+        operation: GraphOperation,
+        partition: Option<PartitionId>,
+    ) -> Result<Receipt, ClusterError> {
+        let services = self.services()?;
+        let serving = self.opened(&services).await?;
+        let _work = serving.transactions.drain.admit()?;
+        let response = serving.own_session.execute(&serving.coordinator, operation, partition).await?;
+        receipt_from_wire(response)
+    }
+
+    /// The same with marks.
+    pub(super) async fn execute_marked(
+        &self,
+        operation: GraphOperation,
+        marks: Marks,
+    ) -> Result<(Receipt, Option<Change>), ClusterError> {
+        let extras = Extras { marks, ..Extras::default() };
+        kotoba_rpc::wire::marks::check(&extras, &operation)?;
+        let services = self.services()?;
+        let serving = self.opened(&services).await?;
+        let _work = serving.transactions.drain.admit()?;
+        let turn = serving.own_session.turn().await?;
+        let write = Write { session: turn.session(), operation, hint: None, extras };
+        let response = serving.coordinator.execute_write(write).await;
+        let change = change_from_wire(response.change());
+        Ok((receipt_from_wire(response)?, change))
+    }
+
+    /// Carries out an operation under a name of the caller's.
+    pub(super) async fn execute_as(
+        &self,
+        session: Session,
+        operation: GraphOperation,
+        partition: Option<PartitionId>,
+    ) -> Result<Receipt, ClusterError> {
+        session.check()?;
+        let services = self.services()?;
+        let serving = self.opened(&services).await?;
+        let _work = serving.transactions.drain.admit()?;
+        let write = Write::new(session, operation, partition);
+        receipt_from_wire(serving.coordinator.execute_write(write).await)
+    }
+
+    /// What the services work with, once the node is in its cluster.
+    pub(super) async fn opened<'a>(&self, services: &'a Services) -> Result<&'a Serving, ClusterError> {
+        match timeout(self.tuning.network.request_timeout, services.opened()).await {
+            Ok(serving) => Ok(serving),
+            // The reason why not is the answer.
+            Err(_) => services.serving(),
+        }
+    }
+
+    pub(super) fn subscribe(&self) -> broadcast::Receiver<ClusterEvent> {
+        let events = self.events.lock().expect("no holder of this lock panics");
+        // A subscription to a node that was stopped has ended: its sender is gone.
+        events.as_ref().map_or_else(|| broadcast::channel(1).1, broadcast::Sender::subscribe)
+    }
+
+    pub(super) fn tell(&self, event: ClusterEvent) {
+        if let Some(events) = &*self.events.lock().expect("no holder of this lock panics") {
+            // Nobody has to listen.
+            let _ = events.send(event);
+        }
+    }
+
+    /// Replication factor and partitions: those of the cluster, as soon as the node is in one.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        let services = self.services().ok();
+        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        match serving.map(|serving| serving.coordinator.handle.meta()) {
+            Some(meta) => (meta.replication_factor as usize, meta.map.partition_count as usize),
+            None => (self.config.replication_factor, self.config.partition_count),
+        }
+    }
+
+    pub(super) fn members(&self) -> MutexGuard<'_, Members> {
+        self.members.lock().expect("no holder of this lock panics")
+    }
+
+    /// Operations that this node has taken and not delivered yet.
+    fn queued(&self) -> usize {
+        let services = self.services().ok();
+        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        serving.map_or(0, |serving| serving.queue.counts().0)
+    }
+
+    fn has_sick_member(&self) -> bool {
+        let services = self.services().ok();
+        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        serving.is_some_and(|serving| !serving.coordinator.handle.shared.health.borrow().sick.is_empty())
+    }
+
+    async fn replication_lag(&self) -> Option<Duration> {
+        let (reply, lag) = oneshot::channel();
+        self.lag_requests.get()?.send(reply).ok()?;
+        lag.await.ok()
+    }
+
+    /// Answers all waiting requests with one measurement. Never ends.
+    async fn measure_lags(&self, serving: &Serving) {
+        let ((sender, mut requests), mut waiting) = (mpsc::unbounded_channel(), Vec::new());
+        self.lag_requests.get_or_init(|| sender);
+        while requests.recv_many(&mut waiting, usize::MAX).await > 0 {
+            let lag = serving.replication_lag().await;
+            for reply in waiting.drain(..) {
+                // The caller may have given up.
+                let _ = reply.send(lag);
+            }
+        }
+    }
+
+    pub(super) async fn health(&self) -> ReplicationHealth {
+        let behind = self.replication_lag().await.unwrap_or_default();
+        let members = self.members();
+        let failed = members.stats(0, 0).failed_nodes;
+        let lag = members.silence(Instant::now()).max(behind);
+        ReplicationHealth {
+            total_queued_operations: self.queued(),
+            failed_nodes_count: failed,
+            replication_lag: lag,
+            is_healthy: failed == 0 && !self.has_sick_member() && lag < self.replication.node_failure_timeout,
+        }
+    }
+
+    /// Does the background work of all handles, until it is dropped.
+    pub(super) async fn watch(&self, services: Services) {
+        let serving = services.opened().await;
+        tokio::join!(
+            self.watch_members(serving),
+            self.measure_lags(serving),
+            self.pursue_failures(&services, serving)
+        );
+    }
+
+    /// Watches the members and passes the node's events on.
+    async fn watch_members(&self, serving: &Serving) {
+        let handle = &serving.coordinator.handle;
+        let mut events = handle.shared.events.subscribe();
+        let period = self.membership.heartbeat_interval.min(OBSERVE_MAX).max(Duration::from_millis(1));
+        let mut tick = interval(period);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut epoch = 0;
+        loop {
+            tokio::select! {
+                biased;
+                _ = tick.tick() => self.observe(serving, &mut epoch),
+                event = events.recv() => match event {
+                    Ok(event) => self.tell(event),
+                    Err(broadcast::error::RecvError::Lagged(_)) => {}
+                    Err(broadcast::error::RecvError::Closed) => return,
+                }
+            }
+        }
+    }
+
+    fn observe(&self, serving: &Serving, epoch: &mut u64) {
+        let handle = &serving.coordinator.handle;
+        let meta = handle.meta();
+        let sightings = serving.coordinator.peers.sightings();
+        let others = meta.active().filter(|(peer, _)| *peer != handle.shared.peer).map(|(peer, member)| {
+            let sighting = sightings.get(&peer).copied().unwrap_or_default();
+            let is_connected = serving.coordinator.peers.is_connected(peer);
+            (member.node.clone(), Report { health: sighting.health, heard: sighting.heard, is_connected })
+        });
+        let events = self.members().observe(Instant::now(), &others.collect());
+        for event in events {
+            self.tell(event);
+        }
+        if meta.map.epoch != *epoch {
+            self.adopt_map(serving);
+            if *epoch != 0 {
+                self.tell(ClusterEvent::ConfigChanged(meta.map.epoch));
+            }
+            *epoch = meta.map.epoch;
+        }
+    }
+}

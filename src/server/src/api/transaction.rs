@@ -1,0 +1,364 @@
+//! Transactions and statements, for applications.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use kotoba_query::{
+    Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, Graph, Hop, Index, Map, Monitor,
+    Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
+    SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value, search::SearchView,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{Bookmark, QueryOptions, Table},
+};
+use kotoba_session as txn;
+use tokio::time::Instant;
+
+use super::cluster::KotobaCluster;
+
+/// What a statement's `$names` stand for.
+pub type Parameters = kotoba_query::Map;
+
+/// A transaction under way: statements that take effect together, or not at all. It sees one snapshot of the graph, with all that was
+/// acknowledged before it began, and what it has changed itself. Dropped, it has changed nothing.
+#[derive(Debug)]
+pub struct Transaction(txn::Transaction);
+
+impl Transaction {
+    /// Runs a statement of Cypher.
+    ///
+    /// # Errors
+    /// Where the statement cannot be carried out. Then the transaction is to be given up: a part of the statement may have
+    /// been. The same holds where this future is dropped, which cancels the statement.
+    pub async fn run(&mut self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
+        self.0.query(statement, parameters).await
+    }
+
+    /// Makes all changes, or none.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`](crate::ErrorCode::Conflict) where another transaction was in the way: nothing has changed, and
+    /// the whole transaction can be run again. [`KotobaCluster::transaction`] does that.
+    pub async fn commit(self) -> Result<(), ClusterError> {
+        self.0.commit_embedded().await
+    }
+}
+
+/// What statements are made of, for those who need other ones.
+impl Graph for Transaction {
+    fn is_spread(&self) -> bool {
+        self.0.is_spread()
+    }
+
+    async fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, Failure> {
+        self.0.scan_through(labels, fragment, after).await
+    }
+
+    fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        self.0.estimate(counted)
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        self.0.temporary_files()
+    }
+
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        self.0.csv_files()
+    }
+
+    fn pool(&self) -> Pool {
+        self.0.pool()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        self.0.monitor()
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        self.0.pending_deletes()
+    }
+
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        self.0.transactions().await
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.0.terminate_transactions(ids).await
+    }
+
+    async fn scan_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        self.0.scan_nodes(filter, after).await
+    }
+
+    async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
+        self.0.find_nodes(filters).await
+    }
+
+    async fn scan_relationships(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        self.0.scan_relationships(kinds, after).await
+    }
+
+    async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Failure> {
+        self.0.nodes(ids).await
+    }
+
+    async fn relationships(
+        &mut self,
+        ids: &[RelationshipId],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        self.0.relationships(ids).await
+    }
+
+    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
+        self.0.numeric_ids(entities).await
+    }
+
+    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
+        self.0.seek_numeric_ids(kind, ids).await
+    }
+
+    async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
+        self.0.expand(expansion, after).await
+    }
+
+    async fn create_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> Result<Arc<Node>, Failure> {
+        self.0.create_node(labels, properties).await
+    }
+
+    async fn create_relationship(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> Result<Arc<Relationship>, Failure> {
+        self.0.create_relationship(kind, start, end, properties).await
+    }
+
+    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
+        self.0.set_node(node).await
+    }
+
+    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
+        self.0.set_relationship(relationship).await
+    }
+
+    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
+        self.0.delete_relationship(id).await
+    }
+
+    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
+        self.0.delete_node(id).await
+    }
+
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        self.0.schema().await
+    }
+
+    async fn contents(&mut self) -> Result<Schema, Failure> {
+        self.0.contents().await
+    }
+
+    async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.0.change_schema(change).await
+    }
+
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        self.0.relationship_indexes()
+    }
+
+    async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.0.change_relationship_schema(change).await
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        self.0.search_indexes()
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        self.0.search_view(index).await
+    }
+
+    async fn await_search_indexes(
+        &mut self,
+        indexes: &[SearchIndex],
+        timeout: Duration,
+    ) -> Result<bool, Failure> {
+        self.0.await_search_indexes(indexes, timeout).await
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        self.0.create_search_index(index, if_missing).await
+    }
+}
+
+impl KotobaCluster {
+    /// Runs a statement of Cypher as a transaction of its own, and again where another one was in its way.
+    ///
+    /// # Errors
+    /// Where it cannot be carried out. See [`ClusterError`]: each says whether anything changed.
+    pub async fn query(&self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
+        self.query_with(statement, parameters, QueryOptions::default()).await
+    }
+
+    /// Like [`KotobaCluster::query`]. A statement that only reads gets the snapshot that the options ask for.
+    ///
+    /// # Errors
+    /// Also [`ErrorCode::Unavailable`] where the node has no such snapshot, and cannot get one.
+    pub async fn query_with(
+        &self,
+        statement: &str,
+        parameters: Parameters,
+        options: QueryOptions,
+    ) -> Result<Table, ClusterError> {
+        self.transactions().await?.query(statement, parameters, options).await
+    }
+
+    /// A bookmark that includes every transaction that this node has committed.
+    ///
+    /// # Errors
+    /// Where the node does not run.
+    pub async fn bookmark(&self) -> Result<Bookmark, ClusterError> {
+        Ok(self.transactions().await?.freshness_of_writes().bookmark)
+    }
+
+    /// Begins a transaction.
+    ///
+    /// # Errors
+    /// Where the cluster cannot begin one now.
+    pub async fn begin(&self) -> Result<Transaction, ClusterError> {
+        self.transactions().await?.begin_embedded(None).await.map(Transaction)
+    }
+
+    /// Runs something as a transaction and commits it: again, from its beginning, where another transaction was in its way.
+    /// An error gives it up.
+    ///
+    /// ```
+    /// # use kotoba_db_cluster::{ClusterError, KotobaCluster, Parameters};
+    /// # async fn example(cluster: &KotobaCluster) -> Result<(), ClusterError> {
+    /// let moved = cluster
+    ///     .transaction(|transaction| {
+    ///         Box::pin(async move {
+    ///             let taken = "MATCH (a:Account {name: 'ann'}) WHERE a.money >= 5 SET a.money = a.money - 5 RETURN a";
+    ///             if transaction.run(taken, Parameters::new()).await?.rows.is_empty() {
+    ///                 return Ok(false);
+    ///             }
+    ///             let given = "MATCH (b:Account {name: 'bob'}) SET b.money = b.money + 5";
+    ///             transaction.run(given, Parameters::new()).await?;
+    ///             Ok(true)
+    ///         })
+    ///     })
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `body`, and where the cluster cannot begin or commit.
+    pub async fn transaction<T>(
+        &self,
+        mut body: impl for<'t> FnMut(&'t mut Transaction) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
+    ) -> Result<T, ClusterError> {
+        let transactions = self.transactions().await?;
+        let (until, mut age) = (transactions.deadline(), None);
+        loop {
+            let mut transaction = Transaction(transactions.begin_embedded(age).await?);
+            age = Some(transaction.0.age());
+            let done = match body(&mut transaction).await {
+                Ok(value) => transaction.commit().await.map(|()| value),
+                Err(error) => Err(error),
+            };
+            match done {
+                Err(error) if error.code() == ErrorCode::Conflict && Instant::now() < until => {}
+                done => return done,
+            }
+        }
+    }
+
+    async fn transactions(&self) -> Result<Arc<txn::Transactions>, ClusterError> {
+        let services = self.shared().services()?;
+        Ok(Arc::clone(&self.shared().opened(&services).await?.transactions))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kotoba_consensus::placement::NodeId;
+    use kotoba_query::Value;
+    use kotoba_rpc::types::ClusterConfig;
+
+    use super::*;
+
+    async fn start(partition_count: usize) -> (tempfile::TempDir, KotobaCluster) {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ClusterConfig { partition_count, ..ClusterConfig::default() };
+        let builder = KotobaCluster::builder(NodeId("a".into())).config(config).data_dir(directory.path());
+        let mut node = builder.build().await.unwrap();
+        node.start("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        (directory, node)
+    }
+
+    async fn until_listed(node: &KotobaCluster, count: usize) {
+        while node.query("SHOW TRANSACTIONS", Parameters::new()).await.unwrap().rows.len() != count {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn an_endless_expression_blocks_neither_its_task_nor_the_only_thread() {
+        let (_directory, mut node) = start(1).await;
+        let endless = "WITH range(1, 9999) AS l RETURN any(a IN l WHERE any(b IN l WHERE any(c IN l WHERE a + b < -c)))";
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run("CREATE ()", Parameters::new()).await.unwrap();
+        tokio::select! {
+            biased;
+            ended = node.query(endless, Parameters::new()) => panic!("{ended:?}"),
+            ended = transaction.run(endless, Parameters::new()) => panic!("{ended:?}"),
+            written = node.query("CREATE ()", Parameters::new()) => drop(written.unwrap()),
+        }
+        assert!(transaction.commit().await.unwrap_err().to_string().contains("cancelled"));
+        until_listed(&node, 1).await;
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_statement_that_turns_out_long_takes_effect_once() {
+        let (_directory, mut node) = start(1).await;
+        let long = "CREATE () WITH 1 AS one RETURN reduce(s = one, i IN range(1, 300000) | s + i)";
+        node.query(long, Parameters::new()).await.unwrap();
+        let mut transaction = node.begin().await.unwrap();
+        transaction.run(&format!("{long} AS other"), Parameters::new()).await.unwrap();
+        transaction.commit().await.unwrap();
+        let counted = node.query("MATCH (n) RETURN count(n)", Parameters::new()).await.unwrap();
+        assert_eq!(counted.rows, [[Value::Integer(2)]]);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_commit_with_more_steps_than_its_session_has_turns_does_not_wait_for_itself() {
+        let (_directory, mut node) = start(24).await;
+        let create = node.query("UNWIND range(1, 100) AS i CREATE ()", Parameters::new());
+        tokio::time::timeout(std::time::Duration::from_secs(60), create).await.expect("it ends").unwrap();
+        let counted = node.query("MATCH (n) RETURN count(n)", Parameters::new()).await.unwrap();
+        assert_eq!(counted.rows, [[Value::Integer(100)]]);
+        node.stop().await.unwrap();
+    }
+}

@@ -1,0 +1,166 @@
+//! Runs the [`AbsenceDetector`], has the meta group commit its verdicts, and reports them.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{
+        LevelCommand, MetaOutcome, MetaState, NodeId,
+        absence::{AbsenceDetector, Observation, Presence, Verdict},
+        gossip::Health,
+    },
+    raft::{GroupId, PeerId},
+};
+use kotoba_db_cluster_proto::v1;
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net,
+    wire::errors,
+};
+use tokio::time::sleep_until;
+
+use super::{Services, Serving, members::Hop, status::NODE_TIMEOUT};
+
+/// Time is counted in ticks: a node that was paused does not blame the others for it.
+const TICK: Duration = Duration::from_secs(1);
+
+impl Services {
+    /// Marks members that have been missing for `delay`, and clears the marks of those that are back. Never ends.
+    pub(crate) async fn watch_absences(self, delay: Option<Duration>) {
+        let serving = self.opened().await;
+        let handle = &serving.coordinator.handle;
+        let mut detector = AbsenceDetector::new(delay);
+        loop {
+            sleep_until(serving.coordinator.peers.next_tick(TICK)).await;
+            let meta = handle.meta();
+            let seen = serving.observe(&meta);
+            detector.tick(TICK, &seen);
+            if serving.leads_meta()
+                && detector.verdict(&seen).is_some()
+                && let Err(error) = self.commit_verdict(|seen| Ok(detector.verdict(seen))).await
+            {
+                kotoba_runtime::debug!("no absence mark has changed: {error}");
+            }
+        }
+    }
+
+    /// Asks the meta group's leader to mark a failed node without the delay.
+    pub(crate) async fn request_absence(&self, node: &NodeId) -> Result<(), ClusterError> {
+        let Some(leader) = self.meta_leader(Hop::First)? else { return self.do_mark_absent(node).await };
+        let coordinator = &self.serving()?.coordinator;
+        let address = coordinator.routing.address(leader).ok_or(ClusterError::NoLeader)?;
+        let mut client = coordinator.channels.replication(&address)?;
+        let call = |request| async move { client.mark_absent(request).await };
+        let answer = net::within(NODE_TIMEOUT, v1::MarkAbsentRequest { node_id: node.0.clone() }, call).await;
+        answer.map(drop).map_err(|status| errors::of_write(&status))
+    }
+
+    /// The leader's side of [`Services::request_absence`]. It goes by its own gossip: the caller may be the one that is cut off.
+    pub(super) async fn do_mark_absent(&self, node: &NodeId) -> Result<(), ClusterError> {
+        self.meta_leader(Hop::PassedOn)?;
+        let serving = self.serving()?;
+        let refused = |why: &str| {
+            ClusterError::new(ErrorCode::MembersRefused, format!("node {node} is not marked absent: {why}"))
+        };
+        self.commit_verdict(|seen| {
+            let peer = seen.state.active_peer(node).ok_or_else(|| refused("it is not a member"))?;
+            match seen.obstacle() {
+                _ if seen.absent.contains(&peer) => Ok(None),
+                Some(obstacle) => Err(refused(&obstacle.to_string())),
+                None if serving.failed_members().contains(&peer) => Ok(Some(Verdict::Absent(peer))),
+                None => Err(refused("it has not failed")),
+            }
+        })
+        .await
+    }
+
+    /// Judges after a quorum read, so that a deposed or isolated leader appends no stale verdict.
+    async fn commit_verdict(
+        &self,
+        judge: impl FnOnce(&Observation<'_>) -> Result<Option<Verdict>, ClusterError>,
+    ) -> Result<(), ClusterError> {
+        let serving = self.serving()?;
+        if serving.coordinator.routing.level() < FeatureLevel::AVAILABILITY {
+            let what = format!("rebuilding replicas needs feature level {}", FeatureLevel::AVAILABILITY);
+            return Err(ClusterError::new(ErrorCode::Unavailable, what));
+        }
+        let _turn = self.0.settling.lock().await;
+        let meta = self.latest_meta().await?;
+        let (peer, absent) = match judge(&serving.observe(&meta))? {
+            Some(Verdict::Absent(peer)) => (peer, true),
+            Some(Verdict::Returned(peer)) => (peer, false),
+            None => return Ok(()),
+        };
+        let outcome = self.decide(LevelCommand::SetAbsent { peer, absent }.encode()).await?;
+        if let MetaOutcome::Refused(refusal) = outcome {
+            return Err(refusal.into());
+        }
+        let node = &meta.members[&peer].node;
+        if absent {
+            kotoba_runtime::warn!(
+                "node {node} is absent: its replicas are rebuilt where other nodes can take them; next: repair it, or \
+                 `member remove {node}`"
+            );
+        } else {
+            kotoba_runtime::info!("node {node} is no longer absent: it gets its replicas back");
+        }
+        Ok(())
+    }
+}
+
+impl Serving {
+    /// The members that gossip holds failed.
+    pub(crate) fn failed_members(&self) -> BTreeSet<PeerId> {
+        let sightings = self.coordinator.peers.sightings().into_iter();
+        sightings.filter(|(_, seen)| seen.health == Health::Failed).map(|(peer, _)| peer).collect()
+    }
+
+    /// Warnings for `status`. Only the meta group's leader has any, so that each is shown once.
+    pub(super) fn absence_warnings(&self) -> Vec<String> {
+        let coordinator = &self.coordinator;
+        let (meta, failed) = (coordinator.handle.meta(), self.failed_members());
+        let seen = self.observe(&meta);
+        if !self.leads_meta() || (failed.is_empty() && seen.absent.is_empty()) {
+            return Vec::new();
+        }
+        let outstanding = coordinator.handle.shared.plan(&meta, &seen.absent).outstanding();
+        let (level, mut warnings) = (coordinator.routing.level(), Vec::new());
+        for (peer, member) in meta.active() {
+            let (node, has_failed) = (&member.node, failed.contains(&peer));
+            if seen.absent.contains(&peer) {
+                let held = meta.map.partitions().filter(|group| group.living_at(peer).is_some()).count();
+                let replicas = match outstanding[&peer].to_give {
+                    0 if held == 0 => {
+                        "it holds no partition until it has returned and stayed healthy".to_owned()
+                    }
+                    0 => format!("no other node can take its {held} replicas"),
+                    moving => format!("{moving} of its replicas are still to be rebuilt"),
+                };
+                warnings.push(format!("node {node} is absent: {replicas}"));
+            } else if has_failed && let Some(obstacle) = seen.obstacle() {
+                warnings
+                    .push(format!("node {node} has failed, and its replicas are not rebuilt: {obstacle}"));
+            }
+            if has_failed && level < coordinator.peers.offered_level() {
+                warnings.push(format!(
+                    "node {node} is down and holds the feature level at {level}; next: start it, or `member remove {node}`"
+                ));
+            }
+        }
+        warnings
+    }
+
+    fn leads_meta(&self) -> bool {
+        self.coordinator.handle.hint(GroupId::META).is_some_and(|hint| hint.leads())
+    }
+
+    fn observe<'a>(&self, state: &'a MetaState) -> Observation<'a> {
+        let shared = &self.coordinator.handle.shared;
+        let (own, sick) = (shared.peer, shared.health.borrow().sick.clone());
+        let sickness = |peer| sick.get(&peer).copied();
+        let sightings = self.coordinator.peers.sightings().into_iter();
+        let others = sightings.map(|(peer, seen)| (peer, Presence::of_peer(&seen, sickness(peer))));
+        let presence = others.chain([(own, Presence::of(sickness(own)))]).collect();
+        Observation { own, state, absent: shared.absent(), presence }
+    }
+}

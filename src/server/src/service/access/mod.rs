@@ -1,0 +1,129 @@
+//! Access control for the gRPC port: `methods` says what each method requires, and `gate` enforces it before any service sees a call.
+//!
+//! A call is a *peer's* unless its certificate is a client's or it lacks the cluster secret. A peer names itself as a member by its
+//! data directory's id, which is no secret: so without mutual TLS or a cluster secret anybody can pose as a member.
+
+mod gate;
+mod methods;
+
+use std::{net::SocketAddr, task::Poll, time::Duration};
+
+use futures_util::{StreamExt as _, stream};
+use kotoba_node::users::Login;
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::{
+        credentials::Credentials,
+        exposure::Exposure,
+        is_certified_client,
+        secret::{ClusterSecret, OPEN_PEER_CALLS, SECRET_HEADER},
+    },
+    types::Role,
+};
+use tokio::time::timeout;
+use tonic::{Request, Status, codegen::http::Extensions};
+
+use super::{Answers, Services, Serving};
+
+/// How long a node tries to fetch the latest users, before it goes by those it knows.
+const CATCH_UP: Duration = Duration::from_millis(500);
+
+/// How clients and peers get at a node.
+#[derive(Debug)]
+pub(crate) struct Access {
+    /// Where it serves Bolt to its own machine.
+    pub(crate) local_bolt: Option<SocketAddr>,
+    pub(crate) exposure: Exposure,
+    /// Its gRPC services ask nobody for a password.
+    pub(crate) without_passwords: bool,
+    pub(crate) cluster_secret: Option<ClusterSecret>,
+}
+
+impl Access {
+    /// For `status`.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let is_closed = self.exposure.grpc.1.is_some()
+            || self.cluster_secret.as_ref().is_some_and(ClusterSecret::is_required);
+        let mut warnings = self.exposure.warnings();
+        warnings.extend((!is_closed).then(|| OPEN_PEER_CALLS.to_owned()));
+        warnings
+    }
+
+    /// Refuses a call that is not a peer's.
+    fn authenticate_peer(&self, connection: &Extensions, token: Option<&[u8]>) -> Result<(), ClusterError> {
+        if is_certified_client(connection) {
+            let what = "only a node may make this call, and the certificate is that of a client";
+            return Err(ClusterError::new(ErrorCode::Tls, what));
+        }
+        self.cluster_secret.as_ref().map_or(Ok(()), |secret| secret.verify(token))
+    }
+}
+
+/// What the gate has found out about a call.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Permit {
+    pub(super) login: Login,
+    /// The role that its method needs.
+    needed: Option<Role>,
+}
+
+impl Permit {
+    pub(super) fn of<M>(request: &Request<M>) -> Self {
+        request.extensions().get().cloned().unwrap_or_default()
+    }
+}
+
+impl Serving {
+    /// Checks a client's password.
+    pub(super) async fn authenticate(
+        &self,
+        credentials: Option<Credentials>,
+        address: Option<SocketAddr>,
+    ) -> Result<Login, ClusterError> {
+        self.users.authenticate(credentials, address, self.catch_up()).await
+    }
+
+    async fn catch_up(&self) {
+        let _ = timeout(CATCH_UP, self.transactions.latest_registers()).await;
+    }
+}
+
+impl Services {
+    /// A node may come by itself, but only an admin announces one.
+    pub(super) fn authorize_join(
+        &self,
+        request: &Request<kotoba_db_cluster_proto::v1::JoinRequest>,
+    ) -> Result<(), ClusterError> {
+        if request.get_ref().incarnation.is_empty() {
+            return self.serving()?.users.authorize(
+                &Permit::of(request).login,
+                Some(Role::Admin),
+                "adding a member",
+            );
+        }
+        let token = request.metadata().get(SECRET_HEADER).map(|token| token.as_bytes());
+        self.0.access.authenticate_peer(request.extensions(), token)
+    }
+
+    /// Ends a stream when its login expires or loses the role.
+    pub(super) fn while_permitted<T: Send + 'static>(
+        &self,
+        permit: Permit,
+        mut answers: Answers<T>,
+    ) -> Answers<T> {
+        let (services, Permit { login, needed }) = (self.clone(), permit);
+        let mut expiry =
+            Some(Box::pin(async move { services.opened().await.users.expiry(&login, needed).await }));
+        Box::pin(stream::poll_fn(move |context| {
+            match expiry.as_mut().map(|expiry| expiry.as_mut().poll(context)) {
+                Some(Poll::Pending) => answers.poll_next_unpin(context),
+                Some(Poll::Ready(())) => {
+                    expiry = None;
+                    // Without one of our codes, which would say that nothing under way has taken effect.
+                    Poll::Ready(Some(Err(Status::unavailable("the users have changed: connect again"))))
+                }
+                None => Poll::Ready(None),
+            }
+        }))
+    }
+}

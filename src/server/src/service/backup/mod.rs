@@ -1,0 +1,93 @@
+//! A partition's whole state for a backup.
+
+mod negotiation;
+
+use std::sync::{Mutex, MutexGuard};
+
+use futures_util::stream;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{placement::Register, raft::ReadMode};
+use kotoba_db_cluster_proto::v1;
+use kotoba_node::{
+    handle::{ReadUntil, of_request},
+    reads::remote,
+    state::local::{BackupFormat, Frames},
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::connection_state,
+    types::catalogue::Catalogue,
+    wire::{backup, errors},
+};
+use tokio::time::Instant;
+use tonic::Request;
+
+use self::negotiation::Negotiation;
+use super::{Answers, Services};
+
+impl Services {
+    pub(super) async fn do_begin_backup(
+        &self,
+        request: Request<v1::BeginBackupRequest>,
+    ) -> Result<v1::BeginBackupResponse, ClusterError> {
+        lock(&connection_state(request.extensions())).has_begun = true;
+        self.serving()?.transactions.begin_backup().await
+    }
+
+    /// The state with everything that was acknowledged before; it is of one moment, however long the stream takes.
+    pub(super) async fn do_backup_partition(
+        &self,
+        request: Request<v1::BackupPartitionRequest>,
+    ) -> Result<Answers<v1::BackupPart>, ClusterError> {
+        let coordinator = &self.serving()?.coordinator;
+        let partition = coordinator.checked_partition(request.get_ref().partition)?;
+        let stated = backup::stated_level(&request)?;
+        if let Some(fault) = coordinator.routing.fault(partition.group()) {
+            return Err(fault);
+        }
+        if !coordinator.routing.is_here(partition.group()) {
+            let what = format!("this node has no replica of partition {}", partition.0);
+            return Err(ClusterError::new(ErrorCode::NotFound, what));
+        }
+        let read = coordinator.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
+        read.await.map_err(|error| of_request(error, partition))?;
+
+        let (shared, began) = (&coordinator.handle.shared, Instant::now());
+        let latest = coordinator.reads.clock(partition)?.max(shared.known());
+        let negotiation = connection_state(request.extensions());
+        let format = match stated {
+            Some(FeatureLevel::FIRST) => BackupFormat::First { latest },
+            Some(level) => BackupFormat::UpTo(level),
+            None => lock(&negotiation).format(partition, began),
+        };
+        let is_first = matches!(format, BackupFormat::First { .. });
+        if is_first && !Catalogue::decode(shared.registers().get(Register::Catalogue))?.is_empty() {
+            return Err(backup::refusal("the cluster has indexes or constraints", FeatureLevel::CATALOGUE));
+        }
+        let meta = coordinator.routing.meta();
+        let places = meta.map.partition(partition).into_iter().flat_map(|group| &group.replicas);
+        let replicas = places.map(|place| u32::from(!place.peer.is_tie_breaker())).sum();
+        let delivered = std::iter::from_fn(move || {
+            if stated.is_none() && !is_first {
+                lock(&negotiation).delivered(partition, replicas, latest, began..Instant::now());
+            }
+            None
+        });
+        parts(Box::new(coordinator.reads.snapshot(partition, format)?.chain(delivered))).await
+    }
+}
+
+/// Reads the first frame before it answers: released clients show an error's code only if it precedes the stream.
+async fn parts(frames: Frames) -> Result<Answers<v1::BackupPart>, ClusterError> {
+    let next = |mut frames: Frames| remote::blocking(move || Ok((frames.next().transpose()?, frames)));
+    let (first, rest) = next(frames).await?;
+    let frames: Frames = Box::new(first.map(Ok).into_iter().chain(rest));
+    Ok(Box::pin(stream::try_unfold(frames, move |frames| async move {
+        let (data, frames) = next(frames).await.map_err(|error| errors::status(&error))?;
+        Ok(data.map(|data| (v1::BackupPart { data }, frames)))
+    })))
+}
+
+fn lock(negotiation: &Mutex<Negotiation>) -> MutexGuard<'_, Negotiation> {
+    negotiation.lock().expect("no holder of this lock panics")
+}

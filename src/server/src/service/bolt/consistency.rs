@@ -1,0 +1,132 @@
+//! Consistency levels and bookmarks, as drivers choose and are told them.
+
+use std::sync::Arc;
+
+use kotoba_bolt::{Notification, Severity};
+use kotoba_query::{Failure, Map, Value};
+use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
+use kotoba_session::statement::options::INVALID_BOOKMARK;
+
+/// Drivers report this one at once, also when they ask for a routing table.
+const INVALID_ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
+const CATEGORY: &str = "GENERIC";
+/// Precedes the timestamp of a bookmark that includes its own commit. Earlier ones have their transaction's start timestamp.
+const INCLUSIVE: &str = "c";
+
+/// Applies the parameters of a URL, or with the prefix `kotoba.` a transaction's metadata.
+pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Result<QueryOptions, Failure> {
+    let text = |name: &str| {
+        let (_, value) = entries.iter().find(|(key, _)| key.strip_prefix(prefix) == Some(name))?;
+        Some(match value {
+            Value::String(text) => text.to_string(),
+            Value::Integer(number) => number.to_string(),
+            // JavaScript's numbers are floats.
+            Value::Float(number) => number.to_string(),
+            _ => "neither a string nor a number".to_owned(),
+        })
+    };
+    options.with(text("consistency").as_deref(), text("max_staleness_ms").as_deref()).map_err(|error| {
+        let place = if prefix.is_empty() { "the URL" } else { "the transaction's metadata" };
+        Failure { code: INVALID_ARGUMENT, message: format!("In {place}, {}.", error.what()) }
+    })
+}
+
+/// Adds a client's bookmarks, which begin with `prefix`. One that may not include its commit makes a session read strong.
+pub(super) fn add_bookmarks(
+    options: &mut QueryOptions,
+    bookmarks: &[Arc<str>],
+    prefix: &str,
+) -> Result<(), Failure> {
+    for bookmark in bookmarks {
+        let foreign = || Failure {
+            code: INVALID_BOOKMARK,
+            message: format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it."),
+        };
+        let own = bookmark.strip_prefix(prefix).ok_or_else(foreign)?;
+        let inclusive = own.strip_prefix(INCLUSIVE);
+        options.after = options.after.max(inclusive.unwrap_or(own).parse().map_err(|_| foreign())?);
+        if inclusive.is_none() {
+            options.level = ReadLevel::Strong;
+        }
+    }
+    Ok(())
+}
+
+/// Nodes of earlier versions refuse an inclusive bookmark.
+pub(super) fn bookmark_text(prefix: &str, bookmark: Bookmark, is_inclusive: bool) -> String {
+    format!("{prefix}{}{bookmark}", if is_inclusive { INCLUSIVE } else { "" })
+}
+
+/// JavaScript's driver drops unknown fields of a summary, so a weak read is reported as a notification.
+pub(super) fn notification(freshness: &Freshness) -> Option<Notification> {
+    (freshness.level != ReadLevel::Strong).then(|| {
+        let age = freshness.age_millis().map_or_else(|| "unknown".to_owned(), |millis| millis.to_string());
+        Notification {
+            code: "Kotoba.ClientNotification.Transaction.WeakRead".into(),
+            title: "The snapshot may lack recent writes.".into(),
+            description: format!("consistency={} age_ms={age}", freshness.level).into(),
+            severity: Severity::Information,
+            category: CATEGORY.into(),
+            position: None,
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn metadata_overrides_the_url_and_nonsense_names_its_place() {
+        let map = |entries: &[(&str, Value)]| {
+            Map::from_iter(entries.iter().map(|(key, value)| ((*key).into(), value.clone())))
+        };
+        let text = |text: &str| Value::String(text.into());
+        let url = map(&[
+            ("consistency", text("Eventual")),
+            ("max_staleness_ms", text("500")),
+            ("policy", text("x")),
+        ]);
+        let url = choose(QueryOptions::default(), &url, "").unwrap();
+        assert_eq!(url, QueryOptions::eventual(Some(Duration::from_millis(500))));
+        let metadata = |key, value| choose(url, &map(&[(key, value)]), "kotoba.");
+        assert_eq!(metadata("consistency", text("strong")), Ok(url));
+        assert_eq!(metadata("kotoba.consistency", text("strong")).unwrap().level, ReadLevel::Strong);
+        assert_eq!(
+            metadata("kotoba.max_staleness_ms", Value::Float(20.0)).unwrap().max_staleness,
+            Some(Duration::from_millis(20))
+        );
+        assert!(
+            metadata("kotoba.consistency", text("weak"))
+                .unwrap_err()
+                .message
+                .contains("strong, session or eventual")
+        );
+        assert!(
+            metadata("kotoba.max_staleness_ms", Value::Integer(-1)).unwrap_err().message.contains("metadata")
+        );
+    }
+
+    #[test]
+    fn a_bookmark_of_an_earlier_version_makes_a_read_strong() {
+        let add = |bookmarks: &[String]| {
+            let mut options = QueryOptions::session(Bookmark::default());
+            add_bookmarks(
+                &mut options,
+                &Vec::from_iter(bookmarks.iter().map(|text| text.as_str().into())),
+                "kdb:a:",
+            )
+            .map(|()| options)
+        };
+        let [new, old] = [(7, true), (5, false)]
+            .map(|(at, is_inclusive)| bookmark_text("kdb:a:", Bookmark(at), is_inclusive));
+        assert_eq!(add(std::slice::from_ref(&new)), Ok(QueryOptions::session(Bookmark(7))));
+        assert_eq!(
+            add(&[old, new]).map(|options| (options.level, options.after)),
+            Ok((ReadLevel::Strong, Bookmark(7)))
+        );
+        assert!(add(&["kdb:b:c7".to_owned()]).is_err());
+    }
+}

@@ -1,0 +1,301 @@
+//! What is done about a driver's requests.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_bolt::{
+    Access, Credentials, Fetch, Notification, NotificationFilter, Request, RoutingTable, Run,
+    TransactionOptions,
+};
+use kotoba_node::{
+    handle::calls::{Call, Ending},
+    users::Login,
+};
+use kotoba_query::{Error, Failure, Map, Summary, Value};
+use kotoba_rpc::{
+    net::credentials,
+    types::{QueryOptions, ReadLevel},
+};
+use kotoba_session::{
+    statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
+    supervision::activity::{Client, Protocol},
+};
+use tokio::time::Instant;
+
+use super::{
+    consistency,
+    listen::Guest,
+    routes::{self, Routing},
+};
+use crate::service::{
+    Serving,
+    timing::{StatementClock, Stopwatch},
+};
+
+/// The one database there is.
+const DATABASE: &str = "neo4j";
+/// Where tools ask which databases there are. It is the same one, for reading and for commands about users.
+const SYSTEM: &str = "system";
+const UNAUTHORIZED: &str = "Neo.ClientError.Security.Unauthorized";
+/// Rows that are read at a time.
+const ROWS: usize = 1000;
+
+/// What came of a request.
+pub(super) enum Done {
+    Nothing,
+    LoggedOn(Login),
+    Route(RoutingTable),
+    /// With `is_under_way` the statement still has to find its rows.
+    Open {
+        columns: Vec<Arc<str>>,
+        took: Duration,
+        is_under_way: bool,
+    },
+    Rows(Batch, Rest),
+    Committed {
+        bookmark: Option<String>,
+    },
+}
+
+/// What is behind some rows.
+pub(super) enum Rest {
+    /// More that were asked for: this is what is left of the request.
+    Wanted(Request),
+    /// More, when the client asks.
+    Waits,
+    None {
+        summary: Box<Summary>,
+        took: Duration,
+        database: &'static str,
+        bookmark: Option<String>,
+        notifications: Vec<Notification>,
+    },
+}
+
+/// One client's requests, from a reset to the next.
+pub(super) struct Requests {
+    guest: Arc<Guest>,
+    pub(super) session: Session,
+    database: &'static str,
+    bookmark_prefix: OnceLock<String>,
+    /// Of the latest transaction.
+    notification_filter: NotificationFilter,
+    /// When the latest result became available.
+    opened: Instant,
+    /// From the first request on.
+    clock: Option<StatementClock>,
+}
+
+impl Requests {
+    pub(super) fn new(guest: Arc<Guest>, serving: &Serving, login: Login) -> Self {
+        let client = Client {
+            connection_id: guest.connection_id(),
+            wants_early_uniqueness: !guest.defers_uniqueness,
+            ..Client::new(Protocol::Bolt, login, guest.address)
+        };
+        Self {
+            guest,
+            session: Session::new(Arc::clone(&serving.transactions), client),
+            database: DATABASE,
+            bookmark_prefix: OnceLock::new(),
+            notification_filter: NotificationFilter::default(),
+            opened: Instant::now(),
+            clock: None,
+        }
+    }
+
+    pub(super) async fn answer(
+        &mut self,
+        login: &Login,
+        routing: Routing,
+        url: &Map,
+        request: Request,
+    ) -> Result<Done, Error> {
+        let guest = Arc::clone(&self.guest);
+        let serving = guest.services.serving().map_err(failure)?;
+        // An error drops it while it runs, which counts the statement as failed.
+        let mut clock = self.clock.take().unwrap_or_else(|| StatementClock::new(serving, Call::BoltRun));
+        match &request {
+            Request::Run(run) => clock.begin(&run.statement),
+            Request::Pull(_) | Request::Discard(_) => clock.resume(),
+            _ => clock.end(Ending::Done),
+        }
+        let done = match request {
+            Request::LogOn(credentials) => {
+                Done::LoggedOn(Box::pin(log_on(&guest, serving, credentials)).await?)
+            }
+            // Drivers log on anew after this code.
+            _ if !serving.users.allows(login, None) => {
+                let message = "The users have changed since this connection logged on: log on again.";
+                return Err(refusal("Neo.ClientError.Security.AuthorizationExpired", message));
+            }
+            Request::Route(route) => {
+                refuse_impersonation(route.impersonated_user.as_deref())?;
+                let database = database(route.database.as_deref())?;
+                // A driver files the table under the name in it. Having none under the name that it asked for, it would depend
+                // on its first address for every session.
+                let database =
+                    if route.database.as_ref().is_some_and(|name| !name.is_empty()) { database } else { "" };
+                Done::Route(routes::table(&guest.services, serving, routing, &route, database)?)
+            }
+            Request::Begin(options) => {
+                let terms = self.terms(serving, routing, url, &options)?;
+                self.session.begin(terms, options.metadata).await?;
+                Done::Nothing
+            }
+            Request::Run(run) => self.run(serving, routing, url, run).await?,
+            Request::Pull(fetch) => {
+                let (rows, rest) = self.fetch(serving, fetch, Request::Pull).await?;
+                Done::Rows(rows, rest)
+            }
+            Request::Discard(Fetch { result, rows_max: None }) => {
+                let summary = self.session.close(result.0).await?;
+                Done::Rows(Batch::default(), self.end(serving, summary))
+            }
+            Request::Discard(fetch) => {
+                Done::Rows(Batch::default(), self.fetch(serving, fetch, Request::Discard).await?.1)
+            }
+            Request::Commit => {
+                let stopwatch = Stopwatch::start(&serving.coordinator.handle.shared, Call::BoltCommit);
+                stopwatch.stop_with(Box::pin(self.session.commit()).await)?;
+                Done::Committed { bookmark: self.bookmark(serving) }
+            }
+            Request::Rollback | Request::Reset => {
+                self.session.roll_back();
+                Done::Nothing
+            }
+        };
+        match done {
+            Done::Rows(_, Rest::None { .. }) => clock.end(Ending::Done),
+            _ => clock.pause(),
+        }
+        self.clock = Some(clock);
+        Ok(done)
+    }
+
+    async fn run(&mut self, serving: &Serving, routing: Routing, url: &Map, run: Run) -> Result<Done, Error> {
+        let Run { result, statement, parameters, auto_commit } = run;
+        let began = Instant::now();
+        let columns = match auto_commit {
+            None => Box::pin(self.session.run(result.0, &statement, parameters)).await?,
+            Some(options) => {
+                let terms = self.terms(serving, routing, url, &options)?;
+                self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await?
+            }
+        };
+        self.opened = Instant::now();
+        Ok(Done::Open {
+            columns,
+            took: self.opened - began,
+            is_under_way: self.session.is_under_way(result.0),
+        })
+    }
+
+    async fn fetch(
+        &mut self,
+        serving: &Serving,
+        Fetch { result, rows_max }: Fetch,
+        again: fn(Fetch) -> Request,
+    ) -> Result<(Batch, Rest), Error> {
+        let wanted = rows_max.map_or(ROWS, |most| usize::try_from(most).unwrap_or(ROWS).min(ROWS));
+        let (batch, summary) = self.session.next(result.0, wanted).await?;
+        let rest = match (summary, rows_max.map(|most| most.saturating_sub(batch.rows.len() as u64))) {
+            (Some(summary), _) => self.end(serving, summary),
+            (None, Some(0)) => Rest::Waits,
+            (None, rows_max) => Rest::Wanted(again(Fetch { result, rows_max })),
+        };
+        Ok((batch, rest))
+    }
+
+    fn end(&mut self, serving: &Serving, summary: Summary) -> Rest {
+        let (took, bookmark) = (self.opened.elapsed(), self.bookmark(serving));
+        let mut notifications =
+            Vec::from_iter(self.session.freshness.as_ref().and_then(consistency::notification));
+        notifications.append(&mut self.session.notifications);
+        notifications.retain(|notification| self.notification_filter.admits(notification));
+        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark, notifications }
+    }
+
+    /// Checks the options of a new transaction, and whether it is better run at another node.
+    fn terms(
+        &mut self,
+        serving: &Serving,
+        routing: Routing,
+        url: &Map,
+        options: &TransactionOptions,
+    ) -> Result<BeginOptions, Error> {
+        refuse_impersonation(options.impersonated_user.as_deref())?;
+        self.database = database(options.database.as_deref())?;
+        self.notification_filter.clone_from(&options.notifications);
+        let chosen = consistency::choose(QueryOptions::default(), url, "")?;
+        let mut chosen = consistency::choose(chosen, &options.metadata, "kotoba.")?;
+        consistency::add_bookmarks(&mut chosen, &options.bookmarks, self.bookmark_prefix(serving))?;
+        if options.access == Access::Write {
+            chosen.level = ReadLevel::Strong;
+        }
+        routes::admit(&self.guest.services, serving, routing, chosen.level).map_err(failure)?;
+        let as_of = ["kotoba.as_of", "asOf"].iter().find_map(|key| options.metadata.get(*key));
+        let as_of = as_of
+            .filter(|moment| **moment != Value::Null)
+            .map(|moment| serving.transactions.point_in_time(moment));
+        Ok(BeginOptions {
+            as_of: as_of.transpose().map_err(failure)?,
+            timeout: options.timeout,
+            only_reads: options.access == Access::Read || self.database == SYSTEM,
+            is_administrative: options.access == Access::Write,
+            ..chosen.into()
+        })
+    }
+
+    /// Names the cluster and the transaction, once that has ended.
+    fn bookmark(&self, serving: &Serving) -> Option<String> {
+        let freshness = self.session.freshness.filter(|_| !self.session.is_in_transaction())?;
+        let is_inclusive = serving.coordinator.routing.level() >= FeatureLevel::CHANGE_ROWS;
+        Some(consistency::bookmark_text(self.bookmark_prefix(serving), freshness.bookmark, is_inclusive))
+    }
+
+    fn bookmark_prefix(&self, serving: &Serving) -> &str {
+        self.bookmark_prefix.get_or_init(|| format!("kdb:{}:", serving.coordinator.routing.meta().cluster_id))
+    }
+}
+
+async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> Result<Login, Error> {
+    let credentials = match credentials {
+        Credentials::None => None,
+        Credentials::Basic { user, password } => Some(credentials::Credentials::new(&*user, &*password)),
+        Credentials::Other { scheme, .. } => {
+            let message = format!("The authentication scheme '{scheme:.100}' is not known here: use basic.");
+            return Err(refusal(UNAUTHORIZED, message));
+        }
+    };
+    let login = serving.authenticate(credentials, guest.address).await.map_err(failure)?;
+    if login.is_anonymous() && !guest.is_trusted {
+        let message = "The cluster has no users, so Bolt is served on loopback only, and beside mutual TLS only with \
+                       --bolt-address: add a user with `kotoba-cluster user add NAME`.";
+        return Err(refusal(UNAUTHORIZED, message));
+    }
+    guest.stay().map_err(failure)?;
+    Ok(login)
+}
+
+fn database(named: Option<&str>) -> Result<&'static str, Error> {
+    let named = named.filter(|named| !named.is_empty()).unwrap_or(DATABASE);
+    [DATABASE, SYSTEM].into_iter().find(|known| known.eq_ignore_ascii_case(named)).ok_or_else(|| {
+        let message =
+            format!("There is no database '{named:.100}': a cluster has one. Name none, or '{DATABASE}'.");
+        refusal("Neo.ClientError.Database.DatabaseNotFound", message)
+    })
+}
+
+fn refuse_impersonation(user: Option<&str>) -> Result<(), Error> {
+    let Some(user) = user.filter(|user| !user.is_empty()) else { return Ok(()) };
+    let message = format!("Nobody can act as another user here: log on as '{user:.100}'.");
+    Err(refusal("Neo.ClientError.Security.Forbidden", message))
+}
+
+fn refusal(code: &'static str, message: impl Into<String>) -> Error {
+    Failure { code, message: message.into() }.into()
+}

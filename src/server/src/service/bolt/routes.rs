@@ -1,0 +1,280 @@
+//! The table that leads drivers to the fit nodes, and the refusal that makes them leave the others.
+//!
+//! Any node takes any statement, so drivers need no other table when a leader dies. Writes go to the voters' nodes, and reads to the
+//! client's zone.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use kotoba_bolt::{Client, Route, RoutingTable};
+use kotoba_consensus::placement::{Duty, health::Sickness};
+use kotoba_query::{Failure, Value};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{QueryOptions, ReadLevel},
+};
+
+use super::{consistency, host};
+use crate::service::{Services, Serving};
+
+/// How long drivers may use a table. Refreshes should be rare: one that meets a hanging node stalls all of a driver's sessions.
+/// But a driver returns to a node that it has forgotten only with the next table.
+const LIFETIME: Duration = Duration::from_secs(60);
+/// The lifetime of a table that lacks a node.
+const PARTIAL_LIFETIME: Duration = Duration::from_secs(10);
+/// The lifetime for [`Routing::TableOnly`].
+const SHORT_LIFETIME: Duration = Duration::from_secs(1);
+
+/// How a client can be led to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Routing {
+    Direct,
+    /// It follows tables, and forgets a node that answers `DatabaseUnavailable`.
+    Full,
+    /// neo4rs forgets no node after an error, and its pooled connections do not say whether it follows tables.
+    TableOnly,
+}
+
+impl Routing {
+    pub(super) fn of(client: &Client) -> Self {
+        match &client.user_agent {
+            Some(agent) if agent.starts_with("neo4rs") => Self::TableOnly,
+            _ if client.is_routed => Self::Full,
+            _ => Self::Direct,
+        }
+    }
+}
+
+/// A member that drivers can connect to.
+struct Server {
+    address: String,
+    is_own: bool,
+    is_fit: bool,
+    is_connected: bool,
+    is_learner: bool,
+    zone: Option<String>,
+}
+
+/// Refuses a new transaction that is better run at another node.
+pub(super) fn admit(
+    services: &Services,
+    serving: &Serving,
+    routing: Routing,
+    level: ReadLevel,
+) -> Result<(), ClusterError> {
+    if routing != Routing::Direct {
+        serving.transactions.drain.note_routed_request();
+    }
+    if routing != Routing::Full || serving.is_fit_for_clients(serving.coordinator.handle.shared.peer) {
+        return Ok(());
+    }
+    let cause = own_sickness(serving);
+    if eligible(&servers(services, serving), cause, level).iter().any(|server| server.is_own) {
+        return Ok(());
+    }
+    let why = cause.map_or("it is stopping or leaving the cluster", Sickness::description);
+    let what = format!("node {} sends its clients to other nodes: {why}", services.node_id());
+    Err(ClusterError::new(ErrorCode::Unavailable, what))
+}
+
+/// The table for a client.
+pub(super) fn table(
+    services: &Services,
+    serving: &Serving,
+    routing: Routing,
+    route: &Route,
+    database: &str,
+) -> Result<RoutingTable, Failure> {
+    let level = consistency::choose(QueryOptions::default(), &route.context, "")?.level;
+    let zone = match route.context.get("zone") {
+        Some(Value::String(zone)) => Some(&**zone),
+        _ => None,
+    };
+    let (servers, sickness) = (servers(services, serving), own_sickness(serving));
+    let Roles { routers, readers, writers } = Roles::of(&servers, sickness, level, zone);
+    let voters_and_learners =
+        serving.coordinator.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
+    let lifetime = match routing {
+        Routing::TableOnly => SHORT_LIFETIME,
+        _ if choose(&servers, sickness).len() < voters_and_learners => PARTIAL_LIFETIME,
+        _ => LIFETIME,
+    };
+    let addresses = |chosen: Vec<&Server>| match route.address.as_deref() {
+        // What has led the client to the only node leads it there again, whatever that is called elsewhere.
+        Some(given) if serving.transactions.is_alone() => vec![given.into()],
+        given => {
+            let alias = given.filter(|given| is_alias(given, &servers));
+            alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect()
+        }
+    };
+    let [routers, readers, writers] = [routers, readers, writers].map(addresses);
+    Ok(RoutingTable { lifetime, database: database.into(), routers, readers, writers })
+}
+
+/// The servers of a table.
+struct Roles<'s> {
+    routers: Vec<&'s Server>,
+    readers: Vec<&'s Server>,
+    writers: Vec<&'s Server>,
+}
+
+impl<'s> Roles<'s> {
+    /// Without a zone of its own, a client is taken to be in this node's.
+    fn of(
+        servers: &'s [Server],
+        own_sickness: Option<Sickness>,
+        level: ReadLevel,
+        zone: Option<&str>,
+    ) -> Self {
+        let own_zone = servers.iter().find(|server| server.is_own).and_then(|own| own.zone.as_deref());
+        let in_zone = |zone| move |server: &Server| server.zone.as_deref() == Some(zone);
+        let mut routers = eligible(servers, own_sickness, level);
+        let zone = zone.into_iter().chain(own_zone).find(|zone| routers.iter().copied().any(in_zone(*zone)));
+        let is_near = |server: &Server| zone.is_none_or(|zone| in_zone(zone)(server));
+        // Drivers ask the first router for their next table.
+        routers.sort_by_key(|server| !is_near(server));
+        let readers = routers.iter().copied().filter(|server| is_near(server)).collect();
+        let mut writers = choose(servers, own_sickness);
+        if writers.iter().any(|server| !server.is_learner) {
+            writers.retain(|server| !server.is_learner);
+        }
+        Self { routers, readers, writers }
+    }
+}
+
+/// The servers that can serve a level. An isolated node still serves the weak ones, and comes first.
+fn eligible(servers: &[Server], own_sickness: Option<Sickness>, level: ReadLevel) -> Vec<&Server> {
+    if own_sickness != Some(Sickness::Isolated) || level == ReadLevel::Strong {
+        return choose(servers, own_sickness);
+    }
+    let mut all: Vec<_> = servers.iter().filter(|server| server.is_own || server.is_connected).collect();
+    all.sort_by_key(|server| !server.is_own);
+    all
+}
+
+fn own_sickness(serving: &Serving) -> Option<Sickness> {
+    let shared = &serving.coordinator.handle.shared;
+    shared.health.borrow().sick.get(&shared.peer).copied()
+}
+
+fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
+    let coordinator = &serving.coordinator;
+    let (meta, has_users) = (coordinator.routing.meta(), serving.users.exist());
+    let servers = meta.active().filter_map(|(peer, member)| {
+        let is_own = peer == coordinator.handle.shared.peer;
+        let address = if is_own {
+            services.bolt_address(serving)?
+        } else {
+            // A tie-breaker is a small machine, far from the data.
+            let advertised = coordinator.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
+            let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
+            if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? }
+        };
+        Some(Server {
+            address,
+            is_own,
+            is_fit: serving.is_fit_for_clients(peer),
+            is_connected: coordinator.peers.is_connected(peer),
+            is_learner: member.duty == Duty::Learn,
+            zone: meta.zones.get(&member.node).map(ToString::to_string),
+        })
+    });
+    servers.collect()
+}
+
+/// The servers that clients should use: the fit ones, or else this one. An isolated node cannot judge the others, and names all.
+fn choose(servers: &[Server], own_sickness: Option<Sickness>) -> Vec<&Server> {
+    let is_isolated = own_sickness == Some(Sickness::Isolated);
+    let chosen: Vec<_> =
+        servers.iter().filter(|server| if is_isolated { !server.is_own } else { server.is_fit }).collect();
+    if chosen.is_empty() { servers.iter().filter(|server| server.is_own).collect() } else { chosen }
+}
+
+/// Drivers tell every node the address that they were given, so that need not be this node's, nor one that lives. Where it is
+/// no node's it is a tunnel's or a balancer's, and may be all the client reaches.
+fn is_alias(given: &str, servers: &[Server]) -> bool {
+    let plain = |address: &str| address.replace("localhost:", "127.0.0.1:");
+    servers.iter().all(|server| plain(&server.address) != plain(given))
+}
+
+fn is_loopback(address: &str) -> bool {
+    host(address) == "localhost"
+        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+}
+
+fn on_loopback(address: &str) -> String {
+    if is_loopback(address) { address.to_owned() } else { address.replacen(host(address), "127.0.0.1", 1) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Servers at ports from 1 on. The first is this node.
+    fn cluster(fitness: &[bool]) -> Vec<Server> {
+        let server = |(port, &is_fit)| Server {
+            address: format!("127.0.0.1:{port}"),
+            is_own: port == 1,
+            is_fit,
+            is_connected: is_fit,
+            is_learner: false,
+            zone: None,
+        };
+        (1..).zip(fitness).map(server).collect()
+    }
+
+    #[test]
+    fn a_table_has_the_fit_nodes_and_is_never_empty() {
+        for (fitness, cause, ports) in [
+            (&[true, false, true][..], None, "13"),
+            (&[false, true, true], Some(Sickness::SlowDisk), "23"),
+            (&[false, false, false], Some(Sickness::SlowDisk), "1"),
+            (&[false, false, false], Some(Sickness::Isolated), "23"),
+            (&[false], Some(Sickness::Isolated), "1"),
+        ] {
+            let chosen: String = choose(&cluster(fitness), cause)
+                .iter()
+                .filter_map(|server| server.address.chars().last())
+                .collect();
+            assert_eq!(chosen, ports, "{fitness:?}, {cause:?}");
+        }
+    }
+
+    #[test]
+    fn writes_go_to_voters_and_reads_to_the_nearest_zone_that_serves_them() {
+        let (strong, weak, isolated) = (ReadLevel::Strong, ReadLevel::Eventual, Some(Sickness::Isolated));
+        // This node and the next are learners in the west, and the others vote in the east.
+        for (fitness, cause, level, zone, readers, writers) in [
+            ([true, true, true, true], None, strong, None, "12", "34"),
+            ([true, true, true, true], None, weak, Some("east"), "34", "34"),
+            ([true, true, true, true], None, weak, Some("north"), "12", "34"),
+            ([false, false, true, true], Some(Sickness::SlowDisk), weak, Some("west"), "34", "34"),
+            ([false, true, false, false], isolated, weak, Some("east"), "12", "34"),
+            ([false, false, false, false], isolated, strong, Some("east"), "34", "34"),
+            ([true, false, false, false], None, strong, None, "1", "1"),
+        ] {
+            let mut servers = cluster(&fitness);
+            for (place, server) in servers.iter_mut().enumerate() {
+                (server.is_learner, server.zone) = (place < 2, Some(["west", "east"][place / 2].to_owned()));
+            }
+            let roles = Roles::of(&servers, cause, level, zone);
+            let ports = |chosen: &[&Server]| {
+                String::from_iter(chosen.iter().filter_map(|server| server.address.chars().last()))
+            };
+            assert_eq!(
+                [ports(&roles.readers), ports(&roles.writers)],
+                [readers, writers],
+                "{fitness:?}, {zone:?}"
+            );
+            assert!(ports(&roles.routers).starts_with(readers));
+        }
+    }
+
+    #[test]
+    fn the_address_of_an_unfit_node_is_no_alias() {
+        let servers = cluster(&[true, false]);
+        for given in ["127.0.0.1:1", "127.0.0.1:2", "localhost:2"] {
+            assert!(!is_alias(given, &servers), "{given}");
+        }
+        assert!(is_alias("tunnel:9", &servers));
+    }
+}

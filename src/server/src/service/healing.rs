@@ -1,0 +1,182 @@
+//! Damage heals by itself: a node asks for new replicas in the place of its damaged ones.
+//!
+//! It is refused as long as the others cannot do without what the damaged replica may still hold
+//! ([`do_repair_replica`](Services::do_repair_replica)), and asks again. A node hears of its new replicas as a
+//! member of the meta group. Where its replica of that group is damaged too, that one comes first, and another
+//! node tells what the meta group decided.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{MetaGroup, PartitionId},
+    raft::{GroupId, ReplicaId},
+};
+use kotoba_db_cluster_proto::v1;
+use kotoba_node::{
+    bootstrap::join_request,
+    data_dir::identity::{Identity, Membership},
+    handle::{Command, status::name_of},
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net,
+    wire::errors,
+};
+use tokio::time::sleep;
+use tonic::Request;
+
+use super::{
+    Services,
+    members::{ClusterClient, Hop, name_meta_replica},
+};
+
+/// The pause between two rounds of requests.
+const PAUSE: Duration = Duration::from_secs(2);
+/// Names no partition: a program that does not know the metadata beside it refuses the request.
+const NO_PARTITION: u32 = u32::MAX;
+
+/// Asks for new replicas as long as the node runs.
+pub(crate) struct Healing {
+    services: Services,
+    introduction: v1::JoinRequest,
+    /// Replicas that were replaced. The node may not have heard of it yet.
+    replaced: BTreeMap<GroupId, ReplicaId>,
+}
+
+impl Healing {
+    pub(crate) fn new(services: &Services, identity: &Identity, membership: &Membership) -> Self {
+        let (node_id, address) = (identity.node_id(), services.address());
+        let (cluster, level) = (membership.cluster_id, FeatureLevel::CURRENT);
+        let introduction = join_request(node_id, address, cluster, identity.incarnation(), level);
+        Self { services: services.clone(), introduction, replaced: BTreeMap::new() }
+    }
+
+    /// Never ends. `identity` is that of the node's data directory.
+    pub(crate) async fn run(mut self, identity: &mut Identity) -> ! {
+        let mut told = None;
+        loop {
+            sleep(PAUSE).await;
+            let mut refused = BTreeMap::new();
+            for (group, replica) in self.damaged() {
+                match self.replace(group, replica, identity).await {
+                    Ok(()) => {
+                        kotoba_runtime::info!(%replica, "the damaged replica of {} is replaced by a new one", name_of(group));
+                        self.count(group, replica);
+                    }
+                    Err(error) => drop(refused.insert(group, error.what())),
+                }
+            }
+            let first = refused.iter().next().map(|(group, why)| (*group, why.clone()));
+            if let Some((_, why)) = first.as_ref().filter(|_| first != told) {
+                kotoba_runtime::warn!(
+                    replicas = refused.len(),
+                    "damaged replicas are not replaced yet: {why}"
+                );
+            }
+            told = first;
+            *self.services.0.unhealed.lock().expect("no holder of this lock panics") = refused;
+        }
+    }
+
+    /// Replicas here that need a new one in their place and, as far as is known, have none yet. Without the meta
+    /// group's the node would not hear of the others'.
+    fn damaged(&self) -> Vec<(GroupId, ReplicaId)> {
+        let Ok(serving) = self.services.serving() else { return Vec::new() };
+        let handle = &serving.coordinator.handle;
+        let is_damaged = |group: GroupId| {
+            handle.hint(group).is_some_and(|hint| hint.fault().is_some_and(|fault| fault.is_damage()))
+        };
+        let meta = handle.meta();
+        let living = meta.map.living_at(handle.shared.peer);
+        let mut damaged: Vec<_> = living
+            .filter(|(group, replica)| is_damaged(*group) && self.replaced.get(group) != Some(replica))
+            .collect();
+        if is_damaged(GroupId::META) {
+            damaged.retain(|(group, _)| *group == GroupId::META);
+        }
+        damaged
+    }
+
+    fn count(&mut self, group: GroupId, replica: ReplicaId) {
+        self.replaced.insert(group, replica);
+        if let Ok(serving) = self.services.serving() {
+            serving.coordinator.handle.shared.metrics.replaced.inc();
+        }
+    }
+
+    async fn replace(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        identity: &mut Identity,
+    ) -> Result<(), ClusterError> {
+        let node_id = self.services.node_id().0.clone();
+        if let Some(PartitionId(partition)) = PartitionId::of_group(group) {
+            let request = v1::RepairReplicaRequest { node_id, partition };
+            return self.services.do_repair_replica(request, None, Hop::First).await.map(drop);
+        }
+        let coordinator = &self.services.serving()?.coordinator;
+        let (meta, own) = (coordinator.handle.meta(), coordinator.handle.shared.peer);
+        let mut last = ClusterError::NoLeader;
+        for (_, member) in meta.active().filter(|(peer, _)| *peer != own) {
+            let request = v1::RepairReplicaRequest { node_id: node_id.clone(), partition: NO_PARTITION };
+            let told = match coordinator.channels.cluster(&member.address) {
+                Ok(client) => self.ask(client, request, replica).await,
+                Err(error) => Err(error),
+            };
+            match told {
+                Ok(meta) => return self.adopt(meta, identity).await,
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// Asks another node for a new replica of the meta group, and for the group's state with it.
+    async fn ask(
+        &self,
+        client: ClusterClient,
+        request: v1::RepairReplicaRequest,
+        replica: ReplicaId,
+    ) -> Result<MetaGroup, ClusterError> {
+        let coordinator = &self.services.serving()?.coordinator;
+        let (mut repairing, mut telling) = (client.clone(), client);
+        let repair = |mut request: Request<_>| async move {
+            name_meta_replica(&mut request, Some(replica));
+            repairing.repair_replica(request).await
+        };
+        let tell = |request| async move { telling.join_cluster(request).await };
+        let refused = |status| errors::of_status(&status);
+        net::within(coordinator.deadline, request, repair).await.map_err(refused)?;
+        let told =
+            net::within(coordinator.deadline, self.introduction.clone(), tell).await.map_err(refused)?;
+        let unreadable =
+            |error| errors::malformed(format!("the meta group's state is not readable: {error}"));
+        let meta = MetaGroup::decode(&told.into_inner().meta_state).map_err(unreadable)?;
+        let own = coordinator.handle.shared.peer;
+        let is_new = |living: ReplicaId| living != replica;
+        if meta.state().map.group(GroupId::META).and_then(|group| group.living_at(own)).is_some_and(is_new) {
+            return Ok(meta);
+        }
+        Err(ClusterError::new(ErrorCode::Unavailable, "the node that was asked has not heard of it yet"))
+    }
+
+    /// Goes on from another node's word. Durable first: a restart must not take the new replica for the old one.
+    async fn adopt(&self, meta: MetaGroup, identity: &mut Identity) -> Result<(), ClusterError> {
+        identity.follow_anew(meta.encode())?;
+        let handle = &self.services.serving()?.coordinator.handle;
+        if let Some(meta) = handle.shared.learn_meta(meta) {
+            // A node that is stopping begins as it was told.
+            let _ = handle.send(Command::AdoptMeta(meta)).await;
+        }
+        Ok(())
+    }
+}
+
+impl Services {
+    /// Why a damaged replica here is not replaced yet.
+    pub(super) fn why_unhealed(&self, group: GroupId) -> Option<String> {
+        self.0.unhealed.lock().expect("no holder of this lock panics").get(&group).cloned()
+    }
+}

@@ -1,0 +1,189 @@
+//! Whether a node is live and ready. One loop finds out; the probes and gRPC health tell what it found last.
+//!
+//! Liveness never depends on other nodes: restarting this one would not bring them back.
+//! Readiness does not depend on single partitions: one without a leader would take all nodes out of service, and no other node
+//! could do better.
+
+use std::{
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use kotoba_consensus::{
+    placement::{PartitionId, health::Sickness},
+    raft::{GroupId, ReadMode},
+};
+use kotoba_node::handle::status::GroupStatus;
+use kotoba_rpc::error::ErrorCode;
+use tokio::time::{Instant, timeout};
+use tonic::service::RoutesBuilder;
+use tonic_health::{ServingStatus, server::HealthReporter};
+
+use super::{
+    Services, Serving,
+    status::{LEADER_TIMEOUT, silent_groups},
+};
+
+/// The pause between two checks of a node that is ready, and of one that is not.
+const READY_INTERVAL: Duration = Duration::from_secs(2);
+const UNREADY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the driver may take to answer. It never waits for a disk or the network.
+const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node that has found its cluster waits for leaders of all partitions, before it does without some.
+const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The names under which gRPC health tells readiness, and liveness.
+const READINESS: [&str; 3] = ["", "kotoba.cluster.v1.ClusterService", "readiness"];
+const LIVENESS: &str = "liveness";
+
+/// What a node is fit for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Starting,
+    Ready,
+    /// Clients are better served elsewhere, for this reason.
+    Unready(&'static str),
+    /// Only a restart helps.
+    Stuck,
+    Stopping,
+}
+
+/// A node's condition. Clones are the same one.
+#[derive(Clone, Debug)]
+pub(crate) struct Health {
+    condition: Arc<Mutex<Condition>>,
+    reporter: HealthReporter,
+}
+
+impl Health {
+    /// Adds gRPC health to the routes of a node that starts.
+    pub(crate) async fn add_to(routes: &mut RoutesBuilder) -> Self {
+        let (reporter, service) = tonic_health::server::health_reporter();
+        routes.add_service(service);
+        let health = Self { condition: Arc::new(Mutex::new(Condition::Starting)), reporter };
+        health.report_readiness(false).await;
+        health.reporter.set_service_status(LIVENESS, ServingStatus::Serving).await;
+        health
+    }
+
+    pub(super) fn condition(&self) -> Condition {
+        self.condition.lock().expect("no holder of this lock panics").clone()
+    }
+
+    /// Keeps the condition up to date, for ever.
+    pub(crate) async fn watch(self, services: Services) {
+        let mut checks = Checks { serving: services.opened().await, in_touch: None, was_ready: false };
+        let mut verdicts = checks.serving.coordinator.handle.shared.health.subscribe();
+        loop {
+            let condition = checks.condition(&self.condition()).await;
+            let is_ready = condition == Condition::Ready;
+            self.tell(condition).await;
+            // A new verdict ends the pause.
+            let _ =
+                timeout(if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL }, verdicts.changed()).await;
+        }
+    }
+
+    /// What is said from now on. Those who watch hear only of changes.
+    pub(crate) async fn tell(&self, condition: Condition) {
+        let (is_ready, is_live) = (condition == Condition::Ready, condition != Condition::Stuck);
+        let before =
+            std::mem::replace(&mut *self.condition.lock().expect("no holder of this lock panics"), condition);
+        if is_ready != (before == Condition::Ready) {
+            self.report_readiness(is_ready).await;
+        }
+        if is_live != (before != Condition::Stuck) {
+            self.reporter.set_service_status(LIVENESS, status(is_live)).await;
+        }
+    }
+
+    /// Ends the streams of those who watch: a node that stops waits for its clients.
+    pub(crate) async fn end(&mut self) {
+        for service in READINESS.into_iter().chain([LIVENESS]) {
+            self.reporter.clear_service_status(service).await;
+        }
+    }
+
+    async fn report_readiness(&self, is_ready: bool) {
+        for service in READINESS {
+            self.reporter.set_service_status(service, status(is_ready)).await;
+        }
+    }
+}
+
+fn status(holds: bool) -> ServingStatus {
+    if holds { ServingStatus::Serving } else { ServingStatus::NotServing }
+}
+
+/// What a node asks itself again and again.
+struct Checks<'a> {
+    serving: &'a Serving,
+    /// When the meta group's leader first answered.
+    in_touch: Option<Instant>,
+    was_ready: bool,
+}
+
+impl Checks<'_> {
+    async fn condition(&mut self, before: &Condition) -> Condition {
+        let Ok(Ok(groups)) = timeout(DRIVER_TIMEOUT, self.serving.coordinator.handle.status()).await else {
+            return Condition::Stuck;
+        };
+        // So it is after one of the node's threads has died.
+        let fault = self.serving.coordinator.routing.fault(GroupId::META);
+        if fault.is_some_and(|fault| fault.code() == ErrorCode::Internal) {
+            return Condition::Stuck;
+        }
+        let hindrance = self.hindrance(&groups, before).await;
+        self.was_ready |= hindrance.is_none();
+        hindrance.map_or(Condition::Ready, Condition::Unready)
+    }
+
+    /// Why clients are better served elsewhere. Everybody may read it, so it names no file and no data.
+    async fn hindrance(&mut self, groups: &[GroupStatus], before: &Condition) -> Option<&'static str> {
+        let coordinator = &self.serving.coordinator;
+        if coordinator.handle.shared.disk_full.load(Relaxed) {
+            return Some("its disk is full");
+        }
+        let sickness =
+            coordinator.handle.shared.health.borrow().sick.get(&coordinator.handle.shared.peer).copied();
+        if let Some(cause) = sickness.filter(|cause| *cause != Sickness::Isolated) {
+            return Some(cause.description());
+        }
+        if coordinator.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {
+            return Some("it waits for a leader of the meta group");
+        }
+        if let Some(cause) = sickness {
+            return Some(cause.description());
+        }
+        if *before == Condition::Ready && groups.iter().all(|group| group.fault.is_none()) {
+            return None;
+        }
+        let is_early = self.in_touch.get_or_insert_with(Instant::now).elapsed() < ELECTIONS_TIMEOUT;
+        let silent = silent_groups(self.serving).await;
+        if is_early && !self.was_ready && !silent.is_empty() {
+            return Some("it waits for leaders of partitions");
+        }
+        let led = groups.iter().filter(|status| silent.binary_search(&status.group).is_err());
+        if led.clone().any(|status| status.fault.is_some()) {
+            return Some("it has replicas that are out of service");
+        }
+        // A rolling restart must not take the next node before this one can stand in for it.
+        let caught_up = join_all(led.map(|status| self.catch_up(status.group))).await;
+        caught_up.contains(&false).then_some("its replicas are catching up")
+    }
+
+    /// Waits until the replica here has applied what is committed now. False where that takes too long.
+    async fn catch_up(&self, group: GroupId) -> bool {
+        let coordinator = &self.serving.coordinator;
+        let (meta, own) = (coordinator.routing.meta(), coordinator.handle.shared.peer);
+        let is_arriving = meta.map.group(group).is_some_and(|group| {
+            group.replica_at(own).is_some_and(|replica| group.changing.contains(&replica))
+        });
+        match PartitionId::of_group(group).filter(|_| coordinator.routing.is_here(group)) {
+            // What moves to a node that has served does not hinder it.
+            _ if is_arriving => self.was_ready,
+            Some(partition) => coordinator.barriers.fresh(partition, ReadMode::Index).await.is_ok(),
+            None => true,
+        }
+    }
+}

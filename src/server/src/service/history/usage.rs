@@ -1,0 +1,77 @@
+//! What history occupies in this node's replicas. A scan measures it when somebody asks, so writes pay nothing for the figure.
+
+use std::{sync::Arc, time::Duration};
+
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::history::{Usage, UsageScan};
+use kotoba_node::routing::Coordinator;
+use kotoba_runtime::tasks;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+/// How long an asker waits for a new figure. Then it gets the previous one.
+const WAIT: Duration = Duration::from_millis(200);
+/// A figure is kept so many times as long as its scan took.
+const KEPT_FACTOR: u32 = 20;
+
+#[derive(Debug, Default)]
+pub(crate) struct UsageMeter(watch::Sender<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    usage: Option<Usage>,
+    is_scanning: bool,
+    kept_until: Option<Instant>,
+}
+
+impl UsageMeter {
+    /// `None` until the first scan has ended.
+    pub(crate) async fn get(self: &Arc<Self>, coordinator: &Arc<Coordinator>) -> Option<Usage> {
+        let begins = self.0.send_if_modified(|state| {
+            let begins = !state.is_scanning && state.kept_until.is_none_or(|until| until <= Instant::now());
+            state.is_scanning |= begins;
+            begins
+        });
+        if begins {
+            let (meter, coordinator, began) = (Arc::clone(self), Arc::clone(coordinator), Instant::now());
+            tokio::spawn(async move {
+                let usage = scan(&coordinator).await;
+                let kept_until = Some(Instant::now() + began.elapsed() * KEPT_FACTOR);
+                meter.0.send_modify(|state| {
+                    *state = State { usage: usage.or(state.usage), is_scanning: false, kept_until }
+                });
+            });
+            drop(timeout(WAIT, self.0.subscribe().wait_for(|state| !state.is_scanning)).await);
+        }
+        self.0.borrow().usage
+    }
+}
+
+/// `None`: a replica could not be read, or the node has stopped.
+async fn scan(coordinator: &Coordinator) -> Option<Usage> {
+    let (routing, mut total, began) = (&coordinator.routing, Usage::default(), Instant::now());
+    let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
+    for partition in partitions.filter(|partition| routing.is_here(partition.group())) {
+        let mut scan = UsageScan::new(partition.group());
+        let usage = loop {
+            let (reads, step) = (Arc::clone(&coordinator.reads), Instant::now());
+            let usage;
+            (usage, scan) =
+                tasks::blocking(move || (reads.measure_history(partition, &mut scan), scan)).await.ok()?;
+            // A long scan takes a fifth of a CPU at most.
+            if began.elapsed() > WAIT {
+                sleep(4 * step.elapsed()).await;
+            }
+            let usage = usage.inspect_err(|error| {
+                kotoba_runtime::debug!("the history of partition {} was not measured: {error}", partition.0);
+            });
+            if let Some(usage) = usage.ok().filter(|_| !coordinator.handle.commands.is_closed())? {
+                break usage;
+            }
+        };
+        total = Usage { versions: total.versions + usage.versions, bytes: total.bytes + usage.bytes };
+    }
+    Some(total)
+}

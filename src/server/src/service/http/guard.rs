@@ -1,0 +1,82 @@
+//! Who may use the page: nobody whom gRPC would refuse. Data is for users, and like Bolt for loopback while there are none.
+//!
+//! A browser sends what any site tells it to, from its own machine. So beside the connection, the names count that the browser
+//! believes it talks to (`Host`) and for (`Origin`). There are no cookies: a request has no right that it does not bring itself.
+
+use std::net::IpAddr;
+
+use axum::http::{StatusCode, header, request::Parts, uri::Authority};
+use kotoba_node::users::Login;
+use kotoba_rpc::{
+    net::{
+        self,
+        credentials::{AUTHORIZATION, Caller},
+    },
+    types::Role,
+};
+
+use super::{Http, Refusal};
+use crate::service::Serving;
+
+/// What proxies add: the browser is not where the connection comes from.
+const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+
+const OTHER_SITE: &str = "Only the node's own page may ask this, with JSON: open it at the node's address.";
+const OTHER_NAME: &str =
+    "The node does not know itself by this name: open the page by its IP address or its advertised one.";
+const IN_CLEAR: &str = "The cluster has users, and a password would travel in plain text: open the page at localhost, through \
+                        an SSH tunnel if need be, or give the node TLS.";
+const NO_USERS: &str = "The cluster has no users, so queries are served on loopback only: open the page at localhost, or \
+                        give the node TLS and add a user with `kotoba-cluster user add NAME`.";
+
+/// Somebody who may see the status.
+pub(super) struct Viewer<'a> {
+    pub(super) serving: &'a Serving,
+    pub(super) login: Login,
+    /// Why it may see neither data nor statements.
+    pub(super) closed: Option<&'static str>,
+}
+
+impl Http {
+    pub(super) async fn admit(&self, request: &Parts) -> Result<Viewer<'_>, Refusal> {
+        let text = |name: &str| request.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+        let host = request.uri.authority().cloned().or_else(|| text("host")?.parse().ok());
+        let host = host.ok_or_else(|| forbidden(OTHER_NAME))?;
+        let own_origin = format!("{}://{host}", if self.is_encrypted { "https" } else { "http" });
+        // Before a browser sends this type for another site it asks, and is not allowed to.
+        let is_json = text(header::CONTENT_TYPE.as_str()) == Some("application/json");
+        if !is_json || text("origin").is_some_and(|origin| !origin.eq_ignore_ascii_case(&own_origin)) {
+            return Err(forbidden(OTHER_SITE));
+        }
+
+        // Anybody can point a name of theirs at this node (DNS rebinding). With TLS the browser has checked the name.
+        let ip = host.host().trim_matches(['[', ']']).parse::<IpAddr>();
+        let is_named = |name: &str| host.host().eq_ignore_ascii_case(name);
+        let is_advertised =
+            self.services.address().parse::<Authority>().is_ok_and(|own| is_named(own.host()));
+        if !(self.is_encrypted || ip.is_ok() || is_named("localhost") || is_advertised) {
+            return Err(forbidden(OTHER_NAME));
+        }
+        let is_local = net::is_from_loopback(&request.extensions)
+            && (is_named("localhost") || ip.is_ok_and(|ip| ip.to_canonical().is_loopback()))
+            && !PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
+
+        let serving = self.services.serving()?;
+        // Before a password is asked for: the page offers no form then.
+        if serving.users.exist() && !is_local && !self.is_encrypted {
+            return Err(forbidden(IN_CLEAR));
+        }
+        let credentials = match text(AUTHORIZATION).and_then(Caller::parse) {
+            Some(Caller::User(credentials)) => Some(credentials),
+            Some(Caller::Member(_)) | None => None,
+        };
+        let login = serving.authenticate(credentials, net::client_address(&request.extensions)).await?;
+        serving.users.authorize(&login, Some(Role::Reader), "the page")?;
+        let closed = (!is_local && login.is_anonymous()).then_some(NO_USERS);
+        Ok(Viewer { serving, login, closed })
+    }
+}
+
+pub(super) fn forbidden(why: &str) -> Refusal {
+    Refusal(StatusCode::FORBIDDEN, why.to_owned())
+}

@@ -1,0 +1,167 @@
+//! The page's console: one statement, as a transaction of its own.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    body::{Body, to_bytes},
+    http::{StatusCode, request::Parts},
+};
+use kotoba_base::limits::{PAGE_STATEMENT_MAX, STATEMENT_BYTES_MAX};
+use kotoba_node::handle::calls::{Call, Ending};
+use kotoba_query::{Description, Error, Failure, Kind, Map, Value};
+use kotoba_rpc::{net, wire::json::from_json};
+use kotoba_session::{
+    statement::{options::BeginOptions, session::Session},
+    supervision::activity::{Client, Protocol},
+};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, timeout};
+
+use super::{
+    Http, Refusal,
+    guard::{Viewer, forbidden},
+    sheet::Sheet,
+};
+use crate::service::{timing::StatementClock, transact};
+
+/// Rows that are read at a time.
+const ROWS: usize = 128;
+/// There is one.
+const RESULT: u64 = 0;
+
+#[derive(Deserialize)]
+struct Question {
+    statement: String,
+    #[serde(default)]
+    writes: bool,
+    /// A map, in JSON or in Cypher. Text, since a browser rounds large integers.
+    #[serde(default)]
+    parameters: String,
+    /// A point in time to read at.
+    as_of: Option<String>,
+}
+
+impl Http {
+    pub(super) async fn query(&self, request: &Parts, body: Body) -> Result<Json, Refusal> {
+        let Viewer { serving, login, closed } = self.admit(request).await?;
+        if let Some(why) = closed {
+            return Err(forbidden(why));
+        }
+        let question = read(body).await?;
+        // Its sender may have taken its time.
+        serving.users.authorize(&login, None, "the page")?;
+        let as_of = question
+            .as_of
+            .as_deref()
+            .map(|text| serving.transactions.point_in_time(&Value::String(text.into())));
+        let as_of =
+            as_of.transpose().map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, error.what()))?;
+        let mut clock = StatementClock::new(serving, Call::PageRun);
+        clock.begin(&question.statement);
+        let client = Client::new(Protocol::Http, login, net::client_address(&request.extensions));
+        let session = Session::new(Arc::clone(&serving.transactions), client);
+        let limit = serving
+            .transactions
+            .default_timeout()
+            .map_or(PAGE_STATEMENT_MAX, |limit| limit.min(PAGE_STATEMENT_MAX));
+        let terms = BeginOptions {
+            timeout: Some(limit),
+            only_reads: !question.writes,
+            as_of,
+            ..BeginOptions::default()
+        };
+        // Where the browser leaves, this is dropped, and the statement ends wherever it is.
+        let result = serving.transactions.job(Box::pin(run(session, question, terms))).await?;
+        clock.end(Ending::done_if(result.is_ok()));
+        result.map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, limit)))
+    }
+}
+
+async fn read(body: Body) -> Result<Question, Refusal> {
+    let Ok(Ok(bytes)) = timeout(PAGE_STATEMENT_MAX, to_bytes(body, STATEMENT_BYTES_MAX)).await else {
+        let why = format!(
+            "The request is longer than {STATEMENT_BYTES_MAX} bytes, or did not arrive: send a shorter one."
+        );
+        return Err(Refusal(StatusCode::PAYLOAD_TOO_LARGE, why));
+    };
+    serde_json::from_slice(&bytes).map_err(|error| {
+        Refusal(StatusCode::BAD_REQUEST, format!("The request cannot be read ({error}): reload the page."))
+    })
+}
+
+async fn run(mut session: Session, question: Question, terms: BeginOptions) -> Result<Json, Error> {
+    let (began, mut sheet) = (Instant::now(), Sheet::default());
+    let parameters = parameters(&mut session, question.parameters.trim(), terms).await?;
+    let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, parameters).await?;
+    let (summary, is_cut) = loop {
+        let (batch, end) = session.next(RESULT, ROWS).await?;
+        let is_cut = batch.rows.iter().any(|row| sheet.add(row).is_err());
+        match end {
+            Some(summary) => break (summary, is_cut),
+            None if is_cut => break (session.close(RESULT).await?, is_cut),
+            None => {}
+        }
+    };
+    let step = |step: &Description| {
+        json!({
+            "operator": step.operator, "depth": step.depth, "arguments": step.arguments(), "variables": step.identifiers(),
+            "estimated": step.estimated_rows(), "rows": step.rows, "hits": step.hits,
+        })
+    };
+    let notifications = session.notifications.iter().map(|notification| &*notification.description);
+    Ok(json!({
+        "columns": columns.iter().map(|name| &**name).collect::<Json>(),
+        "rows": sheet.rows,
+        "json": sheet.json,
+        "is_cut": is_cut,
+        "only_reads": summary.kind == Kind::Read,
+        "graph": sheet.picture,
+        "changes": transact::summary(&summary).counters,
+        "plan": summary.plan.iter().flatten().map(step).collect::<Json>(),
+        "notifications": notifications.collect::<Json>(),
+        "ms": began.elapsed().as_millis(),
+    }))
+}
+
+/// Reads JSON, or evaluates Cypher without writing.
+async fn parameters(session: &mut Session, text: &str, terms: BeginOptions) -> Result<Map, Error> {
+    let value = match serde_json::from_str(if text.is_empty() { "{}" } else { text }) {
+        Ok(json) => Some(from_json(json)),
+        Err(_) => {
+            let (terms, statement) =
+                (BeginOptions { only_reads: true, ..terms }, format!("RETURN\n{text}\nAS parameters"));
+            let started = session.run_alone(terms, Map::new(), RESULT, &statement, Map::new()).await;
+            let place =
+                |error: Error| Error { message: format!("In the parameters: {}", error.message), ..error };
+            started.map_err(place)?;
+            let (batch, end) = session.next(RESULT, ROWS).await.map_err(place)?;
+            if end.is_none() {
+                session.close(RESULT).await?;
+            }
+            batch.rows.first().and_then(|row| row.first().cloned())
+        }
+    };
+    match value {
+        Some(Value::Map(map)) => Ok(Arc::unwrap_or_clone(map)),
+        _ => Err(Failure {
+            code: "Neo.ClientError.Request.Invalid",
+            message: "The parameters are no map: write {name: 'Ann'}.".into(),
+        }
+        .into()),
+    }
+}
+
+/// The advice for drivers does not help where the console has set the options. The console matches "The statement writes".
+fn explain(error: &Error, limit: Duration) -> String {
+    match error.code {
+        "Neo.ClientError.Statement.AccessMode" => {
+            "The statement writes: tick \"Allow writes\" to run it.".to_owned()
+        }
+        "Neo.ClientError.Transaction.TransactionTimedOut" => format!(
+            "The statement was stopped after {} s; what IN TRANSACTIONS has committed stays. Run the rest with `kotoba-cluster query`.",
+            limit.as_secs_f64()
+        ),
+        code => format!("{}\n{code}", error.message),
+    }
+}

@@ -1,0 +1,43 @@
+//! Raising the cluster's feature level.
+
+use std::collections::BTreeSet;
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::{LevelCommand, Member};
+use kotoba_node::data_dir::identity::format_of;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+
+use super::Services;
+
+impl Services {
+    /// Has the meta group, which this node leads, raise the level, if every member can do it and none can go back.
+    pub(crate) async fn raise_level(&self, level: FeatureLevel) -> Result<(), ClusterError> {
+        // Nobody is let in meanwhile who would then read what it cannot.
+        let _turn = self.0.settling.lock().await;
+        let meta = self.latest_meta().await?;
+        let own = self.serving()?.coordinator.handle.shared.peer;
+        let followers: BTreeSet<_> = meta.followers().collect();
+        for peer in followers.iter().filter(|peer| **peer != own) {
+            self.check_able(&meta.members[peer], level).await?;
+        }
+        let able = followers.into_iter().collect();
+        self.decide(LevelCommand::Raise { level, able }.encode()).await?;
+        kotoba_runtime::info!("the cluster has feature level {level} from now on");
+        Ok(())
+    }
+
+    async fn check_able(&self, member: &Member, level: FeatureLevel) -> Result<(), ClusterError> {
+        let hello = self.serving()?.coordinator.peers.who_answers(&member.address).await;
+        let is_able = hello.is_some_and(|hello| {
+            hello.incarnation == member.incarnation
+                && hello.level >= level
+                && hello.data_dir_format >= format_of(level)
+        });
+        if is_able {
+            return Ok(());
+        }
+        let what =
+            format!("node {} does not say yet that it is ready for feature level {level}", member.node);
+        Err(ClusterError::new(ErrorCode::Unavailable, what))
+    }
+}

@@ -1,0 +1,499 @@
+//! The members, and what each is there for. What is asked here is decided by the meta group: any node takes
+//! a request and passes it on, once, to the node that leads it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use kotoba_consensus::{
+    placement::{
+        Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
+        Plan, ReplicaPlace,
+        gossip::{Health, Sighting},
+    },
+    raft::{GroupId, PeerId, ReadMode, ReplicaId},
+};
+use kotoba_db_cluster_proto::v1::{self, cluster_service_client::ClusterServiceClient};
+use kotoba_node::{
+    handle::{AppliedOutcome, ReadUntil, status::name_of},
+    routing::Route,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::{self, credentials::Signed},
+    wire::{absence, convert, errors},
+};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{
+    Request, Response, Status,
+    metadata::{MetadataMap, MetadataValue},
+};
+
+use super::{Services, config::joined, status::NODE_TIMEOUT};
+
+/// How long it may take to deliver what it had when it was to leave.
+const QUEUE_PATIENCE: Duration = Duration::from_secs(2);
+/// How often a node that is to leave is asked what it has to deliver.
+const QUEUE_LOOK: Duration = Duration::from_millis(50);
+/// Metadata of a request that a node passed on, and that is not passed on again.
+const FORWARDED_KEY: &str = "kdb-forwarded";
+
+/// Metadata of a request to replace a replica of the meta group, which is no partition: the replica's number.
+const META_REPLICA_KEY: &str = "kdb-meta-replica";
+
+/// The replica of the meta group that a request names.
+pub(super) fn meta_replica(metadata: &MetadataMap) -> Option<ReplicaId> {
+    metadata.get(META_REPLICA_KEY)?.to_str().ok()?.parse().ok().map(ReplicaId)
+}
+
+/// Names it.
+pub(super) fn name_meta_replica<M>(request: &mut Request<M>, replica: Option<ReplicaId>) {
+    if let Some(ReplicaId(number)) = replica {
+        request.metadata_mut().insert(META_REPLICA_KEY, number.into());
+    }
+}
+
+/// The generated client of another node.
+pub(super) type ClusterClient = ClusterServiceClient<Signed>;
+
+/// How a request came here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hop {
+    /// From whoever made it.
+    First,
+    /// From a node that passed it on.
+    PassedOn,
+}
+
+impl Hop {
+    pub(super) fn of(metadata: &MetadataMap) -> Self {
+        if metadata.contains_key(FORWARDED_KEY) { Self::PassedOn } else { Self::First }
+    }
+}
+
+impl Services {
+    /// A `JoinCluster` request that names a node and no data directory. A member is told the
+    /// configuration; anybody else is expected from now on.
+    pub(super) async fn announce(
+        &self,
+        request: v1::JoinRequest,
+        hop: Hop,
+    ) -> Result<v1::JoinResponse, ClusterError> {
+        let coordinator = &self.serving()?.coordinator;
+        let node = request
+            .node
+            .as_ref()
+            .ok_or_else(|| errors::malformed("the joining node does not say who it is"))?;
+        let node_id = NodeId(node.id.clone());
+        if coordinator.routing.meta().active_peer(&node_id).is_some() {
+            return Ok(joined(coordinator));
+        }
+        let duty = duty_from_wire(request.duty)?;
+        let address = address_of(node);
+        if address.is_empty() {
+            let what = format!("node {node_id} is no member, and does not say where it will be");
+            return Err(ClusterError::new(ErrorCode::JoinRefused, what));
+        }
+        if let Some(peer) = self.meta_leader(hop)? {
+            let join = |mut client: ClusterClient, request| async move { client.join_cluster(request).await };
+            return self.pass_on(peer, request, join).await;
+        }
+        let _turn = self.0.settling.lock().await;
+        let what = format!("node {node_id} cannot be announced at {address}");
+        self.command(MetaCommand::AnnounceNode { node_id, address, duty }, &what).await?;
+        Ok(joined(coordinator))
+    }
+
+    pub(super) async fn do_leave(
+        &self,
+        request: v1::LeaveRequest,
+        hop: Hop,
+    ) -> Result<v1::LeaveResponse, ClusterError> {
+        if let Some(peer) = self.meta_leader(hop)? {
+            let leave =
+                |mut client: ClusterClient, request| async move { client.leave_cluster(request).await };
+            return self.pass_on(peer, request, leave).await;
+        }
+        self.assign(&NodeId(request.node_id), Duty::Leave, request.copies_min).await?;
+        Ok(v1::LeaveResponse {})
+    }
+
+    pub(super) async fn do_assign_duty(
+        &self,
+        request: v1::AssignDutyRequest,
+        hop: Hop,
+    ) -> Result<v1::AssignDutyResponse, ClusterError> {
+        let duty = duty_from_wire(request.duty)?;
+        if let Some(peer) = self.meta_leader(hop)? {
+            let assign =
+                |mut client: ClusterClient, request| async move { client.assign_duty(request).await };
+            return self.pass_on(peer, request, assign).await;
+        }
+        self.assign(&NodeId(request.node_id), duty, request.copies_min).await?;
+        Ok(v1::AssignDutyResponse {})
+    }
+
+    /// Replaces a replica with a damaged log or state: that of a partition, or the one named of the meta group. Its
+    /// log ends with that, so the others must hold everything first: a marker that is committed without it makes
+    /// sure of a majority.
+    pub(super) async fn do_repair_replica(
+        &self,
+        request: v1::RepairReplicaRequest,
+        meta_replica: Option<ReplicaId>,
+        hop: Hop,
+    ) -> Result<v1::RepairReplicaResponse, ClusterError> {
+        let group = match meta_replica {
+            Some(_) => GroupId::META,
+            None => self.serving()?.coordinator.checked_partition(request.partition)?.group(),
+        };
+        if let Some(peer) = self.meta_leader(hop)? {
+            let repair = |mut client: ClusterClient, mut request: Request<_>| async move {
+                name_meta_replica(&mut request, meta_replica);
+                client.repair_replica(request).await
+            };
+            return self.pass_on(peer, request, repair).await;
+        }
+        let node = NodeId(request.node_id);
+        let what = format!("the replica of {} on node {node} cannot be replaced", name_of(group));
+        let refused = |why: &str| ClusterError::new(ErrorCode::MembersRefused, format!("{what}: {why}"));
+        let living = |meta: &MetaState| {
+            let peer = meta.active_peer(&node)?;
+            Some((peer, meta.map.group(group)?.replica_at(peer)?))
+        };
+        let found = living(&*self.latest_meta().await?);
+        let (peer, replica) = found.ok_or_else(|| refused("there is none"))?;
+        if meta_replica.is_some_and(|asked| asked != replica) {
+            // It was replaced before, and its node has not heard of it.
+            return Ok(v1::RepairReplicaResponse {});
+        }
+        self.check_damaged(peer, group).await.map_err(refused)?;
+        self.commit_marker(group, &what).await?;
+        // Not before: the marker may take long, and others want to be members meanwhile.
+        let _turn = self.0.settling.lock().await;
+        if living(&*self.latest_meta().await?) != found {
+            return Err(refused("it moved or was replaced just now"));
+        }
+        // It may have been restarted meanwhile, and be one of those who hold the marker.
+        self.check_damaged(peer, group).await.map_err(refused)?;
+        self.command(MetaCommand::ReplaceReplica { group, replica }, &what).await?;
+        Ok(v1::RepairReplicaResponse {})
+    }
+
+    /// Has a group commit an entry that says nothing.
+    async fn commit_marker(&self, group: GroupId, what: &str) -> Result<(), ClusterError> {
+        match PartitionId::of_group(group) {
+            Some(PartitionId(partition)) => {
+                let marker = v1::StartVerifyRequest { partition, forwarded: false };
+                self.do_start_verify(marker).await.map(drop)
+            }
+            None => self.command(MetaCommand::ReplaceReplica { group, replica: ReplicaId(0) }, what).await,
+        }
+    }
+
+    /// Whether a node says that its replica is damaged, and can hear that it gets another one.
+    async fn check_damaged(&self, peer: PeerId, group: GroupId) -> Result<(), &'static str> {
+        let told = self.status_at(peer).await.ok_or("its node does not answer")?;
+        let meta = told.meta.as_ref().ok_or("its node is starting")?;
+        let row = match PartitionId::of_group(group) {
+            None => Some(meta),
+            Some(_) if !meta.fault.is_empty() => {
+                return Err(
+                    "its node does not follow the cluster's decisions before its replica of the meta group is \
+                            replaced, which it asks for",
+                );
+            }
+            Some(partition) => told.partitions.iter().find(|row| row.partition == partition.0),
+        };
+        match row.map(|row| row.fault.as_str()) {
+            Some(fault) if fault.starts_with(&ErrorCode::DataDirDamaged.to_string()) => Ok(()),
+            Some("") | None => Err("its node does not say that it is out of service"),
+            Some(_) => Err("it is not damaged: restart its node"),
+        }
+    }
+
+    /// What a node says of itself, if it answers.
+    async fn status_at(&self, peer: PeerId) -> Option<v1::NodeStatus> {
+        let coordinator = &self.serving().ok()?.coordinator;
+        let request = v1::StatusRequest { local: true };
+        let told = if peer == coordinator.handle.shared.peer {
+            self.do_status(request).await.ok()?.into_inner()
+        } else {
+            let mut client = coordinator.channels.cluster(&coordinator.routing.address(peer)?).ok()?;
+            let call = |request| async move { client.status(request).await };
+            let told = timeout(NODE_TIMEOUT, net::within(NODE_TIMEOUT, request, call)).await;
+            told.ok()?.ok()?.into_inner()
+        };
+        told.nodes.into_iter().next()
+    }
+
+    async fn assign(&self, node: &NodeId, duty: Duty, copies_min: u32) -> Result<(), ClusterError> {
+        let _turn = self.0.settling.lock().await;
+        let meta = self.latest_meta().await?;
+        let absent = self.serving()?.coordinator.handle.shared.absent();
+        let what = match meta.voting().find(|(peer, other)| absent.contains(peer) && other.node != *node) {
+            Some((_, other)) => format!("node {node} cannot {duty} (node {} is absent)", other.node),
+            None => format!("node {node} cannot {duty}"),
+        };
+        let copies_min = if copies_min == 0 { u32::MAX } else { copies_min };
+        let command = MetaCommand::AssignDuty { node_id: node.clone(), duty, copies_min };
+        if duty != Duty::Vote
+            && let Some(peer) = meta.active_peer(node)
+        {
+            if duty == Duty::Learn && peer.is_tie_breaker() {
+                return Err(ClusterError::new(
+                    ErrorCode::MembersRefused,
+                    format!("{what}: a tie-breaker holds no data"),
+                ));
+            }
+            self.check_majorities(&meta, peer, &command, &what)?;
+            if duty == Duty::Leave {
+                self.check_queue(peer, &what).await?;
+            }
+        }
+        self.command(command, &what).await
+    }
+
+    /// Whoever leaves takes what it had for later along: that must be delivered or decided on before. A node that does not answer
+    /// cannot do either.
+    async fn check_queue(&self, peer: PeerId, what: &str) -> Result<(), ClusterError> {
+        let began = Instant::now();
+        let refused =
+            |why: String| Err(ClusterError::new(ErrorCode::MembersRefused, format!("{what}: {why}")));
+        loop {
+            let Some(told) = self.status_at(peer).await else { return Ok(()) };
+            let is_starting = told.meta.is_none();
+            // What came after the beginning is on its way like the rest.
+            let oldest = Duration::from_millis(told.queued_for_millis);
+            if !is_starting && told.queue_fault.is_empty() && told.refused == 0 {
+                if told.queued == 0 || oldest < began.elapsed() {
+                    return Ok(());
+                }
+            } else if told.refused > 0 {
+                return refused(format!(
+                    "{} writes that it had taken were refused: decide on them with `kotoba-cluster refused`",
+                    told.refused
+                ));
+            }
+            if began.elapsed() >= QUEUE_PATIENCE {
+                let why = match told.queue_fault.as_str() {
+                    "" if !is_starting => format!("it has {} writes to deliver", told.queued),
+                    "" => "it is starting, nobody knows what it has to deliver".to_owned(),
+                    fault => format!("nobody knows what it has to deliver: {fault}"),
+                };
+                return refused(format!("{why}; where that may be lost, stop the node first"));
+            }
+            sleep(QUEUE_LOOK).await;
+        }
+    }
+
+    /// Whoever is to give a partition away needs a majority of its voters for it, and of those that it will have, and
+    /// would wait for ever.
+    fn check_majorities(
+        &self,
+        meta: &MetaState,
+        peer: PeerId,
+        command: &MetaCommand,
+        what: &str,
+    ) -> Result<(), ClusterError> {
+        let answering = self.answering()?;
+        let (mut after, absent) = (meta.clone(), self.serving()?.coordinator.handle.shared.absent());
+        if !matches!(after.apply_with_absent(command.clone(), &absent), MetaOutcome::Done) {
+            // The meta group says why.
+            return Ok(());
+        }
+        let plan = self.serving()?.coordinator.handle.shared.plan(&after, &absent);
+        let concerned =
+            meta.map.partitions().filter(|group| group.replicas.iter().any(|place| place.peer == peer));
+        for group in concerned {
+            let Some(partition) = PartitionId::of_group(group.group) else { continue };
+            let present: Vec<_> = group.replicas.iter().map(|place| place.peer).collect();
+            let wanted = plan.voters_of(partition);
+            // Copies move first, beside the tie-breaker that is there.
+            let copies = wanted.iter().filter(|peer| !peer.is_tie_breaker());
+            let between =
+                copies.chain(present.iter().filter(|peer| peer.is_tie_breaker())).copied().collect();
+            for (voters, tense) in [(present, "has"), (between, "would have"), (wanted, "would have")] {
+                let (answer, needed) = (count_of(&voters, &answering), voters.len() / 2 + 1);
+                if answer < needed {
+                    let what = format!(
+                        "{what}: of the {} voters that partition {} {tense} answer {answer}, its members cannot \
+                         change without {needed}",
+                        voters.len(),
+                        partition.0
+                    );
+                    return Err(ClusterError::new(ErrorCode::MembersRefused, what));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// This node, and those it is connected with.
+    fn answering(&self) -> Result<BTreeSet<PeerId>, ClusterError> {
+        let coordinator = &self.serving()?.coordinator;
+        let own = coordinator.handle.shared.peer;
+        Ok(coordinator.peers.connected().into_iter().chain([own]).collect())
+    }
+
+    pub(super) async fn do_list_members(&self) -> Result<Response<v1::ListMembersResponse>, ClusterError> {
+        let coordinator = &self.serving()?.coordinator;
+        let index = coordinator.barriers.confirm(GroupId::META, coordinator.deadline).await?;
+        let applied = coordinator.handle.wait_applied(GroupId::META, index);
+        match timeout(coordinator.deadline, applied).await {
+            Ok(applied) => applied.map_err(|error| unavailable(&error))?,
+            Err(_) => return Err(unavailable("this node is behind the meta group")),
+        };
+        let (meta, absent) = (coordinator.handle.meta(), coordinator.handle.shared.absent());
+        let plan = coordinator.handle.shared.plan(&meta, &absent);
+        let mut answer =
+            Response::new(list_of(&meta, &plan, &self.answering()?, &coordinator.peers.sightings()));
+        for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
+            absence::append(answer.metadata_mut(), &member.node);
+        }
+        Ok(answer)
+    }
+
+    // ------------------------------------------------------------ the meta group
+
+    /// The node that leads the meta group; `None`: this one.
+    pub(super) fn meta_leader(&self, hop: Hop) -> Result<Option<PeerId>, ClusterError> {
+        match self.serving()?.coordinator.routing.route(GroupId::META, 0) {
+            Route::Here => Ok(None),
+            Route::Peer(peer) if hop == Hop::First => Ok(Some(peer)),
+            Route::Peer(_) | Route::Nobody => Err(unavailable("nobody leads the meta group")),
+        }
+    }
+
+    /// Has another node answer a request.
+    pub(super) async fn pass_on<M, A, F: Future<Output = Result<Response<A>, Status>>>(
+        &self,
+        peer: PeerId,
+        message: M,
+        call: impl FnOnce(ClusterClient, Request<M>) -> F,
+    ) -> Result<A, ClusterError> {
+        let coordinator = &self.serving()?.coordinator;
+        let address = coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
+        let client = coordinator.channels.cluster(&address)?;
+        let call = |mut request: Request<M>| {
+            request.metadata_mut().insert(FORWARDED_KEY, MetadataValue::from_static("1"));
+            call(client, request)
+        };
+        let answer = net::within(coordinator.deadline, message, call).await;
+        answer.map(Response::into_inner).map_err(|status| errors::of_write(&status))
+    }
+
+    /// The meta group's state, with everything that was decided before the call.
+    pub(super) async fn latest_meta(&self) -> Result<Arc<MetaState>, ClusterError> {
+        let handle = &self.serving()?.coordinator.handle;
+        let read = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
+        read.await.map_err(|error| unavailable(&error))?;
+        Ok(handle.meta())
+    }
+
+    /// Has the meta group, which this node leads, decide.
+    pub(super) async fn decide(&self, entry: Vec<u8>) -> Result<MetaOutcome, ClusterError> {
+        let handle = &self.serving()?.coordinator.handle;
+        let applied = handle.propose(GroupId::META, entry.into()).await.map_err(|error| {
+            let what = format!("whether the members changed is not known: {error:?}");
+            ClusterError::new(ErrorCode::UnknownOutcome, what)
+        })?;
+        match applied.outcome {
+            AppliedOutcome::Meta(outcome) => {
+                outcome.map_err(|refusal| ClusterError::new(ErrorCode::ProtocolVersion, refusal.to_string()))
+            }
+            AppliedOutcome::Graph(..) | AppliedOutcome::Verify | AppliedOutcome::Transaction(_) => {
+                let what = "the meta group answered like a partition".to_owned();
+                Err(ClusterError::new(ErrorCode::Internal, what))
+            }
+        }
+    }
+
+    /// The same where a refusal is the caller's error, which begins with `what`.
+    async fn command(&self, command: MetaCommand, what: &str) -> Result<(), ClusterError> {
+        match self.decide(command.encode()).await? {
+            MetaOutcome::Member(_) | MetaOutcome::Done => Ok(()),
+            MetaOutcome::Refused(refusal) => {
+                let code = ClusterError::from(refusal).code();
+                Err(ClusterError::new(code, format!("{what}: {refusal}")))
+            }
+        }
+    }
+}
+
+fn unavailable(why: impl std::fmt::Debug) -> ClusterError {
+    ClusterError::new(ErrorCode::Unavailable, format!("the members cannot be told or changed now: {why:?}"))
+}
+
+fn count_of(voters: &[PeerId], answering: &BTreeSet<PeerId>) -> usize {
+    voters.iter().filter(|voter| answering.contains(voter)).count()
+}
+
+fn list_of(
+    meta: &MetaState,
+    plan: &Plan<'_>,
+    answering: &BTreeSet<PeerId>,
+    sightings: &BTreeMap<PeerId, Sighting>,
+) -> v1::ListMembersResponse {
+    let outstanding = plan.outstanding();
+    let member = |(peer, member): (PeerId, &Member)| {
+        let Outstanding { to_receive, to_give } = outstanding.get(&peer).copied().unwrap_or_default();
+        let held = |places: fn(&GroupDescriptor) -> &[ReplicaPlace]| {
+            let is_there = |group: &&GroupDescriptor| {
+                let place = places(group).iter().find(|place| place.peer == peer);
+                place.is_some_and(|place| !group.changing.contains(&place.replica))
+            };
+            meta.map.partitions().filter(is_there).count() as u32
+        };
+        v1::Member {
+            id: member.node.0.clone(),
+            address: member.address.clone(),
+            duty: duty_to_wire(member.duty).into(),
+            state: if answering.contains(&peer) { "up" } else { "unreachable" }.into(),
+            health: sightings.get(&peer).map_or(Health::Alive, |seen| seen.health).name().into(),
+            votes: held(|group| &group.replicas),
+            copies: held(|group| &group.learners),
+            to_receive,
+            to_give,
+            zone: meta.zones.get(&member.node).cloned().unwrap_or_default(),
+        }
+    };
+    let mut members: Vec<_> = meta.active().map(member).collect();
+    members.extend(meta.announced.iter().map(|(node, announcement)| v1::Member {
+        id: node.0.clone(),
+        address: announcement.address.clone(),
+        duty: duty_to_wire(announcement.duty).into(),
+        state: "announced".into(),
+        ..v1::Member::default()
+    }));
+    members.sort_by(|a, b| a.id.cmp(&b.id));
+    v1::ListMembersResponse {
+        members,
+        partition_count: meta.map.partition_count,
+        replication_factor: meta.replication_factor,
+    }
+}
+
+/// `HOST:PORT` of a node; an address with its port in it is taken as it is.
+pub(super) fn address_of(node: &v1::NodeId) -> String {
+    if node.port == 0 { node.address.clone() } else { format!("{}:{}", node.address, node.port) }
+}
+
+fn duty_from_wire(duty: i32) -> Result<Duty, ClusterError> {
+    Ok(match convert::known(duty, "duty")? {
+        v1::Duty::Vote => Duty::Vote,
+        v1::Duty::Learn => Duty::Learn,
+        v1::Duty::Rest => Duty::Rest,
+        v1::Duty::Leave => Duty::Leave,
+    })
+}
+
+const fn duty_to_wire(duty: Duty) -> v1::Duty {
+    match duty {
+        Duty::Vote => v1::Duty::Vote,
+        Duty::Learn => v1::Duty::Learn,
+        Duty::Rest => v1::Duty::Rest,
+        Duty::Leave => v1::Duty::Leave,
+    }
+}

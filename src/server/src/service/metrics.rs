@@ -1,0 +1,316 @@
+//! Figures for operators: what a scrape of `/metrics` gets, in the text format of Prometheus.
+//!
+//! What takes time or happens is measured where it does ([`Metrics`](kotoba_node::handle::metrics::Metrics)); what simply is, like a term, is looked up when
+//! somebody asks ([`Sight`]). `docs/monitoring.md` names them all.
+
+use std::{
+    fmt,
+    path::Path,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{MetaState, PartitionId, health::HealthView},
+    raft::{GroupId, PeerId, RoleKind},
+};
+use kotoba_graph::history::Usage;
+use kotoba_node::{handle::status::GroupStatus, peers::PeerCounters};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::{fs, process, tasks};
+use kotoba_storage::graph_store::StoreFigures;
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeMetric, prometheus_text},
+    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
+    registry::Registry,
+};
+
+use super::{
+    Services, Serving,
+    health::{Condition, Health},
+};
+
+/// What every name begins with.
+const PREFIX: &str = "kotoba";
+
+/// What is true at the moment of a scrape.
+#[derive(Debug)]
+struct Sight {
+    own: PeerId,
+    meta: Arc<MetaState>,
+    absent: usize,
+    groups: Vec<GroupStatus>,
+    connected: Vec<PeerId>,
+    health: HealthView,
+    disk_full: bool,
+    queued: (usize, usize),
+    log_bytes: u64,
+    log_segments: u64,
+    store: StoreFigures,
+    peers: PeerCounters,
+    history: Option<Usage>,
+    is_erasure_pending: bool,
+}
+
+impl Sight {
+    async fn of(
+        Serving { coordinator, queue, transactions, usage, .. }: &Serving,
+    ) -> Result<Self, ClusterError> {
+        let groups = coordinator.handle.status().await;
+        let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
+        let (shared, routing) = (&coordinator.handle.shared, &coordinator.routing);
+        let history = usage.get(coordinator).await;
+        Ok(Self {
+            own: shared.peer,
+            meta: routing.meta(),
+            absent: shared.absent().len(),
+            groups,
+            connected: coordinator.peers.connected(),
+            health: shared.health.borrow().clone(),
+            disk_full: shared.disk_full.load(Relaxed),
+            queued: queue.counts(),
+            log_bytes: shared.log.bytes.load(Relaxed),
+            log_segments: shared.log.newest_segment.load(Relaxed) - shared.log.oldest_segment.load(Relaxed)
+                + 1,
+            store: shared.metrics.store.figures(),
+            peers: coordinator.peers.counters(),
+            history,
+            is_erasure_pending: transactions.scrubbed() < transactions.retention()?.erased,
+        })
+    }
+
+    fn node(&self, peer: PeerId) -> String {
+        self.meta.members.get(&peer).map_or_else(|| peer.0.to_string(), |member| member.node.0.clone())
+    }
+
+    /// A figure of each group that this node has a replica of.
+    fn groups(&self, value: impl Fn(&GroupStatus) -> u64) -> impl Iterator<Item = (Vec<Pair>, u64)> {
+        self.groups.iter().map(move |group| (vec![("group", label_of(group.group))], value(group)))
+    }
+}
+
+type Pair = (&'static str, String);
+
+fn label_of(group: GroupId) -> String {
+    PartitionId::of_group(group).map_or_else(|| "meta".to_owned(), |partition| partition.0.to_string())
+}
+
+/// Writes single figures and families of them.
+struct Figures<'a>(DescriptorEncoder<'a>);
+
+impl Figures<'_> {
+    fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<u64>) -> fmt::Result {
+        self.family(MetricType::Gauge, name, help, [(Vec::new(), value.try_into().unwrap_or(u64::MAX))])
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        self.family(MetricType::Counter, name, help, [(Vec::new(), value)])
+    }
+
+    fn family(
+        &mut self,
+        kind: MetricType,
+        name: &str,
+        help: &str,
+        rows: impl IntoIterator<Item = (Vec<Pair>, u64)>,
+    ) -> fmt::Result {
+        let mut rows = rows.into_iter().peekable();
+        if rows.peek().is_none() {
+            return Ok(());
+        }
+        let mut encoder = self.0.encode_descriptor(name, &format!("{help}."), None, kind)?;
+        for (labels, value) in rows {
+            let row = encoder.encode_family(&labels)?;
+            match kind {
+                MetricType::Counter => ConstCounter::new(value).encode(row)?,
+                _ => ConstGauge::new(value).encode(row)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Collector for Sight {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        use MetricType::{Counter, Gauge};
+        let mut figures = Figures(encoder);
+        let members = self.meta.active().count();
+        figures.gauge("cluster_nodes", "Members of the cluster", members)?;
+        figures.gauge("cluster_nodes_total", "The earlier name of kotoba_cluster_nodes", members)?;
+        figures.gauge("cluster_nodes_absent", "Members that are marked absent", self.absent)?;
+        let active = "Members that this node has a connection to, itself included";
+        figures.gauge("cluster_nodes_active", active, self.connected.len() + 1)?;
+
+        let leads = |group: &GroupStatus| u64::from(group.role == RoleKind::Leader);
+        figures.family(Gauge, "raft_leader", "1 where this node leads the group", self.groups(leads))?;
+        let term = self.groups(|group| group.term.0);
+        figures.family(Gauge, "raft_term", "The group's term", term)?;
+        let commit = self.groups(|group| group.commit.0);
+        figures.family(Gauge, "raft_commit_index", "The last entry known to be committed", commit)?;
+        let applied = self.groups(|group| group.applied.0);
+        figures.family(Gauge, "raft_applied_index", "The last entry in the state here", applied)?;
+        let elections = self.groups(|group| group.elections);
+        figures.family(
+            Counter,
+            "raft_elections",
+            "Elections that this node began, pre-votes included",
+            elections,
+        )?;
+        let lags = self.groups.iter().flat_map(|group| {
+            let labels = |peer| vec![("group", label_of(group.group)), ("node", self.node(peer))];
+            group.follower_lags.iter().map(move |&(peer, lag)| (labels(peer), lag))
+        });
+        let lag = "Where this node leads: entries that a follower is not known to have";
+        figures.family(Gauge, "raft_follower_lag_entries", lag, lags)?;
+
+        let partitions = self.groups.iter().filter(|group| group.group != GroupId::META);
+        figures.gauge(
+            "partition_replicas",
+            "Partitions that this node has a replica of",
+            partitions.count(),
+        )?;
+        let faulted = self.groups.iter().filter(|group| group.fault.is_some());
+        figures.gauge("partition_faulted", "Replicas here that are out of service", faulted.count())?;
+        let leaderless = self.groups.iter().filter(|group| group.fault.is_none() && group.leader.is_none());
+        figures.gauge(
+            "partition_leaderless",
+            "Sound replicas here that know no leader",
+            leaderless.count(),
+        )?;
+        figures.gauge("partition_map_epoch", "The version of the partition map", self.meta.map.epoch)?;
+
+        let others = self.meta.active().map(|(peer, _)| peer).filter(|&peer| peer != self.own);
+        let connected =
+            others.map(|peer| (vec![("node", self.node(peer))], u64::from(self.connected.contains(&peer))));
+        figures.family(Gauge, "peer_connected", "1 while there is a stream to the node", connected)?;
+        let sick = self
+            .health
+            .sick
+            .iter()
+            .map(|(&peer, cause)| (vec![("node", self.node(peer)), ("cause", cause.name().into())], 1));
+        figures.family(Gauge, "node_sick", "1 for each member that leaders and clients avoid", sick)?;
+        let relayed = self.health.relayed.iter().map(|(&[a, b], relay)| {
+            let ends = [("node", a), ("peer", b), ("relay", relay.via)]
+                .map(|(label, peer)| (label, self.node(peer)));
+            (ends.into_iter().chain([("cause", relay.fault.name().into())]).collect(), 1)
+        });
+        figures.family(
+            Gauge,
+            "link_broken",
+            "1 for each link whose traffic goes through a third node",
+            relayed,
+        )?;
+        let dropped = "Messages that found no connection or no room; what still matters is repeated";
+        figures.counter("peer_messages_dropped", dropped, self.peers.messages_dropped)?;
+        let received = "Messages from replicas on other nodes, heartbeats included";
+        figures.counter("peer_messages_received", received, self.peers.messages_received)?;
+        let frames = "Frames from other nodes; each has all that was ready to be sent";
+        figures.counter("peer_frames_received", frames, self.peers.frames_received)?;
+
+        figures.counter("wal_written_bytes", "Bytes written to the log", self.log_bytes)?;
+        figures.gauge("wal_segments", "Files that the log consists of", self.log_segments)?;
+        let history = |figure: fn(Usage) -> u64| self.history.map(|usage| (Vec::new(), figure(usage)));
+        figures.family(
+            Gauge,
+            "history_versions",
+            "Superseded versions in this node's replicas",
+            history(|usage| usage.versions),
+        )?;
+        figures.family(
+            Gauge,
+            "history_bytes",
+            "Rows of history there, before compression",
+            history(|usage| usage.bytes),
+        )?;
+        figures.gauge(
+            "erasure_pending",
+            "1 while this node's files may hold erased data",
+            self.is_erasure_pending,
+        )?;
+        let StoreFigures { buffered_bytes, waits, flushes, merges, disk_bytes, .. } = self.store;
+        figures.gauge("store_buffer_bytes", "Bytes of the graph that are in memory only", buffered_bytes)?;
+        figures.gauge("store_disk_bytes", "Bytes of the graph store's tables", disk_bytes)?;
+        figures.counter("store_waits", "Batches that waited for room in the graph store's memory", waits)?;
+        figures.counter("store_flushes", "Times that the graph store wrote its memory to tables", flushes)?;
+        figures.counter("store_merges", "Times that the graph store merged tables", merges)?;
+        let full = "1 while there is no room on the disk, and nothing is written";
+        figures.gauge("disk_full", full, u64::from(self.disk_full))?;
+        let (waiting, refused) = self.queued;
+        figures.gauge("queue_waiting", "Writes taken and not yet delivered to their partitions", waiting)?;
+        figures.gauge("queue_refused", "Writes that a partition refused and nobody has decided on", refused)
+    }
+}
+
+/// The program, and what it uses of its machine.
+#[derive(Debug)]
+struct Program {
+    node: String,
+    level: FeatureLevel,
+    is_ready: bool,
+    /// The certificates in use, and when each expires.
+    expiries: Vec<(&'static str, u64)>,
+    /// Names, help, and values where the system tells them.
+    resources: [(&'static str, &'static str, Option<u64>); 4],
+}
+
+impl Collector for Program {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut figures = Figures(encoder);
+        let build = vec![("version", env!("CARGO_PKG_VERSION").to_owned()), ("node", self.node.clone())];
+        figures.family(
+            MetricType::Gauge,
+            "build_info",
+            "The program's version, and the node's id",
+            [(build, 1)],
+        )?;
+        figures.gauge("cluster_feature_level", "The cluster's feature level", self.level.number())?;
+        figures.gauge("node_ready", "1 while /readyz says so", u64::from(self.is_ready))?;
+        let expiries = self.expiries.iter().map(|&(name, at)| (vec![("certificate", name.to_owned())], at));
+        let help = "When a certificate in use expires, in seconds since 1970";
+        figures.family(MetricType::Gauge, "tls_certificate_expiry_timestamp_seconds", help, expiries)?;
+        for (name, help, value) in self.resources {
+            figures.family(MetricType::Gauge, name, help, value.map(|value| (Vec::new(), value)))?;
+        }
+        Ok(())
+    }
+}
+
+impl Services {
+    /// What a scrape gets.
+    pub(super) async fn metrics(&self, health: &Health, data_dir: &Path) -> Result<String, ClusterError> {
+        let (serving, data_dir) = (self.serving()?, data_dir.to_owned());
+        // Thousands of files take a while to count.
+        let resources = tasks::blocking(move || {
+            let wide = |count: Option<usize>| count.map(|count| count as u64);
+            [
+                ("disk_free_bytes", "Room on the disk of the data directory", fs::free_bytes(&data_dir).ok()),
+                ("process_open_fds", "Open files, connections among them", wide(process::open_files())),
+                ("process_max_fds", "The limit of open files", wide(process::open_files_max())),
+                ("process_resident_memory_bytes", "Resident memory", wide(process::resident_bytes())),
+            ]
+        });
+        let resources =
+            resources.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
+        let mut registry = Registry::with_prefix(PREFIX);
+        serving.coordinator.handle.shared.metrics.register(&mut registry);
+        if let Some(time) = process::cpu_time() {
+            registry.register(
+                "process_cpu_seconds",
+                "User and system CPU time",
+                ConstCounter::new(time.as_secs_f64()),
+            );
+        }
+        registry.register_collector(Box::new(Sight::of(serving).await?));
+        registry.register_collector(Box::new(Program {
+            node: self.node_id().0.clone(),
+            level: serving.coordinator.routing.level(),
+            is_ready: health.condition() == Condition::Ready,
+            expiries: self.0.access.exposure.expiries(),
+            resources,
+        }));
+        let mut text = String::new();
+        prometheus_text::encode(&mut text, &registry).expect("a string has room");
+        Ok(text)
+    }
+}

@@ -1,0 +1,501 @@
+//! The gRPC services of a node: what clients call, and what other nodes ask when they read.
+//!
+//! [`Services`] exists before the node has a cluster: until [`Services::open`] it answers a status
+//! that says what it waits for, and everything else with `UNAVAILABLE`. One file per subject holds
+//! what the calls do; here is only which call is which.
+
+mod absence;
+mod access;
+mod backup;
+#[cfg(not(madsim))]
+pub mod bolt;
+pub(crate) mod comparing;
+pub(crate) mod config;
+mod consensus;
+mod fairness;
+mod fitness;
+pub(crate) mod healing;
+pub(crate) mod health;
+pub(crate) mod history;
+pub(crate) mod http;
+mod levels;
+mod members;
+pub(crate) mod membership;
+pub(crate) mod metrics;
+mod reads_service;
+mod replication;
+mod scrubber;
+mod slow;
+pub(crate) mod status;
+mod timing;
+mod transact;
+pub(crate) mod upgrade;
+mod users;
+mod verify;
+mod writes;
+
+use std::{
+    collections::BTreeMap,
+    pin::Pin,
+    sync::{Arc, Mutex, OnceLock},
+};
+
+use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
+use kotoba_consensus::{placement::NodeId, raft::GroupId};
+use kotoba_db_cluster_proto::{
+    DESCRIPTORS,
+    v1::{
+        self, cluster_service_server::ClusterService, read_service_server::ReadService,
+        transaction_service_server::TransactionService, user_service_server::UserServiceServer,
+    },
+};
+use kotoba_node::{
+    handle::calls::{Call, Ending},
+    queue::Queue,
+    reads::Reads,
+    routing::Coordinator,
+    state::views::VerifyViews,
+    users::Users,
+    writes::OwnSession,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::errors::status as refused,
+};
+use kotoba_session::Transactions;
+use tokio::{sync::Notify, time::Instant};
+use tokio_stream::Stream;
+use tonic::{Request, Response, Status, Streaming};
+
+pub(crate) use self::access::Access;
+pub(crate) use self::scrubber::Scrubber;
+use self::{access::Permit, members::Hop, slow::SlowStatements};
+
+/// The answers of a gRPC stream.
+type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// What a node's services need once it is in a cluster.
+#[derive(Debug)]
+pub struct Serving {
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) reads: Reads,
+    pub(crate) verify: Arc<dyn VerifyViews>,
+    pub(crate) queue: Queue,
+    pub(crate) transactions: Arc<Transactions>,
+    /// Of writes that come without one.
+    pub(crate) own_session: Arc<OwnSession>,
+    users: Arc<Users>,
+    slow: Arc<SlowStatements>,
+    usage: Arc<history::usage::UsageMeter>,
+    began: Instant,
+}
+
+impl Serving {
+    pub(crate) fn new(
+        coordinator: Arc<Coordinator>,
+        own_session: Arc<OwnSession>,
+        verify: Arc<dyn VerifyViews>,
+        queue: Queue,
+        transactions: Arc<Transactions>,
+    ) -> Self {
+        let reads = Reads::new(Arc::clone(&coordinator));
+        let users = Arc::clone(&transactions.users);
+        Self {
+            coordinator,
+            reads,
+            verify,
+            queue,
+            transactions,
+            own_session,
+            users,
+            slow: Arc::default(),
+            usage: Arc::default(),
+            began: Instant::now(),
+        }
+    }
+}
+
+/// A node's gRPC services. Clones are the same services.
+#[derive(Clone, Debug)]
+pub struct Services(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    node_id: NodeId,
+    address: String,
+    access: Access,
+    serving: OnceLock<Serving>,
+    waiting_for: Mutex<Vec<String>>,
+    opened: Notify,
+    /// Held while the meta group decides on one that wants to be a member.
+    settling: tokio::sync::Mutex<()>,
+    /// Why damaged replicas here are not replaced yet.
+    unhealed: Mutex<BTreeMap<GroupId, String>>,
+}
+
+impl Services {
+    /// The services of a node that has no cluster yet.
+    pub(crate) fn new(node_id: NodeId, address: String, access: Access) -> Self {
+        let waiting_for = Mutex::new(Vec::new());
+        Self(Arc::new(Inner {
+            node_id,
+            address,
+            access,
+            serving: OnceLock::new(),
+            waiting_for,
+            opened: Notify::new(),
+            settling: tokio::sync::Mutex::default(),
+            unhealed: Mutex::default(),
+        }))
+    }
+
+    /// Says what the node waits for before it has a cluster, for people.
+    pub(crate) fn wait_for(&self, what: Vec<String>) {
+        *self.0.waiting_for.lock().expect("no holder of this lock panics") = what;
+    }
+
+    /// Begins to serve.
+    pub(crate) fn open(&self, serving: Serving) {
+        self.wait_for(Vec::new());
+        let opened = self.0.serving.set(serving);
+        assert!(opened.is_ok(), "a node begins to serve once");
+        self.0.opened.notify_waiters();
+    }
+
+    /// Waits until the node has a cluster.
+    pub(crate) async fn opened(&self) -> &Serving {
+        loop {
+            let opened = self.0.opened.notified();
+            tokio::pin!(opened);
+            // Listening before looking: an opening in between is not missed.
+            opened.as_mut().enable();
+            if let Some(serving) = self.0.serving.get() {
+                return serving;
+            }
+            opened.await;
+        }
+    }
+
+    /// What the calls work with.
+    ///
+    /// # Errors
+    /// While the node has no cluster.
+    pub fn serving(&self) -> Result<&Serving, ClusterError> {
+        self.0.serving.get().ok_or_else(|| {
+            let waiting = self.waiting_for();
+            let reason = if waiting.is_empty() { "it is starting".to_owned() } else { waiting.join(", ") };
+            let what = format!("node {} at {} does not serve yet: {reason}", self.0.node_id, self.0.address);
+            ClusterError::new(ErrorCode::Unavailable, what)
+        })
+    }
+
+    pub(crate) fn waiting_for(&self) -> Vec<String> {
+        self.0.waiting_for.lock().expect("no holder of this lock panics").clone()
+    }
+
+    pub(crate) fn node_id(&self) -> &NodeId {
+        &self.0.node_id
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    /// Where drivers reach this node now.
+    pub fn bolt_address(&self, serving: &Serving) -> Option<String> {
+        if serving.users.exist() {
+            return serving.coordinator.peers.bolt_address(serving.coordinator.handle.shared.peer);
+        }
+        self.0.access.local_bolt.map(|address| address.to_string())
+    }
+
+    /// Adds these services and reflection to a node's routes.
+    ///
+    /// # Errors
+    /// Where the descriptors of reflection cannot be read, which is a mistake of the build.
+    pub(crate) fn add_to(&self, routes: &mut tonic::service::RoutesBuilder) -> Result<(), ClusterError> {
+        let reflection = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(DESCRIPTORS)
+                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        };
+        let broken = |error: tonic_reflection::server::Error| {
+            ClusterError::new(ErrorCode::Internal, error.to_string())
+        };
+        routes
+            .add_service(v1::replication_service_server::ReplicationServiceServer::new(self.clone()))
+            .add_service(UserServiceServer::new(self.clone()))
+            .add_service(
+                v1::history_service_server::HistoryServiceServer::new(self.clone())
+                    .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
+            )
+            .add_service(reflection().build_v1().map_err(broken)?)
+            // What older clients ask for; it answers the same.
+            .add_service(reflection().build_v1alpha().map_err(broken)?)
+            .add_service(
+                v1::cluster_service_server::ClusterServiceServer::new(self.clone())
+                    .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
+                    .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                v1::read_service_server::ReadServiceServer::new(self.clone())
+                    .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
+                    .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
+            )
+            .add_service(transact::TransactionRoutes::new(self.clone()));
+        Ok(())
+    }
+}
+
+/// The status of a call from the result of what it does.
+fn answer<T>(result: Result<T, ClusterError>) -> Result<Response<T>, Status> {
+    result.map(Response::new).map_err(|error| refused(&error))
+}
+
+#[tonic::async_trait]
+impl ClusterService for Services {
+    type ExecuteStreamStream = Answers<v1::ClientResponse>;
+
+    async fn execute_operation(
+        &self,
+        request: Request<v1::ClientRequest>,
+    ) -> Result<Response<v1::ClientResponse>, Status> {
+        let stopwatch = self.stopwatch(Call::ExecuteOperation)?;
+        let result = self.do_execute(request.into_inner()).await;
+        stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
+        answer(result)
+    }
+
+    async fn execute_stream(
+        &self,
+        request: Request<Streaming<v1::ClientRequest>>,
+    ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
+        let permit = Permit::of(&request);
+        answer(
+            self.do_execute_stream(request.into_inner()).map(|answers| self.while_permitted(permit, answers)),
+        )
+    }
+
+    async fn get_entity(
+        &self,
+        request: Request<v1::GetEntityRequest>,
+    ) -> Result<Response<v1::GetEntityResponse>, Status> {
+        answer(self.stopwatch(Call::GetEntity)?.stop_with(self.do_get_entity(request.into_inner()).await))
+    }
+
+    type GetEntityStreamStream = Answers<v1::GetEntityResponse>;
+
+    async fn get_entity_stream(
+        &self,
+        request: Request<Streaming<v1::GetEntityRequest>>,
+    ) -> Result<Response<Self::GetEntityStreamStream>, Status> {
+        let permit = Permit::of(&request);
+        answer(
+            self.do_get_entity_stream(request.into_inner())
+                .map(|answers| self.while_permitted(permit, answers)),
+        )
+    }
+
+    async fn get_block(
+        &self,
+        request: Request<v1::GetBlockRequest>,
+    ) -> Result<Response<v1::GetBlockResponse>, Status> {
+        answer(self.stopwatch(Call::GetBlock)?.stop_with(self.do_get_block(request.into_inner()).await))
+    }
+
+    async fn neighbors(
+        &self,
+        request: Request<v1::NeighborsRequest>,
+    ) -> Result<Response<v1::NeighborsResponse>, Status> {
+        answer(self.stopwatch(Call::Neighbors)?.stop_with(self.do_neighbors(request.into_inner()).await))
+    }
+
+    async fn history(
+        &self,
+        request: Request<v1::HistoryRequest>,
+    ) -> Result<Response<v1::HistoryResponse>, Status> {
+        answer(self.stopwatch(Call::History)?.stop_with(self.do_history(request.into_inner()).await))
+    }
+
+    async fn query(&self, request: Request<v1::QueryRequest>) -> Result<Response<v1::QueryResponse>, Status> {
+        answer(self.stopwatch(Call::Query)?.stop_with(self.do_query(request.into_inner()).await))
+    }
+
+    async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanResponse>, Status> {
+        answer(self.stopwatch(Call::Scan)?.stop_with(self.do_scan(request.into_inner()).await))
+    }
+
+    async fn status(
+        &self,
+        request: Request<v1::StatusRequest>,
+    ) -> Result<Response<v1::StatusResponse>, Status> {
+        self.do_status(request.into_inner()).await.map_err(|error| refused(&error))
+    }
+
+    async fn get_cluster_config(
+        &self,
+        _request: Request<v1::GetClusterConfigRequest>,
+    ) -> Result<Response<v1::ClusterConfig>, Status> {
+        answer(self.cluster_config()).map(|response| self.with_fitness(response))
+    }
+
+    async fn join_cluster(
+        &self,
+        request: Request<v1::JoinRequest>,
+    ) -> Result<Response<v1::JoinResponse>, Status> {
+        let hop = Hop::of(request.metadata());
+        if let Err(error) = self.authorize_join(&request) {
+            return answer(Err(error));
+        }
+        answer(self.do_join(request.into_inner(), hop).await)
+    }
+
+    async fn leave_cluster(
+        &self,
+        request: Request<v1::LeaveRequest>,
+    ) -> Result<Response<v1::LeaveResponse>, Status> {
+        let hop = Hop::of(request.metadata());
+        answer(self.do_leave(request.into_inner(), hop).await)
+    }
+
+    async fn assign_duty(
+        &self,
+        request: Request<v1::AssignDutyRequest>,
+    ) -> Result<Response<v1::AssignDutyResponse>, Status> {
+        let hop = Hop::of(request.metadata());
+        answer(self.do_assign_duty(request.into_inner(), hop).await)
+    }
+
+    async fn repair_replica(
+        &self,
+        request: Request<v1::RepairReplicaRequest>,
+    ) -> Result<Response<v1::RepairReplicaResponse>, Status> {
+        let (hop, meta_replica) = (Hop::of(request.metadata()), members::meta_replica(request.metadata()));
+        answer(self.do_repair_replica(request.into_inner(), meta_replica, hop).await)
+    }
+
+    async fn list_refused(
+        &self,
+        request: Request<v1::ListRefusedRequest>,
+    ) -> Result<Response<v1::ListRefusedResponse>, Status> {
+        answer(self.do_list_refused(request.into_inner()).await)
+    }
+
+    async fn settle_refused(
+        &self,
+        request: Request<v1::SettleRefusedRequest>,
+    ) -> Result<Response<v1::SettleRefusedResponse>, Status> {
+        answer(self.do_settle_refused(request.into_inner()).await)
+    }
+
+    async fn list_members(
+        &self,
+        _request: Request<v1::ListMembersRequest>,
+    ) -> Result<Response<v1::ListMembersResponse>, Status> {
+        self.do_list_members().await.map_err(|error| refused(&error))
+    }
+
+    async fn request_vote(
+        &self,
+        request: Request<v1::VoteRequest>,
+    ) -> Result<Response<v1::VoteResponse>, Status> {
+        answer(self.do_request_vote(request.into_inner()).await)
+    }
+
+    async fn append_entries(
+        &self,
+        request: Request<v1::AppendEntriesRequest>,
+    ) -> Result<Response<v1::AppendEntriesResponse>, Status> {
+        answer(self.do_append_entries(request.into_inner()).await)
+    }
+
+    async fn heartbeat(
+        &self,
+        request: Request<v1::HeartbeatRequest>,
+    ) -> Result<Response<v1::HeartbeatResponse>, Status> {
+        answer(self.do_heartbeat(&request.into_inner()).await)
+    }
+
+    async fn start_verify(
+        &self,
+        request: Request<v1::StartVerifyRequest>,
+    ) -> Result<Response<v1::StartVerifyResponse>, Status> {
+        answer(self.do_start_verify(request.into_inner()).await)
+    }
+
+    async fn verify_digest(
+        &self,
+        request: Request<v1::VerifyDigestRequest>,
+    ) -> Result<Response<v1::VerifyDigestResponse>, Status> {
+        answer(self.do_verify_digest(request.into_inner()).await)
+    }
+
+    type BackupPartitionStream = Answers<v1::BackupPart>;
+
+    async fn backup_partition(
+        &self,
+        request: Request<v1::BackupPartitionRequest>,
+    ) -> Result<Response<Self::BackupPartitionStream>, Status> {
+        let permit = Permit::of(&request);
+        answer(self.do_backup_partition(request).await.map(|parts| self.while_permitted(permit, parts)))
+    }
+
+    async fn verify_scan(
+        &self,
+        request: Request<v1::VerifyScanRequest>,
+    ) -> Result<Response<v1::VerifyScanResponse>, Status> {
+        answer(self.do_verify_scan(request.into_inner()).await)
+    }
+}
+
+#[tonic::async_trait]
+impl ReadService for Services {
+    async fn confirm(
+        &self,
+        request: Request<v1::ConfirmRequest>,
+    ) -> Result<Response<v1::ConfirmResponse>, Status> {
+        answer(self.do_confirm(request.into_inner()).await)
+    }
+
+    async fn lookup(
+        &self,
+        request: Request<v1::LookupRequest>,
+    ) -> Result<Response<v1::LookupResponse>, Status> {
+        answer(self.do_lookup(request.into_inner()).await)
+    }
+}
+
+#[tonic::async_trait]
+impl TransactionService for Services {
+    type TransactStream = Answers<v1::TransactResponse>;
+
+    async fn transact(
+        &self,
+        _: Request<Streaming<v1::TransactRequest>>,
+    ) -> Result<Response<Self::TransactStream>, Status> {
+        unreachable!("`TransactionRoutes` serves this call")
+    }
+
+    async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {
+        let drawn = async { self.serving()?.transactions.answer_draw(request).await };
+        drawn.await.map_err(|error| refused(&error))
+    }
+
+    async fn begin_backup(
+        &self,
+        request: Request<v1::BeginBackupRequest>,
+    ) -> Result<Response<v1::BeginBackupResponse>, Status> {
+        answer(self.do_begin_backup(request).await)
+    }
+
+    async fn set_register(
+        &self,
+        request: Request<v1::SetRegisterRequest>,
+    ) -> Result<Response<v1::SetRegisterResponse>, Status> {
+        answer(async { self.serving()?.transactions.answer_set(request.into_inner()).await }.await)
+    }
+
+    async fn look(&self, request: Request<v1::LookRequest>) -> Result<Response<v1::LookResponse>, Status> {
+        answer(async { self.serving()?.transactions.answer(request).await }.await)
+    }
+}

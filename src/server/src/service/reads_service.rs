@@ -1,0 +1,308 @@
+//! The calls that read, for clients and for other nodes.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use kotoba_base::limits::{
+    ANSWER_BYTES_MAX, ANSWER_NEIGHBORS_MAX, GROUPS_PER_NODE_MAX, STREAM_IN_FLIGHT_MAX, STREAM_READS_MAX,
+};
+use kotoba_consensus::{
+    placement::PartitionId,
+    raft::{GroupId, Index, ReadMode},
+};
+use kotoba_db_cluster_proto::v1;
+use kotoba_graph::Kind;
+use kotoba_node::{
+    handle::{ReadUntil, calls::Call},
+    reads::{
+        neighbors::{Place, Question},
+        terms::{Terms, Wanted},
+    },
+    state::local,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::{
+        convert,
+        entities::{
+            direction_from_wire, entity_to_wire, marks_to_wire, neighbor_to_wire, query_from_wire,
+            version_to_wire,
+        },
+        errors,
+    },
+};
+use kotoba_runtime::tasks::JoinSet;
+use prost::Message;
+use tonic::Streaming;
+
+use super::{Answers, Services};
+
+/// How long a query may look for more before it answers with what it has.
+const SEARCH_MAX: Duration = Duration::from_secs(1);
+
+impl Services {
+    pub(super) async fn do_get_entity(
+        &self,
+        request: v1::GetEntityRequest,
+    ) -> Result<v1::GetEntityResponse, ClusterError> {
+        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
+        let found = self.serving()?.reads.entity(cid, wanted.terms()).await?;
+        let staleness = wanted.staleness_to_wire();
+        let Some(found) = found else {
+            let (partition, index) = wanted.missing_from().unwrap_or((PartitionId(0), Index::ZERO));
+            return Ok(v1::GetEntityResponse {
+                partition: partition.0,
+                log_index: index.0,
+                staleness,
+                ..v1::GetEntityResponse::default()
+            });
+        };
+        Ok(v1::GetEntityResponse {
+            number: self.serving()?.coordinator.handle.shared.known().0,
+            found: true,
+            entity: Some(entity_to_wire(found.value)),
+            partition: found.partition.0,
+            log_index: found.index.0,
+            staleness,
+            ..v1::GetEntityResponse::default()
+        })
+    }
+
+    /// Reads many at a time. What is wrong with one of them is in its answer: the others go on.
+    pub(super) fn do_get_entity_stream(
+        &self,
+        requests: Streaming<v1::GetEntityRequest>,
+    ) -> Result<Answers<v1::GetEntityResponse>, ClusterError> {
+        let commands = self.serving()?.coordinator.handle.commands.clone();
+        let services = self.clone();
+        // A client that keeps its stream open does not keep the node from stopping.
+        let requests = requests.take_until(async move { commands.closed().await });
+        let answers = requests.map(move |request| {
+            let services = services.clone();
+            async move {
+                let request = request.map_err(|status| errors::of_transport(&status).unwrap_or(status))?;
+                let id = request.id;
+                let stopwatch = services.stopwatch(Call::GetEntityStream)?;
+                let answer =
+                    stopwatch.stop_with(services.do_get_entity(request).await).unwrap_or_else(|error| {
+                        let (error_code, error_message) = (error.code().to_string(), error.to_string());
+                        v1::GetEntityResponse {
+                            error_code,
+                            error_message,
+                            ..v1::GetEntityResponse::default()
+                        }
+                    });
+                Ok(v1::GetEntityResponse { id, ..answer })
+            }
+        });
+        Ok(Box::pin(answers.buffer_unordered(STREAM_READS_MAX)))
+    }
+
+    pub(super) async fn do_get_block(
+        &self,
+        request: v1::GetBlockRequest,
+    ) -> Result<v1::GetBlockResponse, ClusterError> {
+        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
+        let found = self.serving()?.reads.block(cid, wanted.terms()).await?;
+        Ok(v1::GetBlockResponse {
+            found: found.is_some(),
+            block: found.map(|found| found.value).unwrap_or_default(),
+            staleness: wanted.staleness_to_wire(),
+        })
+    }
+
+    pub(super) async fn do_history(
+        &self,
+        request: v1::HistoryRequest,
+    ) -> Result<v1::HistoryResponse, ClusterError> {
+        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
+        let found = self.serving()?.reads.history(cid, request.skip, wanted.terms()).await?;
+        let staleness = wanted.staleness_to_wire();
+        let Some(found) = found else {
+            return Ok(v1::HistoryResponse { staleness, ..v1::HistoryResponse::default() });
+        };
+        let total = found.value.total;
+        let rest = found.value.versions.into_iter().map(version_to_wire);
+        let (versions, _) = fill(rest, usize::MAX, Message::encoded_len);
+        Ok(v1::HistoryResponse { found: true, versions, total, staleness })
+    }
+
+    pub(super) async fn do_neighbors(
+        &self,
+        request: v1::NeighborsRequest,
+    ) -> Result<v1::NeighborsResponse, ClusterError> {
+        let direction = direction_from_wire(request.direction)?;
+        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
+        let label = (!request.label.is_empty()).then_some(request.label.as_str());
+        let limit = match request.limit as usize {
+            0 => ANSWER_NEIGHBORS_MAX,
+            limit => limit.min(ANSWER_NEIGHBORS_MAX),
+        };
+        let from = Place::from_bytes(&request.resume)?;
+        let question = Question { node: cid, direction, label };
+        let page = self.serving()?.reads.neighbors_page(question, from, limit, wanted.terms()).await?;
+        Ok(v1::NeighborsResponse {
+            neighbors: page.neighbors.into_iter().map(neighbor_to_wire).collect(),
+            resume: page.resume.as_ref().map(Place::to_bytes).unwrap_or_default(),
+            staleness: wanted.staleness_to_wire(),
+        })
+    }
+
+    pub(super) async fn do_query(
+        &self,
+        request: v1::QueryRequest,
+    ) -> Result<v1::QueryResponse, ClusterError> {
+        let query = request.query.ok_or_else(|| errors::malformed("the query is empty"))?;
+        let (query, wanted) = (query_from_wire(query)?, self.wanted(request.options)?);
+        let (resume, limit) = (request.resume, request.limit as usize);
+        let terms = wanted.terms();
+        // Whoever asks does not wait for ever. What is asked of another node takes a part of that.
+        let patience = Some(if terms.forwarded { SEARCH_MAX / 2 } else { SEARCH_MAX });
+        let result = self.serving()?.reads.query(&query, &resume, limit, patience, terms).await?;
+        let neighbors = result.neighbors.into_iter().map(neighbor_to_wire);
+        let (neighbors, cut) = fill(neighbors, ANSWER_NEIGHBORS_MAX, Message::encoded_len);
+        Ok(v1::QueryResponse {
+            entities: result.entities.into_iter().map(entity_to_wire).collect(),
+            neighbors,
+            cut: cut || result.cut,
+            resume: result.resume,
+            staleness: wanted.staleness_to_wire(),
+        })
+    }
+
+    pub(super) async fn do_scan(&self, request: v1::ScanRequest) -> Result<v1::ScanResponse, ClusterError> {
+        let wanted = self.wanted(request.options)?;
+        let serving = self.serving()?;
+        let partition = serving.coordinator.checked_partition(request.partition)?;
+        let kind = match request.kind.as_str() {
+            "" => None,
+            name => {
+                Some(Kind::named(name).ok_or_else(|| errors::malformed("a kind is \"node\" or \"edge\""))?)
+            }
+        };
+        let limit = request.limit as usize;
+        let which = match kind {
+            _ if !request.keys.is_empty() => local::Wanted::Keys(request.keys.into_iter().collect()),
+            Some(kind) => local::Wanted::Kind(kind),
+            None => local::Wanted::All,
+        };
+        let page = serving.reads.page(partition, which, request.resume, limit, wanted.terms()).await?;
+        Ok(v1::ScanResponse {
+            entities: page.entities.into_iter().map(entity_to_wire).collect(),
+            marks: page
+                .marks
+                .into_iter()
+                .map(|(cid, marks)| (cid.to_string(), marks_to_wire(marks)))
+                .collect(),
+            done: page.resume.is_none(),
+            resume: page.resume.unwrap_or_default(),
+            staleness: wanted.staleness_to_wire(),
+        })
+    }
+
+    /// Confirms leadership of many groups, all at once.
+    pub(super) async fn do_confirm(
+        &self,
+        request: v1::ConfirmRequest,
+    ) -> Result<v1::ConfirmResponse, ClusterError> {
+        if request.groups.len() > GROUPS_PER_NODE_MAX {
+            return Err(errors::malformed("more groups than a node has are to be confirmed"));
+        }
+        let coordinator = &self.serving()?.coordinator;
+        let mut rounds = JoinSet::new();
+        for (place, &group) in request.groups.iter().enumerate() {
+            let handle = coordinator.handle.clone();
+            let leads = coordinator.routing.leads(GroupId(group));
+            rounds.spawn(async move {
+                let read = handle.read(GroupId(group), ReadMode::Index, ReadUntil::Applied);
+                let index = if leads { read.await.ok() } else { None };
+                (place, index)
+            });
+        }
+        let mut confirmations: Vec<_> = request
+            .groups
+            .iter()
+            .map(|&group| v1::Confirmation { group, ..v1::Confirmation::default() })
+            .collect();
+        while let Some(round) = rounds.join_next().await {
+            let (place, index) =
+                round.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))?;
+            match index {
+                Some(index) => confirmations[place].index = index.0,
+                None => {
+                    let group = GroupId(confirmations[place].group);
+                    confirmations[place].leader_address = coordinator.routing.leader_address(group);
+                }
+            }
+        }
+        Ok(v1::ConfirmResponse { confirmations })
+    }
+
+    pub(super) async fn do_lookup(
+        &self,
+        request: v1::LookupRequest,
+    ) -> Result<v1::LookupResponse, ClusterError> {
+        if request.cids.len() > STREAM_IN_FLIGHT_MAX * 4 {
+            let what = format!("{} nodes are to be looked up at once", request.cids.len());
+            return Err(ClusterError::new(ErrorCode::TooLarge, what));
+        }
+        let serving = self.serving()?;
+        let partition = serving.coordinator.checked_partition(request.partition)?;
+        let wanted = self.wanted(request.options)?;
+        let terms = Terms { forwarded: true, ..wanted.terms() };
+        let cids = request.cids.iter().map(|text| convert::cid(text)).collect::<Result<Vec<_>, _>>()?;
+        let mut generations = serving.reads.generations(partition, &cids, terms).await?;
+        if !request.numbers.is_empty() {
+            // The replica is here, and fresh by now.
+            let targets: Vec<_> = cids.into_iter().zip(request.numbers).collect();
+            generations = serving.coordinator.reads.target_lives(partition, &targets)?;
+        }
+        Ok(v1::LookupResponse { generations, staleness: wanted.staleness_to_wire() })
+    }
+
+    /// What a request says about how it is to be read.
+    fn wanted(&self, options: Option<v1::ReadOptions>) -> Result<Wanted, ClusterError> {
+        let coordinator = &self.serving()?.coordinator;
+        Wanted::of_wire(options, |partition| coordinator.checked_partition(partition))
+    }
+}
+
+/// As many items as one answer holds, at least one; and whether some were left.
+pub(super) fn fill<T>(
+    items: impl Iterator<Item = T>,
+    limit: usize,
+    size: impl Fn(&T) -> usize,
+) -> (Vec<T>, bool) {
+    let (mut page, mut bytes) = (Vec::new(), 0_usize);
+    for item in items {
+        bytes += size(&item);
+        if page.len() >= limit || (bytes > ANSWER_BYTES_MAX && !page.is_empty()) {
+            return (page, true);
+        }
+        page.push(item);
+    }
+    (page, false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_holds_what_fits_and_at_least_one_item() {
+        let fill = |sizes: &[usize], limit| fill(sizes.iter().copied(), limit, |size| *size);
+        let half = ANSWER_BYTES_MAX / 2;
+        assert_eq!(fill(&[], 9), (vec![], false));
+        assert_eq!(fill(&[1, 2, 3], 3), (vec![1, 2, 3], false));
+        assert_eq!(fill(&[1, 2, 3], 2), (vec![1, 2], true));
+        assert_eq!(fill(&[half, half, 1], 9), (vec![half, half], true));
+        assert_eq!(fill(&[3 * half, 1], 9), (vec![3 * half], true));
+    }
+
+    #[test]
+    fn a_number_that_means_nothing_is_refused() {
+        assert_eq!(convert::known(2, "direction"), Ok(v1::Direction::Both));
+        let refused = convert::known::<v1::Direction>(9, "direction").map_err(|error| error.code());
+        assert_eq!(refused, Err(ErrorCode::MalformedValue));
+    }
+}

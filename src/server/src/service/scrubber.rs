@@ -1,0 +1,147 @@
+//! Removes erased data from all files of this node, after each erasure. The file `erased` has the last one that is complete.
+
+use std::{
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::{Arc, Weak, atomic::Ordering},
+    time::Duration,
+};
+
+use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
+use kotoba_node::{
+    handle::{ReadUntil, of_request},
+    queue::Queue,
+    routing::Coordinator,
+    state::graph_dir,
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::{fs, tasks};
+use kotoba_session::Transactions;
+use kotoba_txn::Timestamp;
+use tokio::time::{Instant, sleep};
+
+const MARKER: &str = "erased";
+/// The pause between two steps, after a failure, and between two reports.
+const PAUSE: Duration = Duration::from_millis(200);
+const RETRY: Duration = Duration::from_secs(2);
+const REPORT: Duration = Duration::from_secs(30);
+/// How long a transaction may go on with a snapshot from before the erasure.
+const GRACE: Duration = Duration::from_secs(5);
+
+pub(crate) struct Scrubber {
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) transactions: Weak<Transactions>,
+    pub(crate) queue: Queue,
+    pub(crate) data_dir: PathBuf,
+}
+
+impl Scrubber {
+    /// Runs until the node stops.
+    pub(crate) async fn run(self) {
+        tokio::select! {
+            biased;
+            () = self.coordinator.handle.commands.closed() => {}
+            _ = self.follow_erasures() => {}
+        }
+    }
+
+    async fn follow_erasures(&self) -> Option<()> {
+        let shared = &self.coordinator.handle.shared;
+        let mut registers = shared.registers.subscribe();
+        loop {
+            registers.mark_unchanged();
+            let erased = self.transactions.upgrade()?.retention().unwrap_or_default().erased;
+            if erased.0 <= shared.scrubbed.load(Ordering::Acquire) {
+                registers.changed().await.ok()?;
+                continue;
+            }
+            match self.scrub(erased).await {
+                Ok(()) => shared.scrubbed.store(erased.0, Ordering::Release),
+                Err(error) => {
+                    kotoba_runtime::warn!("erased data is still in this node's files: {}", error.what());
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    async fn scrub(&self, erased: Timestamp) -> Result<(), ClusterError> {
+        if self.with_files(read_marker).await? >= Some(erased) {
+            return Ok(());
+        }
+        let (Coordinator { handle, reads, .. }, began) = (&*self.coordinator, Instant::now());
+        let stopping = |error| of_request(error, PartitionId(0));
+        self.catch_up().await?;
+        let (mut reported, readers) =
+            (began, self.transactions.upgrade().map(|shell| shell.projection_readers()));
+        loop {
+            let search =
+                self.transactions.upgrade().is_some_and(|shell| shell.has_search_indexes_from(erased));
+            let parts = [
+                ("tables", reads.scrub(erased.0)?),
+                ("log", handle.scrub_log(erased.0).await.map_err(stopping)?),
+                ("queue", self.queue.scrub(erased.0).await?),
+                ("search indexes", search),
+                (
+                    "open transactions",
+                    readers.iter().all(|readers| readers.have_ended(began.elapsed() >= GRACE)),
+                ),
+            ];
+            let left = Vec::from_iter(parts.iter().filter(|(_, is_done)| !is_done).map(|(name, _)| *name));
+            if left.is_empty() && handle.scrub_snapshots().await.map_err(stopping)? {
+                break;
+            }
+            if reported.elapsed() >= REPORT {
+                reported = Instant::now();
+                kotoba_runtime::info!("erased data is still being removed from: {}", left.join(", "));
+            }
+            sleep(PAUSE).await;
+        }
+        self.with_files(move |data_dir| {
+            graph_dir::remove_damaged(data_dir).and_then(|()| write_marker(data_dir, erased))
+        })
+        .await?;
+        kotoba_runtime::info!("removed erased data from all files in {:.1?}", began.elapsed());
+        Ok(())
+    }
+
+    /// Waits until this node's replicas have applied the erasure.
+    async fn catch_up(&self) -> Result<(), ClusterError> {
+        let Coordinator { handle, routing, .. } = &*self.coordinator;
+        let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
+        let held = partitions.filter(|partition| routing.is_here(partition.group()));
+        let reading = held.map(|partition| async move {
+            let read = handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied).await;
+            read.map(drop).map_err(|error| of_request(error, partition))
+        });
+        futures_util::future::join_all(Vec::from_iter(reading)).await.into_iter().collect()
+    }
+
+    async fn with_files<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, ClusterError> {
+        let data_dir = self.data_dir.clone();
+        let done = tasks::blocking(move || work(&data_dir))
+            .await
+            .unwrap_or_else(|panic| Err(io::Error::other(panic.to_string())));
+        done.map_err(|error| {
+            ClusterError::new(ErrorCode::DiskFailed, format!("{}: {error}", self.data_dir.display()))
+        })
+    }
+}
+
+/// `None` if the file is missing or torn. The node then scrubs once more.
+fn read_marker(data_dir: &Path) -> io::Result<Option<Timestamp>> {
+    match fs::read(data_dir.join(MARKER)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => Ok(String::from_utf8_lossy(&bytes?)
+            .strip_suffix('\n')
+            .and_then(|text| text.parse().ok())
+            .map(Timestamp)),
+    }
+}
+
+fn write_marker(data_dir: &Path, erased: Timestamp) -> io::Result<()> {
+    fs::File::create(data_dir.join(MARKER))?.write_all(format!("{erased}\n").as_bytes())
+}

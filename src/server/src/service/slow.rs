@@ -1,0 +1,43 @@
+//! The latest slow statements of a node, in memory. Their literals, comments and parameters are not kept.
+
+use std::{collections::VecDeque, sync::Mutex, time::Duration};
+
+use kotoba_base::limits::SLOW_STATEMENTS_MAX;
+use kotoba_node::handle::calls::{Call, Ending};
+use kotoba_query::outline;
+use kotoba_runtime::clock;
+
+/// From how long on a statement is slow.
+pub(super) const SLOW: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug)]
+pub(super) struct SlowStatement {
+    /// Since 1970.
+    pub(super) ended: Duration,
+    pub(super) took: Duration,
+    pub(super) call: Call,
+    pub(super) ending: Ending,
+    pub(super) outline: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SlowStatements(Mutex<VecDeque<SlowStatement>>);
+
+impl SlowStatements {
+    /// Keeps a statement that has just ended, if it was slow.
+    pub(super) fn note(&self, text: &str, call: Call, took: Duration, ending: Ending) {
+        if took < SLOW {
+            return;
+        }
+        let statement =
+            SlowStatement { ended: clock::time_of_day(), took, call, ending, outline: outline(text) };
+        let mut kept = self.0.lock().expect("no holder of this lock panics");
+        kept.push_front(statement);
+        kept.truncate(SLOW_STATEMENTS_MAX);
+    }
+
+    /// The latest first.
+    pub(super) fn latest(&self) -> Vec<SlowStatement> {
+        self.0.lock().expect("no holder of this lock panics").iter().cloned().collect()
+    }
+}

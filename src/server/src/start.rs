@@ -1,0 +1,525 @@
+//! Bringing a node up: from a data directory and a few addresses to a running driver.
+//!
+//! 1. Listen, lock the directory, read who it belongs to: wrong settings fail here, at once. An
+//!    address or a certificate that cannot be used leaves no trace on the disk.
+//! 2. Answer introductions, and bring the node into its cluster (`bootstrap`).
+//! 3. Recover the log, open the store, make each group's first state durable where the node is
+//!    new and start the threads and the driver (`launch`).
+
+mod shutdown;
+
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::{Incarnation, NodeId};
+use kotoba_node::{
+    bootstrap::{self, Connector, Outcome, Plan},
+    data_dir::{
+        identity::{Genesis, Identity, Membership},
+        unwritable,
+    },
+    handle::{NodeHandle, metrics::Metrics},
+    launch::{Directory, LaunchContext, Loader, Replicas},
+    peers::{LocalHello, PeerServer, Peers},
+    queue::{Pace, Queue, QueueSettings},
+    writes::OwnSession,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::{credentials::Signature, exposure::Exposure, secret::ClusterSecret, serve::Listener, tls::Tls},
+    types::{ClusterConfig, MembershipConfig, ReplicationConfig, ResourceLimits, TlsConfig, Tuning},
+};
+use kotoba_runtime::{fs, scheduler::Scheduler, tasks};
+use kotoba_session::{Transactions, supervision::budget::Budget};
+use kotoba_storage::wal::{DataDirLock, LogId};
+use tokio::{sync::watch, task::JoinHandle};
+use tonic::service::RoutesBuilder;
+
+#[cfg(not(madsim))]
+use super::service::bolt::{BoltConfig, BoltListener};
+use super::service::{
+    Access, Services, Serving,
+    comparing::Comparing,
+    healing::Healing,
+    health::{Condition, Health},
+    http::Http,
+    membership::Introduction,
+    upgrade::Upgrade,
+};
+
+/// What a node is told.
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    pub node_id: NodeId,
+    /// Where it listens.
+    pub listen: SocketAddr,
+    /// `HOST:PORT` at which others reach it; `None`: where it listens.
+    pub address: Option<String>,
+    pub data_dir: PathBuf,
+    /// The other nodes of the cluster, `HOST:PORT`.
+    pub peers: Vec<String>,
+    /// Who is expected at which address, as far as that is known.
+    pub expected: Vec<(String, NodeId)>,
+    /// Of a cluster to begin; `None`: the default.
+    pub partition_count: Option<u32>,
+    /// Of a cluster to begin; `None`: the default.
+    pub replication_factor: Option<u32>,
+    pub tuning: Tuning,
+    pub limits: ResourceLimits,
+    pub tls: Option<TlsConfig>,
+    pub cluster_secret: Option<ClusterSecret>,
+    /// What may fail together with it; empty where that is not known.
+    pub zone: String,
+    /// It joins to vote, and holds no data.
+    pub tie_breaker: bool,
+    pub replication: ReplicationConfig,
+    pub membership: MembershipConfig,
+    /// How long a member is missing before its replicas are rebuilt; `None`: for ever.
+    pub rebuild_after: Option<Duration>,
+    /// The highest feature level that the node says it can do.
+    pub max_feature_level: FeatureLevel,
+    /// Where it serves Neo4j's drivers, if it does.
+    #[cfg(not(madsim))]
+    pub bolt: Option<BoltConfig>,
+    /// Its gRPC services ask nobody for a password.
+    pub without_passwords: bool,
+}
+
+impl NodeConfig {
+    fn peer_signature(&self) -> Signature {
+        Signature::default().with_secret(self.cluster_secret.as_ref())
+    }
+
+    /// The partitions and the replication factor of a cluster to begin.
+    fn counts(&self) -> (u32, u32) {
+        let default = ClusterConfig::default();
+        let or = |said: Option<u32>, default: usize| {
+            said.unwrap_or_else(|| u32::try_from(default).unwrap_or(u32::MAX))
+        };
+        (
+            or(self.partition_count, default.partition_count),
+            or(self.replication_factor, default.replication_factor),
+        )
+    }
+
+    /// Says of each count that differs from that of the cluster that it does not count.
+    fn warn_of_ignored(&self, began: &Genesis) {
+        let counts = [
+            ("partitions", self.partition_count, began.partition_count),
+            ("replication factor", self.replication_factor, began.replication_factor),
+        ];
+        for (what, said, is) in counts {
+            if let Some(said) = said.filter(|said| *said != is) {
+                let what = format!("{what} {said} is ignored: the cluster began with {is}");
+                kotoba_runtime::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
+            }
+        }
+    }
+}
+
+/// A node that listens.
+pub struct RunningNode {
+    pub services: Services,
+    pub address: SocketAddr,
+    /// Names its data directory.
+    pub(crate) incarnation: Incarnation,
+    /// Tells the node to stop.
+    stop: watch::Sender<bool>,
+    stop_deadline: Duration,
+    /// Ends when the node has stopped.
+    ended: JoinHandle<Result<(), ClusterError>>,
+}
+
+impl RunningNode {
+    /// Stops gracefully: answers what is under way, makes everything durable, lets go of the
+    /// directory.
+    ///
+    /// # Errors
+    /// Where the node failed before or while it stopped, or missed the deadline. Then the directory stays locked until
+    /// the last write has returned.
+    pub async fn stop(self) -> Result<(), ClusterError> {
+        self.stop.send_replace(true);
+        let (deadline, node) = (self.stop_deadline, self.services.node_id().clone());
+        tokio::time::timeout(deadline, self.ended()).await.unwrap_or_else(|_| {
+            let what = format!("node {node} has not closed its files within {deadline:?}, its disk may hang");
+            Err(ClusterError::new(ErrorCode::Unavailable, what))
+        })
+    }
+
+    /// Waits until the node ends by itself, which it only does where it fails.
+    ///
+    /// # Errors
+    /// Why it failed.
+    pub async fn ended(self) -> Result<(), ClusterError> {
+        self.ended
+            .await
+            .unwrap_or_else(|error| Err(ClusterError::new(ErrorCode::Internal, error.to_string())))
+    }
+
+    /// Whether the node has ended.
+    pub fn has_ended(&self) -> bool {
+        self.ended.is_finished()
+    }
+}
+
+/// Starts a node. Returns when it listens; it serves once its cluster is there.
+///
+/// # Errors
+/// Where the directory, the address or the certificates cannot be used.
+#[inline(never)]
+pub fn start(config: NodeConfig, loader: Loader) -> BoxFuture<'static, Result<RunningNode, ClusterError>> {
+    Box::pin(listen(config, loader))
+}
+
+async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, ClusterError> {
+    let named = config.address.clone().unwrap_or_else(|| config.listen.to_string());
+    let tls =
+        config.tls.as_ref().map(|files| Tls::load_for_node(files, &named, &config.peers)).transpose()?;
+    let metrics = Metrics::default();
+    let open = metrics.connections("grpc");
+    let mut listener = Listener::bind(config.listen).await?;
+    (listener.refused, listener.open) = (metrics.connections_refused.clone(), open);
+    let address = listener.address();
+    let own_address = config.address.clone().unwrap_or_else(|| address.to_string());
+    #[cfg(not(madsim))]
+    let bolt = match &config.bolt {
+        Some(bolt) => Some(BoltListener::bind(bolt, address, &own_address, tls.as_ref()).await?),
+        None => None,
+    };
+    fs::create_private_dir(&config.data_dir).map_err(|error| unwritable(&config.data_dir, &error))?;
+    #[cfg(not(madsim))]
+    if fs::is_open_to_others(&config.data_dir) {
+        let path = config.data_dir.display();
+        kotoba_runtime::warn!(
+            "every account of this machine can enter {path}, with all data and password hashes: run `chmod o= {path}`"
+        );
+    }
+    let lock = DataDirLock::acquire(&config.data_dir)?;
+    let identity = Identity::open(&config.data_dir, &config.node_id)?;
+    let (partitions, factor) = config.counts();
+    let mut plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
+        .expecting(config.expected.iter().cloned());
+    plan.is_tie_breaker = config.tie_breaker;
+    let hello = LocalHello::new(&identity, own_address.clone(), plan.addresses(), partitions, factor);
+    if !config.tuning.raft.hesitation.is_zero() {
+        hello.hesitate();
+    }
+    hello.offer(config.max_feature_level);
+    #[cfg(not(madsim))]
+    let local_bolt = bolt.as_ref().map(|bolt| {
+        hello.serve_bolt(bolt.advertised.clone());
+        bolt.local
+    });
+    #[cfg(madsim)]
+    let local_bolt = None;
+    if config.without_passwords {
+        kotoba_runtime::warn!(
+            "gRPC at {address} asks nobody for a password: restart without --without-passwords soon"
+        );
+    }
+
+    let exposure = Exposure {
+        grpc: (address, tls.clone()),
+        #[cfg(not(madsim))]
+        bolt: bolt.as_ref().map(|bolt| (bolt.wide, bolt.tls.clone())),
+    };
+    metrics.tls_missing.set(exposure.without_tls().is_some().into());
+    let access = Access {
+        local_bolt,
+        exposure: exposure.clone(),
+        without_passwords: config.without_passwords,
+        cluster_secret: config.cluster_secret.clone(),
+    };
+    let services = Services::new(config.node_id.clone(), own_address, access);
+    let server = PeerServer::new(hello.clone());
+    let mut routes = RoutesBuilder::default();
+    services.add_to(&mut routes)?;
+    let health = Health::add_to(&mut routes).await;
+    routes.add_service(server.clone().into_service());
+    routes.add_service(server.clone().into_relay_service());
+    let http = Http {
+        services: services.clone(),
+        health: health.clone(),
+        data_dir: config.data_dir.clone(),
+        is_encrypted: tls.is_some(),
+    };
+    let routes = http.behind(services.guard(routes.routes()));
+    let (stop, stopping) = watch::channel(false);
+    let (close, closing) = watch::channel(false);
+    let stop_deadline = shutdown::deadline(config.tuning.network.shutdown_timeout);
+
+    let incarnation = identity.incarnation();
+    let bringing_up = BringUp {
+        config: config.clone(),
+        identity,
+        plan,
+        hello,
+        tls: tls.clone(),
+        server,
+        services: services.clone(),
+        health,
+        metrics,
+        close,
+    };
+    let network = config.tuning.network.clone();
+    let ended = tokio::spawn(async move {
+        let _lock = lock;
+        let shutdown = told(closing.clone());
+        let serving =
+            tokio::spawn(async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await });
+        #[cfg(not(madsim))]
+        let bolt = bolt.map(|bolt| {
+            tokio::spawn(bolt.serve(
+                bringing_up.services.clone(),
+                bringing_up.metrics.connections("bolt"),
+                closing,
+            ))
+        });
+        #[cfg(not(madsim))]
+        let warning = tokio::spawn(exposure.log_warnings());
+        let result = bringing_up.run(loader, stopping, serving).await;
+        #[cfg(not(madsim))]
+        warning.abort();
+        #[cfg(not(madsim))]
+        if let Some(bolt) = bolt {
+            // A panic was reported when it happened.
+            let _ = bolt.await;
+        }
+        if let Err(error) = &result {
+            kotoba_runtime::error!("{error}");
+        }
+        result
+    });
+    Ok(RunningNode { services, address, incarnation, stop, stop_deadline, ended })
+}
+
+async fn told(mut stopping: watch::Receiver<bool>) {
+    // Where the sender is gone, so is the node's owner.
+    let _ = stopping.wait_for(|stop| *stop).await;
+}
+
+struct BringUp {
+    config: NodeConfig,
+    identity: Identity,
+    plan: Plan,
+    hello: LocalHello,
+    tls: Option<Tls>,
+    server: PeerServer,
+    services: Services,
+    health: Health,
+    metrics: Metrics,
+    /// Tells the listeners to close.
+    close: watch::Sender<bool>,
+}
+
+impl BringUp {
+    async fn run(
+        mut self,
+        loader: Loader,
+        stopping: watch::Receiver<bool>,
+        mut serving: JoinHandle<Result<(), kotoba_rpc::net::serve::ServeError>>,
+    ) -> Result<(), ClusterError> {
+        let lived = self.live(loader, stopping).await;
+        self.close.send_replace(true);
+        self.health.end().await;
+        let timeout = self.config.tuning.network.shutdown_timeout;
+        // A node that has failed or was removed only flushes its replies.
+        let timeout = if lived.is_ok() { timeout } else { timeout.min(Duration::from_secs(1)) };
+        // Clients that keep their streams open do not keep the node from stopping.
+        let Ok(served) = tokio::time::timeout(timeout, &mut serving).await else {
+            serving.abort();
+            // The address is free when the node has ended.
+            let _ = serving.await;
+            return lived;
+        };
+        lived?;
+        Ok(served.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??)
+    }
+
+    /// Comes to the cluster and takes part in it until the node is told to stop, or must.
+    async fn live(&mut self, loader: Loader, stopping: watch::Receiver<bool>) -> Result<(), ClusterError> {
+        let outcome = tokio::select! {
+            biased;
+            () = told(stopping.clone()) => return Ok(()),
+            entered = self.enter() => entered?,
+        };
+        let membership = self.identity.membership().cloned().expect("set by the bootstrap");
+        self.config.warn_of_ignored(&membership.genesis);
+        let introduction =
+            Introduction::new(&self.services, &self.identity, &membership, self.config.zone.clone());
+        let healing = Healing::new(&self.services, &self.identity, &membership);
+        let node = self.assemble(membership, outcome, loader).await?;
+        let health = tokio::spawn(self.health.clone().watch(self.services.clone()));
+        let upgrade =
+            Upgrade::new(&self.services, &node.handle, &node.peers, &self.hello, &self.config.data_dir);
+        let upgrading = tokio::spawn(upgrade.run());
+        let absences = tokio::spawn(self.services.clone().watch_absences(self.config.rebuild_after));
+        let comparing = Comparing::new(&self.services, self.config.replication.full_sync_interval);
+        let comparing = tokio::spawn(comparing.run());
+        let drain_limit = self.config.tuning.network.shutdown_timeout;
+        let ended = tokio::select! {
+            biased;
+            () = told(stopping) => Ok(()),
+            error = node.peers.ousted() => Err(error),
+            error = introduction.keep_known(&node.handle) => Err(error),
+            never = node.drain_before_removal(drain_limit) => match never {},
+            never = healing.run(&mut self.identity) => never,
+        };
+        health.abort();
+        upgrading.abort();
+        absences.abort();
+        comparing.abort();
+        // Aborted as asked; what it was about to say would come too late.
+        let _ = health.await;
+        self.health.tell(Condition::Stopping).await;
+        node.stop(drain_limit, &self.close).await;
+        ended
+    }
+
+    /// Brings the node into its cluster; meanwhile its services say for whom it waits.
+    async fn enter(&mut self) -> Result<Outcome, ClusterError> {
+        let (waiting, mut told) = watch::channel(Vec::new());
+        let services = self.services.clone();
+        let telling = tokio::spawn(async move {
+            while told.changed().await.is_ok() {
+                services.wait_for(told.borrow_and_update().clone());
+            }
+        });
+        let connector = self.connector();
+        let entered = bootstrap::run(&mut self.identity, &self.plan, &self.hello, &connector, &waiting).await;
+        telling.abort();
+        entered
+    }
+
+    async fn assemble(
+        &self,
+        membership: Membership,
+        outcome: Outcome,
+        loader: Loader,
+    ) -> Result<Assembled, ClusterError> {
+        kotoba_runtime::info!(cluster = %membership.cluster_id, peer = membership.peer.0, ?outcome, "in the cluster");
+        let config = self.config.clone();
+        let incarnation = self.identity.incarnation();
+        let first = membership.first_state()?;
+        let loading = {
+            let membership = membership.clone();
+            move || {
+                loader(Directory {
+                    data_dir: &config.data_dir,
+                    tuning: &config.tuning,
+                    membership: &membership,
+                    log_id: LogId(incarnation.0),
+                    first,
+                })
+            }
+        };
+        let loaded = tasks::blocking(loading)
+            .await
+            .map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
+        if let Some(member) = loaded.meta().members.get(&membership.peer) {
+            // Where it was last: a copy of this directory may run there.
+            let (plan, hello, known) = (&self.plan, &self.hello, [member.address.as_str()]);
+            bootstrap::come_back(&self.identity, &membership, plan, hello, &self.connector(), known).await?;
+        }
+        let replicas = loaded.launch(LaunchContext {
+            data_dir: &self.config.data_dir,
+            tuning: &self.config.tuning,
+            membership: &membership,
+            incarnation,
+            gossip: &self.config.membership,
+            failure_rate: self.config.replication.failure_rate,
+            cluster_secret: self.config.cluster_secret.as_ref(),
+            tls: self.tls.as_ref(),
+            listed_peers: self.plan.peers(),
+            hello: &self.hello,
+            server: &self.server,
+            metrics: &self.metrics,
+        })?;
+        self.open_services(replicas)
+    }
+
+    /// Starts the write queue and the transactions on the replicas, and lets clients in.
+    fn open_services(&self, replicas: Replicas) -> Result<Assembled, ClusterError> {
+        let Replicas { coordinator, views, timestamps_wanted, driving } = replicas;
+        let (handle, peers, tuning) =
+            (coordinator.handle.clone(), coordinator.peers.clone(), &self.config.tuning);
+        let settings = QueueSettings {
+            data_dir: self.config.data_dir.clone(),
+            disk_reserve_bytes: tuning.log.disk_reserve_bytes,
+            pace: pace(&self.config.replication),
+        };
+        let own_session = Arc::new(OwnSession::default());
+        let queue = Queue::start(settings, Arc::clone(&coordinator), Arc::clone(&own_session));
+        let budget = Budget::of_process(&self.config.limits);
+        // In a cluster one CPU is left to replication.
+        let scheduler = Scheduler::new(budget.threads, usize::from(!self.config.peers.is_empty()));
+        #[cfg(not(madsim))]
+        let files = kotoba_session::StatementFiles {
+            temporary: Some(Arc::new(kotoba_session::statement::spill::SpillDirectory::new(
+                self.config.data_dir.clone(),
+                tuning.log.disk_reserve_bytes,
+                budget.spill_bytes(),
+            ))),
+            csv: Some(Arc::new(super::load_csv::AllowedSources::new(&self.config.limits))),
+        };
+        #[cfg(madsim)]
+        let files = kotoba_session::StatementFiles::default();
+        let index_directory = cfg!(not(madsim)).then(|| kotoba_search::IndexDirectory {
+            path: self.config.data_dir.join("search"),
+            reserve_bytes: tuning.log.disk_reserve_bytes,
+        });
+        let transactions = Transactions::start(
+            Arc::clone(&coordinator),
+            timestamps_wanted,
+            budget,
+            scheduler,
+            files,
+            index_directory,
+        )?;
+        let scrubber = super::service::Scrubber {
+            coordinator: Arc::clone(&coordinator),
+            transactions: Arc::downgrade(&transactions),
+            queue: queue.clone(),
+            data_dir: self.config.data_dir.clone(),
+        };
+        tokio::spawn(scrubber.run());
+        self.services.open(Serving::new(
+            coordinator,
+            own_session,
+            views,
+            queue.clone(),
+            Arc::clone(&transactions),
+        ));
+        Ok(Assembled { handle, queue, peers, driving, transactions })
+    }
+
+    fn connector(&self) -> Connector {
+        Connector {
+            tls: self.tls.clone(),
+            signature: self.config.peer_signature(),
+            network: self.config.tuning.network.clone(),
+        }
+    }
+}
+
+/// A node's running parts.
+struct Assembled {
+    handle: NodeHandle,
+    queue: Queue,
+    peers: Peers,
+    driving: JoinHandle<()>,
+    transactions: Arc<Transactions>,
+}
+
+/// How often queued writes are tried.
+fn pace(replication: &ReplicationConfig) -> Pace {
+    Pace {
+        burst: replication.max_retries,
+        soon: replication.queue_processing_interval,
+        later: replication.status_check_interval,
+    }
+}
+
+#[cfg(test)]
+mod tests;

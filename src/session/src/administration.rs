@@ -1,0 +1,125 @@
+//! Listing and changing users, for statements and for gRPC.
+
+use futures_util::future::join_all;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::Register;
+use kotoba_db_cluster_proto::v1;
+use kotoba_node::users::{Accounts, Change, Login, log_changes, refused};
+use kotoba_query::{IfExists, UserCommand, UserInfo};
+use kotoba_rpc::{error::ClusterError, types::Role};
+use tokio::time::timeout;
+
+use super::{Transactions, supervision::registry::PEER_TIMEOUT};
+
+impl Transactions {
+    /// All users, with every change that was acknowledged before.
+    pub async fn list_users(&self, login: &Login) -> Result<Vec<UserInfo>, ClusterError> {
+        self.latest_registers().await?;
+        self.users.authorize(login, Some(Role::Admin), "listing users")?;
+        let accounts = self.users.accounts()?;
+        Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
+    }
+
+    /// The user of a login. A client that is none is an admin.
+    pub(super) fn current_user(&self, login: &Login) -> Result<UserInfo, ClusterError> {
+        let (name, accounts) = (login.name(), self.users.accounts()?);
+        if name.is_empty() {
+            return Ok(user_info("", &[Role::Admin]));
+        }
+        let account = accounts.iter().find(|(known, _)| *known == name);
+        Ok(user_info(&name, account.into_iter().flat_map(|(_, account)| &account.roles)))
+    }
+
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub(super) async fn run_user_command(
+        &self,
+        login: &Login,
+        command: UserCommand,
+    ) -> Result<(), ClusterError> {
+        let roles =
+            |names: Vec<String>| names.iter().map(|name| name.parse()).collect::<Result<_, ClusterError>>();
+        let own = login.name();
+        let change = match command {
+            UserCommand::Drop { name, .. }
+            | UserCommand::Create { name, if_exists: IfExists::Replace, .. }
+                if name == own && !own.is_empty() =>
+            {
+                return Err(refused(format!(
+                    "user {own} cannot drop or replace itself: ALTER USER changes a password"
+                )));
+            }
+            UserCommand::Create { name, password, if_exists } => {
+                Change::Add { name, password, role: None, if_exists }
+            }
+            UserCommand::Alter { name, password, if_exists } => Change::Alter { name, password, if_exists },
+            UserCommand::AlterCurrent { .. } if own.is_empty() => {
+                return Err(refused("this client is not logged on as a user"));
+            }
+            UserCommand::AlterCurrent { from, to } => {
+                if !self.users.has_password(&own, &from).await? {
+                    return Err(refused(format!("the old password of user {own} is wrong")));
+                }
+                Change::Alter { name: own, password: Some(to), if_exists: false }
+            }
+            UserCommand::Drop { name, if_exists } => Change::Remove { name, if_exists, even_the_last: false },
+            UserCommand::Grant { roles: names, users } => {
+                Change::Grant { roles: roles(names)?, names: users }
+            }
+            UserCommand::Revoke { roles: names, users } => {
+                Change::Revoke { roles: roles(names)?, names: users }
+            }
+            _ => kotoba_base::unknown_variant(),
+        };
+        self.change_users(login, change).await
+    }
+
+    /// Makes a change. When this returns, it holds at every node that answers.
+    pub async fn change_users(&self, login: &Login, mut change: Change) -> Result<(), ClusterError> {
+        self.users.authorize_change(login, &change)?;
+        self.users.prepare(login, &mut change).await?;
+        let by = login.name();
+        let needs_level =
+            |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
+        // A new cluster is on its way to the level.
+        self.latest_registers().await?;
+        let known = self.users.accounts()?;
+        if needs_level(&known, &known.with(&change)?) {
+            self.await_level(FeatureLevel::ROLES, self.deadline()).await?;
+        }
+        let mut outcome = None;
+        let changed = |stored: &[u8]| {
+            // This node knows the latest users now, and may not have before.
+            self.users.authorize_change(login, &change)?;
+            let before = Accounts::decode(stored)?;
+            let after = before.with(&change)?;
+            if needs_level(&before, &after) && self.coordinator.handle.shared.level() < FeatureLevel::ROLES {
+                return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
+            }
+            let value = (after != before).then(|| after.encode());
+            outcome = Some((before, after));
+            Ok(value)
+        };
+        self.change_register(Register::Users, changed).await?;
+        if let Some((before, after)) = outcome {
+            log_changes(&before, &after, &by);
+        }
+        self.propagate_users().await;
+        Ok(())
+    }
+
+    /// Has every member fetch the latest users, which it does to list them.
+    async fn propagate_users(&self) {
+        let mut calls = Vec::new();
+        for (_, member) in self.coordinator.routing.meta().active() {
+            if let Ok(mut client) = self.coordinator.channels.users(&member.address) {
+                calls.push(async move { client.list_users(v1::ListUsersRequest {}).await });
+            }
+        }
+        // One that does not answer learns them from the meta group.
+        let _ = timeout(PEER_TIMEOUT / 2, join_all(calls)).await;
+    }
+}
+
+fn user_info<'a>(name: &str, roles: impl IntoIterator<Item = &'a Role>) -> UserInfo {
+    UserInfo { name: name.to_owned(), roles: roles.into_iter().map(ToString::to_string).collect() }
+}

@@ -1,0 +1,56 @@
+//! A backup is a reader: the snapshots that follow it hold one state of all partitions below its timestamp.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::{GroupId, ReadMode};
+use kotoba_db_cluster_proto::v1;
+use kotoba_graph::mvcc::{Filter, ReadOp};
+use kotoba_node::handle::ReadUntil;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::left;
+use tokio::time::{sleep, timeout};
+
+use super::{PAUSE, Transactions, commit::proposal::ANSWER, read::requests::PartitionRead};
+
+impl Transactions {
+    /// Returns when everything below a fresh timestamp is written, and nothing more will be.
+    pub async fn begin_backup(self: &Arc<Self>) -> Result<v1::BeginBackupResponse, ClusterError> {
+        let shared = &self.coordinator.handle.shared;
+        let is_latest = self.hears_meta_group().await?;
+        // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
+        let is_unused = shared.reserved.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
+        if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
+            return Ok(v1::BeginBackupResponse::default());
+        }
+        // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
+        self.allocate_timestamp(self.deadline()).await?;
+        let registers = shared.registers().encode().into();
+        let mut reader = self.begin().await?;
+        reader.only_reads();
+        // Every intent blocks one of these two reads.
+        for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+            let ask =
+                |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
+            reader.ask(self.partitions().map(ask).collect()).await?;
+        }
+        Ok(v1::BeginBackupResponse { number: reader.timestamp.0, registers })
+    }
+
+    /// Whether this node knows all that the meta group has decided. A node that may have missed transactions waits until it does.
+    async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
+        let until = self.deadline();
+        loop {
+            let latest = self.coordinator.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
+            let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));
+            if is_latest || !self.coordinator.may_have_missed_transactions() {
+                return Ok(is_latest);
+            }
+            if timeout(left(until), sleep(PAUSE)).await.is_err() {
+                let what = "whether the cluster has transactions is not known here: the meta group has no leader that a \
+                            majority answers";
+                return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
+        }
+    }
+}

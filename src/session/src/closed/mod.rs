@@ -1,0 +1,264 @@
+//! Session and eventual reads, at the node's [safe timestamp](SafeTimestamp). `docs/consistency.md` has the rules.
+//!
+//! | module | role |
+//! |---|---|
+//! | `rounds` | the task that runs closing rounds |
+//! | `replicas` | which replica serves a partition, and how far it is closed |
+
+mod replicas;
+mod rounds;
+
+use std::{sync::Arc, time::Duration};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::health::Sickness,
+    raft::{GroupMap, Index},
+};
+use kotoba_graph::mvcc::CLOSED;
+use kotoba_query::Failure;
+use kotoba_rpc::{
+    error::TOO_STALE,
+    types::{QueryOptions, ReadLevel},
+};
+use kotoba_runtime::clock;
+use kotoba_txn::{SafeTimestamp, Timestamp};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, timeout},
+};
+
+use super::{
+    Access, Locality, Transaction, Transactions, projection::Snapshot, statement::options::BeginOptions,
+    supervision::activity::Activity,
+};
+
+/// How long a reader waits for a round, and then for a timestamp of its own.
+const ROUND_WAIT: Duration = Duration::from_secs(2);
+const TIMESTAMP_WAIT: Duration = Duration::from_secs(1);
+/// How long after the last weak read the rounds go on.
+const DEMAND: Duration = Duration::from_secs(5);
+/// The age up to which a projection behind the safe timestamp is preferred to it.
+const PROJECTION_AGE_MAX: Duration = Duration::from_secs(1);
+/// How often readers look at the local replicas, at most.
+const REFRESH: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(super) struct ClosingService {
+    /// Readers that wait are told when a round has made progress.
+    state: watch::Sender<State>,
+    /// Starts the next round at once.
+    wanted: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    safe: SafeTimestamp<Instant>,
+    refreshed_at: Option<Instant>,
+    /// The node had no replica of some partition then.
+    is_partial: bool,
+    last_reader: Option<Instant>,
+    /// The lowest maximum staleness since weak reads came into demand.
+    tightest_bound: Option<Duration>,
+    /// The highest snapshot that a reader has had.
+    served: Timestamp,
+    /// Counts the rounds that have begun and ended, and names the last that a reader waits for.
+    begun: u64,
+    ended: u64,
+    awaited: u64,
+    has_failed: bool,
+}
+
+impl State {
+    fn is_in_demand(&self) -> bool {
+        self.last_reader.is_some_and(|last| last.elapsed() < DEMAND)
+    }
+}
+
+impl ClosingService {
+    pub(super) fn start(transactions: &Arc<Transactions>) {
+        tokio::spawn(rounds::run(Arc::downgrade(transactions), Arc::clone(&transactions.closing.wanted)));
+    }
+
+    /// Changes the state without waking readers.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut result = None;
+        self.state.send_if_modified(|state| result.replace(change(state)).is_some());
+        result.expect("the change has run")
+    }
+}
+
+/// The best snapshot that the node has.
+struct Candidate {
+    /// The safe timestamp, or the projection's.
+    timestamp: Timestamp,
+    is_closed: bool,
+    projection: Option<Arc<Snapshot>>,
+    age: Option<Duration>,
+}
+
+impl Transactions {
+    /// Begins a session or eventual transaction.
+    pub(super) async fn begin_weak(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+    ) -> Result<Transaction, Failure> {
+        let options = terms.query_options();
+        if !self.has_closed_timestamps() {
+            return Box::pin(self.begin_strong(activity, terms, None)).await;
+        }
+        let Some(Candidate { timestamp, is_closed, projection, age }) = self.await_candidate(&options).await
+        else {
+            // A large commit holds the safe timestamp back, and no strong reader.
+            let wait = if self.is_isolated() { Duration::ZERO } else { TIMESTAMP_WAIT };
+            let strong = timeout(wait, Box::pin(self.begin_strong(activity, terms, None))).await;
+            return strong.unwrap_or_else(|_| Err(too_stale(&options)));
+        };
+        self.closing.update(|state| state.served = state.served.max(timestamp));
+        self.coordinator.handle.shared.metrics.weak_reads.inc();
+        let mut reader =
+            Transaction { access: Access::ReadOnly, staleness: age, ..self.at(activity, timestamp, None) };
+        if is_closed {
+            (reader.admitted, reader.locality) = (self.closed_everywhere(), Locality::Closed);
+        }
+        projection.inspect(|snapshot| reader.pin_snapshot(snapshot));
+        Ok(reader)
+    }
+
+    /// Whether the node would answer a weak read now.
+    pub async fn serves(&self, options: &QueryOptions) -> bool {
+        if !self.has_closed_timestamps() {
+            return self.is_alone();
+        }
+        // Without a bound a probe needs no rounds, so an idle cluster stays idle.
+        self.refresh_safe_timestamp();
+        options.max_staleness.is_none() && self.candidate(options).is_some()
+            || self.await_candidate(options).await.is_some()
+    }
+
+    /// A lone node is its own majority, and earlier feature levels have no change rows.
+    fn has_closed_timestamps(&self) -> bool {
+        self.coordinator.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.is_alone()
+    }
+
+    async fn await_candidate(&self, options: &QueryOptions) -> Option<Candidate> {
+        let closing = &self.closing;
+        self.refresh_safe_timestamp();
+        let (was_in_demand, is_partial) = closing.update(|state| {
+            let was_in_demand = state.is_in_demand();
+            state.last_reader = Some(Instant::now());
+            state.tightest_bound =
+                state.tightest_bound.filter(|_| was_in_demand).into_iter().chain(options.max_staleness).min();
+            (was_in_demand, state.is_partial)
+        });
+        if !was_in_demand {
+            closing.wanted.notify_one();
+        }
+        // Only rounds tell how far other nodes' replicas have come.
+        let is_outdated = is_partial && !was_in_demand;
+        match self.candidate(options) {
+            Some(candidate) if !is_outdated => Some(candidate),
+            candidate if self.is_isolated() => candidate,
+            _ => Box::pin(self.await_round(options, is_outdated)).await,
+        }
+    }
+
+    async fn await_round(&self, options: &QueryOptions, awaits_end: bool) -> Option<Candidate> {
+        let closing = &self.closing;
+        let mut progress = closing.state.subscribe();
+        let round = closing.update(|state| {
+            state.awaited = state.begun + 1;
+            state.awaited
+        });
+        closing.wanted.notify_one();
+        let waiting = async {
+            while progress.changed().await.is_ok() && progress.borrow().ended < round {
+                if let Some(candidate) = self.candidate(options).filter(|_| !awaits_end) {
+                    return Some(candidate);
+                }
+            }
+            None
+        };
+        timeout(ROUND_WAIT, waiting).await.ok().flatten().or_else(|| self.candidate(options))
+    }
+
+    fn candidate(&self, options: &QueryOptions) -> Option<Candidate> {
+        let (projection, is_isolated) = (self.projection.latest(), self.is_isolated());
+        let state = self.closing.state.borrow();
+        let (safe, is_cut_off) = (state.safe.get(), is_isolated || state.has_failed);
+        let of = |projection: Option<Arc<Snapshot>>| {
+            let (from, through) =
+                projection.as_ref().map_or((safe, safe), |snapshot| (snapshot.from, snapshot.through));
+            let age = state.safe.complete_at(through).map(|at| clock::now().saturating_duration_since(at));
+            let is_covered = options.level != ReadLevel::Session
+                || Timestamp(options.after.0) <= state.safe.coverage(through);
+            let is_recent = options.max_staleness.is_none_or(|bound| age.is_some_and(|age| age <= bound));
+            let (is_closed, timestamp) =
+                if from <= safe { (true, through.min(safe)) } else { (false, through) };
+            (timestamp > Timestamp::ZERO && is_covered && is_recent).then_some(Candidate {
+                timestamp,
+                is_closed,
+                projection,
+                age,
+            })
+        };
+        let is_usable = |candidate: &Candidate| match &candidate.projection {
+            // A round is bringing it further, and a reader that waited for that would wait for the leaders.
+            Some(snapshot) if snapshot.through < safe => {
+                !is_cut_off
+                    && snapshot.through >= state.served
+                    && candidate.age.is_some_and(|age| age < PROJECTION_AGE_MAX)
+            }
+            // What a projection beyond the safe timestamp lacks, only the leaders can serve.
+            Some(snapshot) => candidate.is_closed || !is_cut_off || snapshot.projection.is_complete(),
+            None => true,
+        };
+        of(projection).filter(is_usable).or_else(|| of(None))
+    }
+
+    /// Takes in what the local replicas have applied.
+    fn refresh_safe_timestamp(&self) {
+        let is_due = self.closing.update(|state| {
+            let is_due = state.refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH);
+            is_due.then(|| state.refreshed_at = Some(Instant::now())).is_some()
+        });
+        if is_due {
+            let closed: Vec<_> = self.partitions().map(|partition| self.closed_here(partition)).collect();
+            self.closing.update(|state| {
+                state.is_partial = closed.contains(&None);
+                state.safe.on_closed(closed);
+            });
+        }
+    }
+
+    pub(super) fn safe_timestamp(&self) -> Timestamp {
+        self.closing.state.borrow().safe.get()
+    }
+
+    /// The admission indexes of a reader at or below the safe timestamp.
+    pub(super) fn closed_everywhere(&self) -> GroupMap<Index> {
+        let mut admitted = GroupMap::default();
+        self.partitions().for_each(|partition| admitted.insert(partition.group(), CLOSED));
+        admitted
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.coordinator.handle.shared.health.borrow().sick.get(&self.peer()) == Some(&Sickness::Isolated)
+    }
+}
+
+fn too_stale(options: &QueryOptions) -> Failure {
+    let lacking = match (options.max_staleness, options.level) {
+        (Some(bound), ReadLevel::Session) => {
+            format!(" that includes the bookmarks and is at most {} ms old", bound.as_millis())
+        }
+        (Some(bound), _) => format!(" that is at most {} ms old", bound.as_millis()),
+        (None, ReadLevel::Session) => " that includes the bookmarks".to_owned(),
+        (None, _) => String::new(),
+    };
+    let message = format!(
+        "This node has no snapshot{lacking}, and reaches no majority to get one: try again, ask another node, or accept an older answer."
+    );
+    Failure { code: TOO_STALE, message }
+}

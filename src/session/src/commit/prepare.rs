@@ -1,0 +1,199 @@
+//! Checks and encodes a transaction's write set, and chooses how to commit it.
+
+use std::{collections::BTreeMap, pin::pin, sync::Arc};
+
+use kotoba_base::{level::FeatureLevel, limits::TRANSACTION_BYTES_MAX};
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::{Cid, guard::Terms, transaction::Write};
+use kotoba_query::{Error, Failure, Monitor as _};
+use kotoba_rpc::error::{ClusterError, ErrorCode, of_statement};
+use kotoba_txn::{Plan, Reach, Timestamp};
+
+use super::two_phase::TwoPhaseCommit;
+use crate::{
+    Transaction, Transactions,
+    read::read_set::Reads,
+    statement::graph::failure,
+    supervision::reservation::{Purpose, Reservation},
+};
+
+/// Why a transaction did not commit.
+#[derive(Debug)]
+pub(crate) enum CommitError {
+    /// The transaction was refused before the commit began.
+    Refused(Failure),
+    Cluster(ClusterError),
+}
+
+impl From<Failure> for CommitError {
+    fn from(failure: Failure) -> Self {
+        Self::Refused(failure)
+    }
+}
+
+impl From<ClusterError> for CommitError {
+    fn from(error: ClusterError) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+impl From<CommitError> for Failure {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Refused(failure) => failure,
+            CommitError::Cluster(error) => failure(error),
+        }
+    }
+}
+
+impl From<CommitError> for Error {
+    fn from(error: CommitError) -> Self {
+        Failure::from(error).into()
+    }
+}
+
+impl From<CommitError> for ClusterError {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Refused(failure) => of_statement(failure.code, &failure.message),
+            CommitError::Cluster(error) => error,
+        }
+    }
+}
+
+/// A write set that is checked and encoded.
+struct Prepared {
+    writes: BTreeMap<PartitionId, Vec<Write>>,
+    terms: Terms,
+    _memory: Reservation,
+}
+
+impl Transaction {
+    /// Commits all writes, or none.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`] after a conflict with another transaction: nothing has changed, and a retry is safe. See
+    /// [`ClusterError`] for others.
+    pub(crate) async fn commit(mut self) -> Result<(), CommitError> {
+        let activity = Arc::clone(&self.activity);
+        let Some(prepared) = activity.within(pin!(self.prepare())).await? else { return Ok(()) };
+        // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
+        let _work = self.shell.drain.guard();
+        activity.begin_commit()?;
+        let (shell, writes) = (Arc::clone(&self.shell), prepared.writes.values().map(Vec::len).sum());
+        let committed = self.commit_writes(prepared.writes, prepared.terms).await;
+        if committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict) {
+            activity.reopen();
+        }
+        committed?;
+        shell.await_projection(writes).await;
+        Ok(())
+    }
+
+    /// Commits one batch of a statement, which can still be aborted.
+    pub(crate) async fn commit_as_batch(mut self) -> Result<(), CommitError> {
+        let Some(prepared) = self.prepare().await? else { return Ok(()) };
+        Ok(self.commit_writes(prepared.writes, prepared.terms).await?)
+    }
+
+    /// The part of a commit that has no effect yet. `None`: there is nothing to write.
+    async fn prepare(&mut self) -> Result<Option<Prepared>, CommitError> {
+        if let Some(node) = self.write_set.pending_deletes.first() {
+            let message = format!(
+                "Cannot delete node {}, because it still has relationships: delete them before the commit, or use DETACH DELETE",
+                Cid::from_digest(node.0)
+            );
+            return Err(Failure { code: Error::CONSTRAINT, message }.into());
+        }
+        if self.write_set.is_empty() {
+            return Ok(None);
+        }
+        self.lock_for_commit().await?;
+        let catalogue = self.shell.catalogue()?;
+        self.check(&catalogue).await?;
+        let mut memory = Reservation::new(&self.activity, Purpose::Commit);
+        let writes = self.writes(&mut memory).await?;
+        memory.before_use()?;
+        self.activity.reauthorize(&self.shell.users);
+        self.activity.check()?;
+        let terms = Terms { version: catalogue.version, operations: Vec::new() };
+        Ok(Some(Prepared { writes, terms, _memory: memory }))
+    }
+
+    /// Commits writes that were checked against the constraints.
+    pub(crate) async fn commit_writes(
+        mut self,
+        writes: BTreeMap<PartitionId, Vec<Write>>,
+        terms: Terms,
+    ) -> Result<(), ClusterError> {
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let can_stage = self.shell.can_stage();
+        for (partition, writes) in writes.iter().filter(|_| !can_stage) {
+            let bytes: usize = writes.iter().map(Write::size).sum();
+            if bytes > TRANSACTION_BYTES_MAX {
+                let what = format!(
+                    "the transaction writes {bytes} bytes in partition {}, and {TRANSACTION_BYTES_MAX} are possible until all \
+                     members are upgraded: commit less at a time, as CALL {{ }} IN TRANSACTIONS does",
+                    partition.0
+                );
+                return Err(ClusterError::new(ErrorCode::TooLarge, what));
+            }
+        }
+        // The primary needs one entry fewer, so choose the partition with the most writes.
+        let primary =
+            writes.iter().max_by_key(|(_, writes)| writes.len()).map(|(partition, _)| partition.group());
+        let primary = primary.expect("there is a partition with writes");
+        let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
+        let changes = if is_of_edges { Reach::Edges } else { Reach::All };
+        let properties = self.activity.properties_read();
+        let plan = Plan {
+            attempt: self.attempt,
+            from: self.timestamp,
+            primary,
+            reads: PartitionId::of_group(primary).and_then(|primary| self.reads.within(primary, &properties)),
+            writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
+        };
+        if let Some(timestamp) = self.commit_on_single_node(&plan, &terms, changes).await? {
+            self.on_committed(timestamp);
+            return Ok(());
+        }
+        self.make_deferred_reads().await?;
+        let (shell, empty) =
+            (Arc::clone(&self.shell), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
+        let reads = Arc::new(std::mem::replace(&mut self.reads, empty));
+        let commit = TwoPhaseCommit {
+            shell,
+            activity: Arc::downgrade(&self.activity),
+            terms,
+            changes,
+            reads: Arc::clone(&reads),
+            properties,
+        };
+        let timestamp = commit.run(plan, can_stage).await.inspect_err(|error| {
+            if error.code() == ErrorCode::Conflict {
+                self.report_conflict(&reads);
+            }
+        })?;
+        self.on_committed(timestamp);
+        Ok(())
+    }
+
+    fn on_committed(&self, timestamp: Timestamp) {
+        self.shell.coordinator.handle.shared.learn_timestamp(timestamp);
+        self.activity.contention.release();
+    }
+}
+
+impl Transactions {
+    /// The partition that a node with this CID lies in.
+    pub(crate) fn partition_of_node(&self, node: &kotoba_graph::Cid) -> PartitionId {
+        self.coordinator.routing.meta().map.partition_of(&node.to_bytes())
+    }
+
+    /// All partitions.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        self.coordinator.routing.partitions()
+    }
+}

@@ -1,0 +1,248 @@
+//! Drives the [`Coordinator`] of a commit. Each step has a deadline, and the commit as a whole has none.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use kotoba_consensus::raft::GroupId;
+use kotoba_graph::{
+    guard::Terms,
+    transaction::{Seen, Write, staging},
+};
+use kotoba_node::{
+    probe::{self, Event, Step},
+    writes::Turn,
+};
+use kotoba_rpc::error::{ClusterError, Effect, ErrorCode};
+use kotoba_runtime::sleep_until;
+use kotoba_txn::{
+    Attempt, Coordinator, Entry, Outcome, Output, Plan, PropertySet, Reach, Request, Timestamp,
+};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{cleanup_schedule::Commit, proposal::in_session};
+use crate::{
+    Transactions, conflict,
+    locks::resolver::{lock_timeout, partition_of},
+    read::read_set::{ReadValidation, Reads},
+    supervision::{activity::Activity, reservation::LARGE_ENCODED_BYTES},
+};
+
+/// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is
+/// unavailable, and should then give way.
+const UNRENEWED_BYTES_MAX: usize = 128 << 10;
+const UNRENEWED_ENTITIES_MAX: usize = 4096;
+
+/// The commit timestamp, or why there is none.
+type CommitResult = Result<Timestamp, ClusterError>;
+
+/// What a commit needs beside its plan.
+pub(crate) struct TwoPhaseCommit {
+    pub(crate) shell: Arc<Transactions>,
+    /// Weak: the transaction and its advisory lock end with their client, not with the cleanup.
+    pub(crate) activity: Weak<Activity>,
+    pub(crate) terms: Terms,
+    pub(crate) changes: Reach,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) properties: PropertySet,
+}
+
+/// The result of one of the coordinator's outputs.
+enum Completion<'a> {
+    Outcome { number: u64, outcome: Outcome, turn: Turn<'a>, is_renewal: bool },
+    Timestamp(Timestamp),
+    Validation(Result<bool, ClusterError>),
+}
+
+impl TwoPhaseCommit {
+    /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would block other transactions.
+    pub(crate) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
+        let ((client, result), work) = (oneshot::channel(), self.shell.drain.guard());
+        tokio::spawn(async move {
+            let mut client = Some(client);
+            self.drive(plan, can_stage, &mut |result| {
+                // The client may have stopped waiting.
+                let _ = client.take().map(|client| client.send(result));
+            })
+            .await;
+            drop(work);
+            if self.reads.size() > UNRENEWED_ENTITIES_MAX {
+                self.shell.scheduler.discard(self.reads);
+            }
+        });
+        result
+            .await
+            .map_err(|_| ClusterError::new(ErrorCode::Internal, "a commit ended without an answer"))?
+    }
+
+    async fn drive(
+        &self,
+        plan: Plan<Write, Seen>,
+        can_stage: bool,
+        answer: &mut (dyn FnMut(CommitResult) + Send),
+    ) {
+        let (attempt, primary, start_ts) = (plan.attempt, plan.primary, plan.from);
+        let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
+        let is_long = bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.size() > UNRENEWED_ENTITIES_MAX;
+        // A short read set can still take many rounds to validate, if much was written since the start.
+        let has_validated_more = AtomicBool::new(false);
+        let is_large = can_stage && bytes > staging().window_bytes;
+        let next_renewal = || can_stage.then(|| Instant::now() + lock_timeout() / 6);
+        let mut coordinator =
+            if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
+        // The session issues no request ids far ahead of its oldest open one, so only requests that may be retried keep their turn.
+        let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
+        let (mut renewal, mut is_answered) = (next_renewal(), false);
+        // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
+        let mut stalled_at = Some(self.shell.deadline());
+        let is_contended = self.activity.upgrade().is_some_and(|activity| activity.contention.has_lock());
+        let mut schedule = self.shell.cleanup_schedule.begin(is_long || is_contended);
+        let error: ClusterError = loop {
+            while let Some(output) = coordinator.poll_output() {
+                match output {
+                    Output::Propose(request) => {
+                        let turn = turns.remove(&request.number);
+                        let until =
+                            if is_large { self.shell.large_step_deadline() } else { self.shell.deadline() };
+                        let interval = self.before_proposal(attempt, &request.entry, &mut schedule);
+                        in_flight.push(self.propose(attempt, request, turn, until, interval).boxed());
+                    }
+                    Output::AllocateTimestamp => {
+                        let allocating = Step::CommitTimestamp
+                            .run(GroupId::META, self.shell.allocate_timestamp(self.shell.deadline()));
+                        in_flight.push(async { allocating.await.map(Completion::Timestamp) }.boxed());
+                    }
+                    Output::Validate(at) => {
+                        stalled_at = None;
+                        let (reads, properties) = (&*self.reads, &self.properties);
+                        let validation =
+                            ReadValidation { reads, start_ts, properties, committing: Some(attempt) };
+                        let on_round = || has_validated_more.store(true, Relaxed);
+                        let validating =
+                            Step::Validation.run(primary, validation.holds_at(&self.shell, at, on_round));
+                        in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
+                    }
+                    Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
+                        answer(decision.ok_or_else(|| self.aborted(&coordinator)));
+                    }
+                    Output::Answer(_) => {}
+                }
+            }
+            if coordinator.has_ended() {
+                return;
+            }
+            let completion = tokio::select! {
+                biased;
+                () = sleep_until(renewal) => {
+                    renewal = next_renewal();
+                    let is_progressing = stalled_at.is_none_or(|stalled_at| Instant::now() < stalled_at);
+                    if is_long && is_progressing || has_validated_more.swap(false, Relaxed) {
+                        coordinator.renew();
+                    }
+                    continue;
+                }
+                completion = in_flight.next() => completion,
+            };
+            match completion.expect("a coordinator that has not ended waits for something") {
+                Ok(Completion::Outcome { number, outcome, turn, is_renewal }) => {
+                    if !is_renewal {
+                        stalled_at = Some(self.shell.deadline());
+                    }
+                    kotoba_runtime::debug!(?attempt, number, ?outcome, "a step of a commit");
+                    coordinator.on_outcome(number, outcome);
+                    turns.insert(number, turn);
+                    turns.retain(|number, _| coordinator.may_repeat(*number));
+                }
+                Ok(Completion::Timestamp(at)) => coordinator.on_timestamp(at),
+                Ok(Completion::Validation(is_valid)) => {
+                    kotoba_runtime::debug!(?attempt, ?is_valid, "a read set was validated");
+                    coordinator.on_validated(matches!(is_valid, Ok(true)));
+                    if let Err(error) = is_valid {
+                        is_answered = true;
+                        answer(Err(error));
+                    }
+                }
+                Err(error) => break error,
+            }
+        };
+        // Lock resolution removes the intents that are left.
+        let is_known = !coordinator.may_be_committed() || error.code().effect() == Effect::Nothing;
+        let code = if is_known { ErrorCode::Unavailable } else { ErrorCode::UnknownOutcome };
+        answer(Err(ClusterError::new(code, error.what())));
+    }
+
+    /// Returns the interval whose next tick an entry waits for.
+    fn before_proposal(
+        &self,
+        attempt: Attempt,
+        entry: &Entry<Write, Seen>,
+        schedule: &mut Commit<'_>,
+    ) -> Option<Duration> {
+        if let (Entry::Commit { .. }, Some(activity)) = (entry, self.activity.upgrade()) {
+            // The next in the queue starts above the commit timestamp, and its first read waits for this entry.
+            activity.contention.release();
+        }
+        if entry.ends_another(attempt) {
+            self.shell.cleanup_schedule.on_intent_met();
+            return None;
+        }
+        schedule.interval_for(entry)
+    }
+
+    /// Proposes an entry until its outcome is known. A request that is made again keeps its `turn`.
+    async fn propose<'a>(
+        &'a self,
+        attempt: Attempt,
+        Request { number, to, entry }: Request<Write, Seen>,
+        turn: Option<Turn<'a>>,
+        mut until: Instant,
+        interval: Option<Duration>,
+    ) -> Result<Completion<'a>, ClusterError> {
+        let shell = &*self.shell;
+        if let Some(interval) = interval {
+            tokio::time::sleep_until(shell.coordinator.peers.next_tick(interval)).await;
+            until += interval;
+        }
+        let turn = match turn {
+            Some(turn) => turn,
+            None => shell.turn(until).await?,
+        };
+        let changes = if entry.ends_another(attempt) { Reach::All } else { self.changes };
+        let terms = match entry {
+            Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => self.terms.clone(),
+            _ => Terms { version: self.terms.version, operations: Vec::new() },
+        };
+        let is_slow_to_encode = match &entry {
+            Entry::Lock { writes, .. }
+            | Entry::Stage { writes, .. }
+            | Entry::Transact { writes, .. }
+            | Entry::OnePhase { writes, .. } => {
+                writes.iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES
+            }
+            _ => false,
+        };
+        let (session, step) = (turn.session(), Step::of(&entry));
+        let is_renewal = matches!(entry, Entry::Renew { .. });
+        let bytes = shell.step(is_slow_to_encode, move || terms.before(in_session(&session, &entry))).await?;
+        if matches!(step, Step::Commit | Step::OnePhaseCommit) {
+            probe::trace(Event::Proposed { attempt, entry: &bytes });
+        }
+        let outcome = step.run(to, shell.propose(partition_of(to)?, bytes, changes, until)).await?;
+        Ok(Completion::Outcome { number, outcome, turn, is_renewal })
+    }
+
+    fn aborted(&self, coordinator: &Coordinator<Write, Seen>) -> ClusterError {
+        self.shell.coordinator.handle.shared.metrics.conflicts.inc();
+        if !coordinator.is_preempted() {
+            return conflict();
+        }
+        let what = "the commit lost its locks: an older transaction needed them, or it made no progress for 3 seconds";
+        ClusterError::new(ErrorCode::Conflict, what)
+    }
+}

@@ -1,0 +1,132 @@
+//! Fairness under contention, by the advisory locks of [`LockTable`](kotoba_txn::LockTable).
+//!
+//! | module | role |
+//! |---|---|
+//! | `keys` | the conflict keys of a transaction's write set |
+//! | `service` | the table on the meta group's leader, and the requests that reach it |
+//! | `lease` | takes, renews and releases one transaction's lock |
+//! | `restart` | runs a statement again at a fresh snapshot, once it has the lock |
+
+mod keys;
+mod lease;
+mod restart;
+mod service;
+
+use std::sync::{
+    Arc, Mutex, MutexGuard,
+    atomic::{AtomicU32, Ordering::Relaxed},
+};
+
+use kotoba_rpc::error::ClusterError;
+use kotoba_txn::{Attempt, Footprint};
+
+use self::lease::Lease;
+pub(super) use self::service::{LockRequest, LockService, read_hot_keys, write_hot_keys};
+use super::{Transaction, Transactions, conflict, read::read_set::Reads, supervision::activity::Activity};
+
+/// The contention state of a client's transaction, across its retries.
+#[derive(Debug, Default)]
+pub(crate) struct Contention {
+    state: Mutex<State>,
+    /// Rises whenever the server begins or ends work for the client. A lock is renewed only while it is in use.
+    work_begun: AtomicU32,
+    work_ended: AtomicU32,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The attempt that lost a conflict. Its retry locks this footprint before it takes a snapshot.
+    lost: Option<(Attempt, Footprint)>,
+    lease: Option<Lease>,
+}
+
+/// Marks a client's transaction as working until it is dropped.
+pub(crate) struct Work<'a>(&'a Contention);
+
+impl Drop for Work<'_> {
+    fn drop(&mut self) {
+        self.0.work_ended.fetch_add(1, Relaxed);
+    }
+}
+
+impl Contention {
+    pub(super) fn work(&self) -> Work<'_> {
+        self.work_begun.fetch_add(1, Relaxed);
+        Work(self)
+    }
+
+    /// Releases the lock, if there is one.
+    pub(super) fn release(&self) {
+        self.state().lease = None;
+    }
+
+    pub(super) fn has_lock(&self) -> bool {
+        self.state().lease.is_some()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Transactions {
+    /// Queues for the footprint of the attempt that lost a conflict, if one did.
+    pub(super) async fn lock_for_retry(self: &Arc<Self>, activity: &Arc<Activity>) {
+        let lost = activity.contention.state().lost.take();
+        if let Some((attempt, footprint)) = lost {
+            Box::pin(self.lock(activity, attempt, footprint, true)).await;
+        }
+    }
+}
+
+impl Transaction {
+    /// Queues before a commit that writes a hot key.
+    ///
+    /// # Errors
+    /// A conflict, if the server can repeat the transaction and has waited for a writer of what it read.
+    pub(super) async fn lock_for_commit(&mut self) -> Result<(), ClusterError> {
+        let Some(footprint) = self.hot_footprint() else { return Ok(()) };
+        let is_stale = Box::pin(self.shell.lock(&self.activity, self.attempt, footprint, false)).await;
+        if is_stale && self.is_autocommit() { Err(conflict()) } else { Ok(()) }
+    }
+
+    /// Reports a lost conflict, which makes the transaction's keys hot.
+    pub(super) fn report_conflict(&self, reads: &Reads) {
+        // The node's own transactions carry single writes, which do not queue.
+        if self.activity.registration.is_none() {
+            return;
+        }
+        let footprint = self.footprint(reads);
+        self.activity.contention.state().lost = Some((self.attempt, footprint.clone()));
+        let has_several_statements = !self.is_autocommit() && self.statements > 1;
+        let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
+        let shell = Arc::clone(&self.shell);
+        tokio::spawn(async move { shell.send_lock_request(report).await });
+    }
+
+    /// The footprint to lock, if the transaction has no lock and has touched a hot key.
+    fn hot_footprint(&self) -> Option<Footprint> {
+        let hot = self.shell.locks.hot_keys().filter(|_| !self.activity.contention.has_lock())?;
+        let writes_hot_key =
+            keys::writes(&self.write_set).any(|(keys, _)| keys.iter().any(|key| hot.0.contains_key(key)));
+        if !writes_hot_key
+            && (self.is_autocommit() || !hot.0.values().any(|is_read_for_update| *is_read_for_update))
+        {
+            return None;
+        }
+        let mut footprint = self.footprint(&self.reads);
+        let reads_hot_key =
+            !writes_hot_key && footprint.read_for_update(|key| hot.0.get(&key) == Some(&true));
+        (writes_hot_key || reads_hot_key).then_some(footprint)
+    }
+
+    fn footprint(&self, reads: &Reads) -> Footprint {
+        let mut footprint = Footprint::default();
+        reads.keys.predicates().for_each(|predicate| footprint.read(predicate.to_vec()));
+        for (keys, predecessor) in keys::writes(&self.write_set) {
+            footprint.write(&keys);
+            predecessor.into_iter().for_each(|predicate| footprint.read(predicate));
+        }
+        footprint
+    }
+}

@@ -1,0 +1,183 @@
+//! Drives the [change feed](ChangeFeed) between a position and a timestamp, and describes its events.
+
+use std::sync::Arc;
+
+use kotoba_consensus::placement::TimeAnchors;
+use kotoba_graph::{
+    Cid,
+    history::{ChangeEvent, ChangeFeed, FeedPosition},
+    mvcc::{Found, HistoryQuery, ReadOp, VersionChange},
+};
+use kotoba_query::{Map, Value};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::Timestamp;
+
+use super::point_in_time::{self, PointInTime};
+use crate::{
+    Transaction, Transactions, locks::resolver::partition_of, read::requests::PartitionRead,
+    statement::values, supervision::activity::Activity,
+};
+
+/// Events of one page, and about the bytes of their blocks.
+const PAGE_EVENTS: usize = 1000;
+const PAGE_BYTES: usize = 1 << 20;
+
+/// The changes from a position on and below a timestamp.
+#[derive(Debug)]
+pub struct FeedReader {
+    feed: ChangeFeed,
+    reader: Transaction,
+    /// Behind the last event that was returned.
+    pub position: FeedPosition,
+}
+
+impl Transactions {
+    /// Where a consumer begins. Without a point in time, that is the earliest change which all partitions have.
+    pub async fn feed_start(
+        self: &Arc<Self>,
+        from: Option<PointInTime>,
+    ) -> Result<FeedPosition, ClusterError> {
+        if let Some(point) = from {
+            return Ok(self.locate(point).await?.0);
+        }
+        self.await_history().await?;
+        let mut reader =
+            self.reader_at(&self.internal_activity(), self.allocate_timestamp(self.deadline()).await?);
+        let responses = reader.ask(reader.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
+        let earliest =
+            responses.iter().filter_map(|response| HistoryQuery::earliest(response.resume.as_deref()?));
+        // Collection may reach the horizon at any moment.
+        Ok(FeedPosition::at(earliest.fold(self.retention()?.horizon(), Timestamp::max)))
+    }
+
+    /// `end` must have been issued. All partitions admit it, so no change can follow below it.
+    pub(crate) async fn open_feed(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        from: FeedPosition,
+        end: Timestamp,
+    ) -> FeedReader {
+        let (mut reader, mut changed) = (self.reader_at(activity, end), Vec::new());
+        if from.timestamp < end {
+            let admission = self.admit_any_round(end, from.timestamp).await;
+            (reader.admitted, changed) = (admission.admitted, admission.changed);
+        }
+        FeedReader { feed: ChangeFeed::new(from, changed), reader, position: from }
+    }
+
+    /// The feed up to the present.
+    pub async fn follow_feed(self: &Arc<Self>, from: FeedPosition) -> Result<FeedReader, ClusterError> {
+        let now = self.allocate_timestamp(self.deadline()).await?;
+        Ok(self.open_feed(&self.internal_activity(), from, now).await)
+    }
+}
+
+impl FeedReader {
+    /// The next events. After an empty page the position is the feed's end.
+    pub async fn next_page(&mut self) -> Result<Vec<ChangeEvent>, ClusterError> {
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        while events.len() < bound!(PAGE_EVENTS, 2) && bytes < PAGE_BYTES {
+            if let Some(event) = self.feed.pop() {
+                bytes += event.change.after.len() + event.change.before.as_ref().map_or(0, Vec::len);
+                events.push(event);
+                continue;
+            }
+            let requests = self.feed.requests();
+            if requests.is_empty() {
+                break;
+            }
+            let mut reads = Vec::with_capacity(requests.len());
+            for request in &requests {
+                let read = PartitionRead::new(partition_of(request.partition)?, request.question.clone());
+                reads.push(PartitionRead { after: request.after.clone(), limit: request.limit, ..read });
+            }
+            for (request, response) in requests.into_iter().zip(self.reader.ask(reads).await?) {
+                self.feed.on_response(request, response)?;
+            }
+        }
+        let end = FeedPosition::at(self.reader.timestamp);
+        self.position = events.last().map_or(self.position.max(end), |event| event.position);
+        Ok(events)
+    }
+}
+
+/// What a version has done to its entity. `was_live`: its predecessor is no deletion.
+pub(crate) fn operation(entity: &Found, change: &VersionChange, was_live: bool) -> &'static str {
+    match (change.is_truncated, entity.deleted, was_live) {
+        (true, ..) => "erase",
+        (false, true, _) => "delete",
+        (false, false, true) => "update",
+        (false, false, false) => "create",
+    }
+}
+
+pub(super) fn text(text: &str) -> Value {
+    Value::String(text.into())
+}
+
+pub(super) fn element_id(identity: [u8; 32]) -> Value {
+    text(&Cid::from_digest(identity).to_string())
+}
+
+pub(super) fn kind_of(entity: &Found) -> Value {
+    text(if entity.edge.is_some() { "relationship" } else { "node" })
+}
+
+/// The labels and the properties in a block.
+pub(super) fn contents(block: &[u8]) -> Result<[Value; 2], ClusterError> {
+    let node = Arc::unwrap_or_clone(values::node_of([0; 32], block)?);
+    let labels = node.labels.into_iter().map(Value::String).collect();
+    Ok([Value::List(Arc::new(labels)), Value::Map(Arc::new(node.properties))])
+}
+
+/// The columns of `db.changes`.
+pub const CHANGE_COLUMNS: [&str; 12] = [
+    "cursor",
+    "timestamp",
+    "time",
+    "operation",
+    "kind",
+    "elementId",
+    "version",
+    "type",
+    "start",
+    "end",
+    "before",
+    "after",
+];
+
+/// An event, in the order of [`CHANGE_COLUMNS`].
+pub fn change_row(
+    event: &ChangeEvent,
+    cluster: &str,
+    anchors: &TimeAnchors,
+) -> Result<Vec<Value>, ClusterError> {
+    let ChangeEvent { position, entity, change } = event;
+    let timestamp = change
+        .timestamp
+        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "a change has no timestamp"))?;
+    let state = |block: Option<&Vec<u8>>| {
+        let Some([labels, properties]) = block.map(|block| contents(block)).transpose()? else {
+            return Ok::<_, ClusterError>(Value::Null);
+        };
+        let labels = entity.edge.is_none().then(|| ("labels".into(), labels));
+        Ok(Value::Map(Arc::new(Map::from_iter(
+            labels.into_iter().chain([("properties".into(), properties)]),
+        ))))
+    };
+    let edge = entity.edge.as_ref();
+    Ok(vec![
+        text(&point_in_time::cursor(*position, cluster)),
+        point_in_time::integer(timestamp),
+        point_in_time::time_of(timestamp, anchors),
+        text(operation(entity, change, change.before.is_some())),
+        kind_of(entity),
+        element_id(entity.identity),
+        element_id(entity.version),
+        edge.map_or(Value::Null, |edge| text(&edge.label)),
+        edge.map_or(Value::Null, |edge| element_id(edge.source)),
+        edge.map_or(Value::Null, |edge| element_id(edge.target)),
+        state(change.before.as_ref())?,
+        state(Some(&change.after).filter(|_| !entity.deleted))?,
+    ])
+}

@@ -1,0 +1,323 @@
+//! The arguments and rows of the procedures about history.
+
+use std::{sync::Arc, time::Duration};
+
+use kotoba_consensus::placement::{PartitionId, TimeAnchors};
+use kotoba_graph::{
+    Cid,
+    history::{FeedPosition, Hold, Retention},
+    mvcc::{HistoryQuery, Identity, ReadOp},
+};
+use kotoba_query::{self as query, HistoryProcedure, Map, Page, Value, excerpt, show};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::Step;
+use kotoba_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    feed::{change_row, contents, element_id, operation, text},
+    point_in_time::{self, PointInTime, integer},
+    refusal,
+};
+use crate::{Transaction, read::requests::PartitionRead, supervision::reservation::cluster_error};
+
+/// Versions in a page of `db.history`.
+const VERSIONS_PER_PAGE: u32 = 1000;
+/// The shortest retention. A shorter one would fail ordinary transactions.
+const PERIOD_MIN: Duration = Duration::from_secs(1);
+/// Holds travel with the registers.
+const HOLDS_MAX: usize = 256;
+const HOLD_NAME_BYTES_MAX: usize = 128;
+/// How long `db.erase` waits for the nodes to rewrite their files, unless it is told.
+const ERASURE_WAIT: Duration = Duration::from_mins(10);
+/// The average month, as `duration` arithmetic has it.
+const SECONDS_PER_MONTH: i64 = 2_629_746;
+
+type Rows = Vec<Vec<Value>>;
+
+/// Where `db.history` goes on.
+#[derive(Serialize, Deserialize)]
+struct VersionsResume {
+    partition: u32,
+    after: Vec<u8>,
+    was_live: bool,
+}
+
+impl Transaction {
+    pub(crate) async fn call_history_procedure(
+        &mut self,
+        procedure: HistoryProcedure,
+        arguments: &[Value],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, ClusterError> {
+        let shell = Arc::clone(&self.shell);
+        shell.await_history().await?;
+        let items = match procedure {
+            HistoryProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
+            HistoryProcedure::Changes => return self.changes(arguments, after).await,
+            HistoryProcedure::Timestamp => {
+                vec![vec![
+                    integer(self.timestamp),
+                    point_in_time::time_of(self.timestamp, &*shell.anchors().await),
+                ]]
+            }
+            HistoryProcedure::Revert => {
+                let [is_dry_run] = options(&arguments[2], ["dryRun"])?;
+                let from = shell.snapshot_at(shell.point_in_time(&arguments[0])?).await?;
+                let to = self.end_of_range(&arguments[1]).await?;
+                Box::pin(self.revert(from, to, flag("dryRun", is_dry_run)?)).await?
+            }
+            HistoryProcedure::Erase => self.erase(arguments).await?,
+            HistoryProcedure::Retention => {
+                shell.latest_registers().await?;
+                retention_rows(&shell.retention()?, &*shell.anchors().await)
+            }
+            HistoryProcedure::SetRetention | HistoryProcedure::Hold | HistoryProcedure::Release => {
+                self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
+                self.change_retention(procedure, arguments).await?;
+                retention_rows(&shell.retention()?, &*shell.anchors().await)
+            }
+        };
+        Ok(Page { items, resume: None })
+    }
+
+    /// A point in time, or for null the transaction's snapshot. Nothing later is visible.
+    async fn end_of_range(&self, value: &Value) -> Result<Timestamp, ClusterError> {
+        if *value == Value::Null {
+            return Ok(self.timestamp);
+        }
+        Ok(self.shell.snapshot_at(self.shell.point_in_time(value)?).await?.min(self.timestamp))
+    }
+
+    async fn versions(
+        &self,
+        identity: Identity,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, ClusterError> {
+        let resume = after.and_then(|after| postcard::from_bytes::<VersionsResume>(after).ok());
+        let question = Arc::new(ReadOp::History(HistoryQuery::Versions(identity)));
+        let read = |partition| PartitionRead {
+            after: resume.as_ref().map(|resume| resume.after.clone()),
+            limit: bound!(VERSIONS_PER_PAGE),
+            ..PartitionRead::new(partition, Arc::clone(&question))
+        };
+        let likeliest = resume.as_ref().map_or_else(
+            || self.shell.partition_of_node(&Cid::from_digest(identity)),
+            |resume| PartitionId(resume.partition),
+        );
+        // An edge may be in any partition.
+        let others =
+            Vec::from_iter(self.shell.partitions().filter(|other| *other != likeliest && resume.is_none()));
+        let mut reader = self.shell.reader_at(&self.activity, self.timestamp);
+        for partitions in [vec![likeliest], others] {
+            let responses = reader.ask(partitions.iter().copied().map(read).collect()).await?;
+            let mut responses = partitions.into_iter().zip(responses);
+            let Some((partition, response)) = responses.find(|(_, response)| !response.found.is_empty())
+            else {
+                continue;
+            };
+            let (anchors, mut items) = (self.shell.anchors().await, Vec::new());
+            let mut was_live = resume.as_ref().is_some_and(|resume| resume.was_live);
+            for mut version in response.found {
+                let change = version.take_change()?;
+                let operation =
+                    if change.is_truncated { "truncated" } else { operation(&version, &change, was_live) };
+                let [labels, properties] =
+                    if version.deleted { [Value::Null, Value::Null] } else { contents(&change.after)? };
+                let time = change
+                    .timestamp
+                    .map_or(Value::Null, |timestamp| point_in_time::time_of(timestamp, &anchors));
+                let timestamp = change.timestamp.map_or(Value::Null, integer);
+                items.push(vec![
+                    timestamp,
+                    time,
+                    text(operation),
+                    element_id(version.version),
+                    labels,
+                    properties,
+                ]);
+                was_live = !version.deleted;
+            }
+            let resume =
+                response.resume.map(|after| VersionsResume { partition: partition.0, after, was_live });
+            let resume =
+                resume.map(|resume| postcard::to_allocvec(&resume).expect("plain data always encodes"));
+            return Ok(Page { items, resume });
+        }
+        Ok(Page { items: Vec::new(), resume: None })
+    }
+
+    async fn changes(
+        &mut self,
+        arguments: &[Value],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, ClusterError> {
+        let shell = Arc::clone(&self.shell);
+        let resume = after.and_then(|after| postcard::from_bytes::<(FeedPosition, Timestamp)>(after).ok());
+        let (from, end) = if let Some(resume) = resume {
+            resume
+        } else {
+            let from =
+                (arguments[0] != Value::Null).then(|| shell.point_in_time(&arguments[0])).transpose()?;
+            (shell.feed_start(from).await?, self.end_of_range(&arguments[1]).await?)
+        };
+        // The feed of the previous page has read ahead. Another call of the statement may have replaced it.
+        let mut feed = match self.feed.take().filter(|feed| (feed.0.position, feed.1) == (from, end)) {
+            Some(feed) => feed.0,
+            None => shell.open_feed(&self.activity, from, end).await,
+        };
+        let events = feed.next_page().await?;
+        if events.is_empty() {
+            return Ok(Page { items: Vec::new(), resume: None });
+        }
+        let (cluster, anchors) = (shell.cluster_id(), shell.anchors().await);
+        let items =
+            events.iter().map(|event| change_row(event, &cluster, &anchors)).collect::<Result<_, _>>()?;
+        let resume = postcard::to_allocvec(&(feed.position, end)).expect("plain data always encodes");
+        self.feed = Some(Box::new((feed, end)));
+        Ok(Page { items, resume: Some(resume) })
+    }
+
+    async fn erase(&self, arguments: &[Value]) -> Result<Rows, ClusterError> {
+        let [history_only, wait] = options(&arguments[1], ["historyOnly", "wait"])?;
+        let wait = if *wait == Value::Null { ERASURE_WAIT } else { duration(wait)? };
+        let entities = match &arguments[0] {
+            Value::List(entities) => entities.iter().map(identity).collect::<Result<_, _>>()?,
+            entity => [identity(entity)?].into(),
+        };
+        if !self.is_autocommit() {
+            return Err(refusal(
+                "db.erase cannot be rolled back: run it as a statement of its own, outside a transaction",
+            ));
+        }
+        let keeps_current = flag("historyOnly", history_only)?;
+        self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
+        let erased = Box::pin(self.shell.erase(&self.activity, entities, keeps_current)).await?;
+        let pending = self.shell.await_scrubbed(wait).await?;
+        let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
+        let list = |items: Vec<Value>| Value::List(Arc::new(items));
+        Ok(vec![vec![
+            count(erased.nodes),
+            count(erased.edges),
+            list(erased.unknown.into_iter().map(element_id).collect()),
+            list(pending.iter().map(|node| text(node)).collect()),
+        ]])
+    }
+
+    async fn change_retention(
+        &self,
+        procedure: HistoryProcedure,
+        arguments: &[Value],
+    ) -> Result<(), ClusterError> {
+        let shell = &self.shell;
+        if procedure == HistoryProcedure::SetRetention {
+            let period = (arguments[0] != Value::Null).then(|| duration(&arguments[0])).transpose()?;
+            if period.is_some_and(|period| period < PERIOD_MIN) {
+                return Err(refusal("a retention is at least one second, or null to keep history for ever"));
+            }
+            return shell
+                .change_retention(|retention, _| {
+                    retention.period = period.map(micros);
+                    Ok(())
+                })
+                .await;
+        }
+        let name = match &arguments[0] {
+            Value::String(name) if (1..=HOLD_NAME_BYTES_MAX).contains(&name.len()) => name,
+            _ => return Err(refusal(format!("a hold's name has 1 to {HOLD_NAME_BYTES_MAX} bytes"))),
+        };
+        if procedure == HistoryProcedure::Release {
+            let missing = || ClusterError::new(ErrorCode::Statement, format!("there is no hold {name:?}"));
+            return shell
+                .change_retention(|retention, _| retention.release(name).then_some(()).ok_or_else(missing))
+                .await;
+        }
+        let lasts = micros(duration(&arguments[1])?);
+        let point = (arguments[2] != Value::Null).then(|| shell.point_in_time(&arguments[2])).transpose()?;
+        let timestamp = shell
+            .snapshot_at(point.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
+            .await?;
+        shell
+            .change_retention(|retention, now| {
+                let hold = Hold { timestamp, expires: Timestamp(now.0.saturating_add(lasts)) };
+                retention.hold(name, hold, now).map_err(|why| shell.unreadable(timestamp, why))?;
+                let too_many = || refusal(format!("there are {HOLDS_MAX} holds already: release one"));
+                (retention.holds().len() <= HOLDS_MAX).then_some(()).ok_or_else(too_many)
+            })
+            .await
+    }
+}
+
+fn retention_rows(retention: &Retention, anchors: &TimeAnchors) -> Rows {
+    let period = retention.period.map_or(Value::Null, |micros| {
+        let (seconds, nanoseconds) = ((micros / 1_000_000).cast_signed(), (micros % 1_000_000) as u32 * 1000);
+        Value::Duration(query::Duration {
+            months: 0,
+            days: seconds / 86_400,
+            seconds: seconds % 86_400,
+            nanoseconds,
+        })
+    });
+    let hold = |(name, hold): (&String, &Hold)| {
+        let entries = [
+            ("name", text(name)),
+            ("timestamp", integer(hold.timestamp)),
+            ("expires", point_in_time::time_of(hold.expires, anchors)),
+        ];
+        Value::Map(Arc::new(Map::from_iter(entries.map(|(key, value)| (key.into(), value)))))
+    };
+    let (horizon, holds) =
+        (retention.horizon(), Value::List(Arc::new(retention.holds().iter().map(hold).collect())));
+    vec![vec![period, integer(horizon), point_in_time::time_of(horizon, anchors), holds]]
+}
+
+fn identity(value: &Value) -> Result<Identity, ClusterError> {
+    let identity = match value {
+        Value::Node(node) => Some(node.id.0),
+        Value::Relationship(relationship) => Some(relationship.id.0),
+        Value::String(text) => text.parse::<Cid>().ok().map(|cid| *cid.digest()),
+        _ => None,
+    };
+    identity
+        .ok_or_else(|| refusal(format!("{} is no node, relationship or element id", excerpt(&show(value)))))
+}
+
+fn duration(value: &Value) -> Result<Duration, ClusterError> {
+    let duration = match value {
+        Value::Duration(query::Duration { months, days, seconds, nanoseconds }) => {
+            let parts = [months.saturating_mul(SECONDS_PER_MONTH), days.saturating_mul(86_400), *seconds];
+            let seconds = u64::try_from(parts.into_iter().fold(0, i64::saturating_add)).ok();
+            seconds.map(|seconds| Duration::new(seconds, *nanoseconds))
+        }
+        _ => None,
+    };
+    duration.ok_or_else(|| {
+        refusal(format!("{} is no positive duration, such as duration('P7D')", excerpt(&show(value))))
+    })
+}
+
+/// At most about 30,000 years, which every time and integer can hold.
+fn micros(duration: Duration) -> u64 {
+    duration.as_micros().min(1 << 60) as u64
+}
+
+/// The values of some options, or null. A misspelt one must not turn a dry run into a real one.
+fn options<'v, const N: usize>(value: &'v Value, names: [&str; N]) -> Result<[&'v Value; N], ClusterError> {
+    let Value::Map(given) = value else { return Ok([&Value::Null; N]) };
+    if let Some(unknown) = given.keys().find(|key| !names.contains(&&***key)) {
+        return Err(refusal(format!(
+            "there is no option {:?}: use {}",
+            excerpt(unknown),
+            names.join(" or ")
+        )));
+    }
+    Ok(names.map(|name| given.get(name).unwrap_or(&Value::Null)))
+}
+
+fn flag(name: &str, value: &Value) -> Result<bool, ClusterError> {
+    match value {
+        Value::Null => Ok(false),
+        Value::Boolean(is_set) => Ok(*is_set),
+        _ => Err(refusal(format!("the option {name} is true or false"))),
+    }
+}

@@ -1,0 +1,132 @@
+//! Changes the [retention policy](Retention), raises its horizon, and proposes collection to the partitions that this node leads.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use kotoba_consensus::{
+    placement::{PartitionId, Register},
+    raft::GroupId,
+};
+use kotoba_graph::history::{HistoryEntry, Retention};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::{Outcome, Timestamp};
+use tokio::time::{Instant, sleep};
+
+use crate::Transactions;
+
+/// How often a node looks for work, and the longest pause between two rises of the horizon.
+const TICK: Duration = Duration::from_secs(1);
+const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
+/// The horizon rises so many times in a retention period.
+const ADVANCES_PER_PERIOD: u64 = 10;
+
+impl Transactions {
+    /// The policy as of the last timestamp that this node has allocated, or a later one.
+    pub fn retention(&self) -> Result<Retention, ClusterError> {
+        decode(self.coordinator.handle.shared.registers().get(Register::Retention))
+    }
+
+    /// `change` also gets an issued timestamp, and is called again after a concurrent change.
+    pub(super) async fn change_retention(
+        &self,
+        mut change: impl FnMut(&mut Retention, Timestamp) -> Result<(), ClusterError> + Send,
+    ) -> Result<(), ClusterError> {
+        let changing = self.change_register(Register::Retention, |bytes| {
+            let before = decode(bytes)?;
+            let mut after = before.clone();
+            change(&mut after, self.known())?;
+            Ok((after != before).then(|| after.encode()))
+        });
+        changing.await.map(drop)
+    }
+
+    /// Collects a partition up to the horizon, with one entry in flight. Returns whether nothing is left.
+    async fn collect(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
+        let reads = Arc::clone(&self.coordinator.reads);
+        if !self.step(true, move || reads.is_collectable(partition, horizon)).await?? {
+            return Ok(true);
+        }
+        while self.propose_history(partition, &HistoryEntry::Collect(horizon)).await? == Outcome::Unfinished
+            && self.coordinator.routing.leads(partition.group())
+        {}
+        // A lock may have held it back.
+        Ok(false)
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
+    Retention::decode(bytes)
+        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the retention policy cannot be read"))
+}
+
+/// Raises the horizon while this node leads the meta group.
+pub(crate) async fn advance(weak: Weak<Transactions>) {
+    let mut advanced = Instant::now();
+    while let Some((shell, retention)) =
+        tick(&weak, |retention| retention.period.is_some() || !retention.holds().is_empty()).await
+    {
+        let interval = Duration::from_micros(retention.period.unwrap_or(u64::MAX) / ADVANCES_PER_PERIOD);
+        if advanced.elapsed() >= interval.min(ADVANCE_INTERVAL_MAX)
+            && shell.coordinator.routing.leads(GroupId::META)
+        {
+            advanced = Instant::now();
+            let advancing = shell.change_retention(|retention, now| {
+                retention.advance(now);
+                Ok(())
+            });
+            if let Some(Err(error)) = unless_stopped(&shell, advancing).await {
+                kotoba_runtime::debug!(%error, "the horizon was not raised");
+            }
+        }
+    }
+}
+
+/// Collects the partitions that this node leads.
+pub(crate) async fn collect(weak: Weak<Transactions>) {
+    let mut collected = BTreeMap::<PartitionId, Timestamp>::new();
+    while let Some((shell, retention)) = tick(&weak, |retention| retention.horizon() > Timestamp::ZERO).await
+    {
+        let horizon = retention.horizon();
+        for partition in
+            shell.partitions().filter(|partition| shell.coordinator.routing.leads(partition.group()))
+        {
+            if collected.get(&partition) >= Some(&horizon) {
+                continue;
+            }
+            match unless_stopped(&shell, shell.collect(partition, horizon)).await {
+                Some(Ok(true)) => _ = collected.insert(partition, horizon),
+                Some(Err(error)) => kotoba_runtime::debug!(%partition, %error, "history was not collected"),
+                Some(Ok(false)) => {}
+                None => return,
+            }
+        }
+    }
+}
+
+/// Returns after a pause, once the policy gives work. `None`: the node has stopped.
+async fn tick(
+    weak: &Weak<Transactions>,
+    has_work: fn(&Retention) -> bool,
+) -> Option<(Arc<Transactions>, Retention)> {
+    let mut registers = weak.upgrade()?.coordinator.handle.shared.registers.subscribe();
+    loop {
+        let retention = decode(registers.borrow_and_update().get(Register::Retention));
+        if let Some(retention) = retention.ok().filter(has_work) {
+            sleep(TICK).await;
+            return Some((weak.upgrade()?, retention));
+        }
+        registers.changed().await.ok()?;
+    }
+}
+
+/// A stopped node must not be kept alive by retries.
+async fn unless_stopped<T>(shell: &Transactions, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = shell.coordinator.handle.commands.closed() => None,
+        done = Box::pin(work) => Some(done),
+    }
+}

@@ -1,0 +1,66 @@
+//! Transactions and statements that read the past. They read the store: the projection and the search indexes follow the present.
+
+use std::sync::Arc;
+
+use kotoba_rpc::error::ClusterError;
+use kotoba_txn::Timestamp;
+
+use super::point_in_time::PointInTime;
+use crate::{Access, Locality, ReadTime, Transaction, Transactions, supervision::activity::Activity};
+
+impl Transactions {
+    /// Begins a read-only transaction at a past point in time.
+    pub(crate) async fn begin_past(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        point: PointInTime,
+    ) -> Result<Transaction, ClusterError> {
+        // Replicas serve a closed snapshot without a leader.
+        if let PointInTime::Position(position) = point
+            && position.is_snapshot()
+            && position.timestamp > Timestamp::ZERO
+            && self.retention()?.check(position.timestamp, self.safe_timestamp()).is_ok()
+            && self.partitions().all(|partition| self.closed_here(partition).is_some())
+        {
+            let reader = self.reader_at(activity, position.timestamp);
+            return Ok(Transaction {
+                admitted: self.closed_everywhere(),
+                locality: Locality::Closed,
+                ..reader
+            });
+        }
+        Ok(self.reader_at(activity, self.snapshot_at(point).await?))
+    }
+
+    /// A read-only transaction at a timestamp that was issued, or is below one.
+    pub(super) fn reader_at(self: &Arc<Self>, activity: &Arc<Activity>, timestamp: Timestamp) -> Transaction {
+        Transaction {
+            access: Access::ReadOnly,
+            read_time: ReadTime::Historical(None),
+            ..self.at(activity, timestamp, None)
+        }
+    }
+}
+
+impl Transaction {
+    /// Has one statement read the past. [`Self::return_to_present`] ends that.
+    pub(crate) async fn begin_historical_read(&mut self, point: PointInTime) -> Result<(), ClusterError> {
+        let past = Transaction { scope: self.scope, ..self.shell.begin_past(&self.activity, point).await? };
+        let present = Box::new(std::mem::replace(self, past));
+        self.read_time = ReadTime::Historical(Some(present));
+        Ok(())
+    }
+
+    /// Ends a statement: the transaction has its own snapshot and writes again.
+    pub(crate) fn return_to_present(&mut self) {
+        if let ReadTime::Historical(present) = &mut self.read_time
+            && let Some(present) = present.take()
+        {
+            *self = *present;
+        }
+    }
+
+    pub(crate) const fn reads_past(&self) -> bool {
+        matches!(self.read_time, ReadTime::Historical(_))
+    }
+}

@@ -1,0 +1,152 @@
+//! Admits the projection's round to all partitions, with one small message to each leader. Leaders send positions, not rows.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::future::join_all;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::PartitionId,
+    raft::{GroupId, GroupMap, Index},
+};
+use kotoba_node::handle::fence::FenceCommand;
+use kotoba_txn::{LeaderWindow, Timestamp};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::{
+    Transactions,
+    calls::{Call, Reply},
+    read::transport::{ADMISSION, Replicas},
+};
+
+/// Asks a node to admit a reader to the partitions that it leads.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AdmissionRequest {
+    timestamp: Timestamp,
+    /// The timestamp of the snapshot that the reader has.
+    since: Timestamp,
+    window: Option<LeaderWindow>,
+    /// The index of a fence to accept first.
+    fence: Option<Index>,
+    partitions: Vec<u32>,
+}
+
+/// A leader's answer for one partition.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Position {
+    admitted: Index,
+    /// The partition has neither an intent nor a version from `since` on.
+    is_unchanged: bool,
+    is_fenced: bool,
+}
+
+/// The answers of all leaders.
+pub(crate) struct RoundAdmission {
+    pub(crate) admitted: GroupMap<Index>,
+    /// The partitions that have to be read, including those without an answer.
+    pub(crate) changed: Vec<GroupId>,
+    /// Every leader has accepted the fence.
+    pub(super) is_fenced: bool,
+}
+
+impl Transactions {
+    /// Admits a round without a fence. At or below the safe timestamp that needs no leader.
+    pub(crate) async fn admit_any_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
+        match timestamp <= self.safe_timestamp() {
+            true => self.closed_round(timestamp, since),
+            false => self.admit_round(timestamp, since, None).await,
+        }
+    }
+
+    /// Stands for the admission of a round at or below the safe timestamp, which needs no leader.
+    pub(super) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
+        let is_unchanged = |partition: &PartitionId| {
+            self.closed_here(*partition) >= Some(timestamp)
+                && self.coordinator.reads.is_unchanged(*partition, since)
+        };
+        let changed =
+            self.partitions().filter(|partition| !is_unchanged(partition)).map(PartitionId::group).collect();
+        RoundAdmission { admitted: self.closed_everywhere(), changed, is_fenced: false }
+    }
+
+    pub(crate) async fn admit_round(
+        &self,
+        timestamp: Timestamp,
+        since: Timestamp,
+        fence: Option<Index>,
+    ) -> RoundAdmission {
+        let mut routes = BTreeMap::<_, Vec<u32>>::new();
+        for partition in self.partitions() {
+            routes.entry(self.leader_of(partition, 0)).or_default().push(partition.0);
+        }
+        let asking = routes.iter().map(|(leader, partitions)| async move {
+            let request = AdmissionRequest {
+                timestamp,
+                since,
+                window: self.window.get(),
+                fence,
+                partitions: partitions.clone(),
+            };
+            let Some(peer) = *leader else { return Vec::new() };
+            if peer == self.peer() {
+                return self.serve_admission(request).await;
+            }
+            let calling = self.call(peer, || Call::Admission(request), 2 * ADMISSION);
+            match self.coordinator.unless_silent(peer, calling).await {
+                Ok(Some(Reply::Admission(positions))) => positions,
+                failed => {
+                    kotoba_runtime::debug!(%peer, ?failed, "a round was not admitted, so it reads these partitions");
+                    Vec::new()
+                }
+            }
+        });
+        let (mut admitted, mut changed, mut is_fenced) = (GroupMap::default(), Vec::new(), true);
+        for ((leader, partitions), positions) in routes.iter().zip(join_all(asking).await) {
+            for (place, partition) in partitions.iter().enumerate() {
+                let (group, position) =
+                    (PartitionId(*partition).group(), positions.get(place).copied().flatten());
+                if let Some(position) = position {
+                    admitted.insert(group, position.admitted);
+                } else if let Some(refused) = *leader {
+                    self.coordinator.routing.try_next(group, refused);
+                }
+                if !position.is_some_and(|position| position.is_unchanged) {
+                    changed.push(group);
+                }
+                is_fenced &= position.is_some_and(|position| position.is_fenced);
+            }
+        }
+        RoundAdmission { admitted, changed, is_fenced }
+    }
+
+    pub(crate) async fn serve_admission(&self, request: AdmissionRequest) -> Vec<Option<Position>> {
+        let AdmissionRequest { timestamp, since, window, fence, partitions } = request;
+        self.window.hear(window);
+        let new = |partition| Some((self.coordinator.checked_partition(partition).ok()?, Index::ZERO));
+        let Some(partitions) = partitions.into_iter().map(new).collect::<Option<Vec<_>>>() else {
+            return Vec::new();
+        };
+        let handle = &self.coordinator.handle;
+        // Below that level this node could not ask for a barrier.
+        let is_fenced = match fence.filter(|_| handle.shared.level() >= FeatureLevel::CHANGE_ROWS) {
+            Some(index) => {
+                let groups = partitions.iter().map(|(partition, _)| partition.group()).collect();
+                handle.ask_fence(|reply| FenceCommand::Accept { groups, index, reply }).await
+            }
+            None => false,
+        };
+        let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
+        let reads = Arc::clone(&self.coordinator.reads);
+        let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
+        let position = move |((partition, _), admitted): (_, Result<Index, _>)| {
+            Some(Position {
+                admitted: admitted.ok()?,
+                is_unchanged: reads.is_unchanged(partition, since),
+                is_fenced,
+            })
+        };
+        let positions = move || partitions.into_iter().zip(indexes).map(position).collect();
+        // A hung disk must not hold the round up.
+        timeout(ADMISSION, self.step(is_slow, positions)).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+}

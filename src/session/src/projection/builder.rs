@@ -1,0 +1,460 @@
+//! The task that owns the projection: it drives the [`Feed`], builds indexes, and publishes snapshots.
+
+use std::{
+    mem::take,
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::future::join;
+use kotoba_base::hashed::HashMap;
+use kotoba_consensus::{
+    placement::PartitionId,
+    raft::{GroupId, GroupMap, Index},
+};
+use kotoba_graph::{
+    Cid, Generation,
+    feed::{Expired, Feed, Request},
+    mvcc::{Found, Identity, ReadResponse},
+};
+use kotoba_node::handle::fence::FenceCommand;
+use kotoba_query::{IndexKey, NodeId, Projection, ProjectionBytes};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::catalogue::Rule,
+    wire::errors,
+};
+use kotoba_runtime::left;
+use kotoba_txn::Timestamp;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    Demand, Snapshot, admission::RoundAdmission, fence::StandingFence, retained::Retained,
+    sink::ProjectionSink,
+};
+use crate::{
+    Transactions,
+    locks::resolver::partition_of,
+    read::{
+        requests::{PartitionRead, View},
+        transport::ADMISSION,
+    },
+};
+
+/// How often the projection follows writes while no statement asks.
+const REFRESH: Duration = Duration::from_secs(1);
+/// The pause after a failed round.
+const RETRY: Duration = Duration::from_millis(100);
+/// The first pause after a build that did not fit. It doubles.
+const REBUILD: Duration = Duration::from_secs(60);
+/// Entities that are applied without going to another thread.
+const ENTITIES_IN_PLACE: usize = 128;
+/// Timestamps of open transactions that one round stops at.
+const STOPS_MAX: usize = 4;
+/// How long the graph must not have changed before it is fenced, in timestamps: a second. The next write waits for a barrier.
+const QUIET_MICROS: u64 = 1_000_000;
+/// How often a long build reports its progress.
+const REPORT: Duration = Duration::from_secs(10);
+
+/// Requests with their responses, and the allocated ids that the blocks in those lack.
+#[derive(Default)]
+struct Batch {
+    responses: Vec<(Request, ReadResponse)>,
+    allocated_ids: HashMap<Identity, i64>,
+}
+
+/// Why a round has ended early.
+enum Interruption {
+    Failed(ClusterError),
+    Expired,
+    TooLarge,
+    Vetoed,
+}
+
+impl From<ClusterError> for Interruption {
+    fn from(error: ClusterError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+#[derive(Default)]
+struct Builder {
+    /// `None` before the first round, and while another thread has it.
+    feed: Option<Box<Feed<ProjectionSink>>>,
+    latest: Option<Arc<Snapshot>>,
+    versions: u64,
+    /// The sink's count of changes at the latest snapshot.
+    published_changes: u64,
+    /// The version of the registers whose declared indexes are built.
+    catalogue: Option<u64>,
+    retained: Retained,
+    /// Builds in a row that did not fit.
+    overflows: u32,
+    /// When it last tried to fence the graph.
+    fenced_at: Option<Instant>,
+}
+
+pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<Demand>) {
+    let (mut builder, mut written) = (Builder::default(), 0);
+    loop {
+        let is_watching = builder.latest.is_some() && demand.borrow().is_recent();
+        let asked = match is_watching || builder.retained.has_old_versions() {
+            true => timeout(REFRESH, demand.changed()).await.ok(),
+            false => Some(demand.changed().await),
+        };
+        let Some(shell) = shell.upgrade() else { return };
+        let mut timestamp = demand.borrow_and_update().timestamp;
+        // Not every entry counts: closing rounds log some too.
+        if asked.is_none()
+            && is_watching
+            && std::mem::replace(&mut written, shell.coordinator.reads.versions_written()) != written
+        {
+            timestamp = shell.allocate_timestamp(shell.deadline()).await.unwrap_or(timestamp);
+        }
+        // A stopped node must not be kept alive by retries.
+        let pause = tokio::select! {
+            biased;
+            pause = Box::pin(builder.serve(&shell, timestamp)) => pause,
+            () = shell.coordinator.handle.commands.closed() => return,
+        };
+        if let Some(pause) = pause {
+            let weak = Arc::downgrade(&shell);
+            drop(shell);
+            sleep(pause).await;
+            let Some(shell) = weak.upgrade() else { return };
+            shell.projection.status.send_if_modified(|status| take(&mut status.is_too_large));
+        }
+    }
+}
+
+impl Builder {
+    /// Does what statements have asked for. Returns a pause, after which to try again.
+    async fn serve(&mut self, shell: &Arc<Transactions>, timestamp: Timestamp) -> Option<Duration> {
+        let (status, began) = (&shell.projection.status, Instant::now());
+        // Nobody has to be woken for this.
+        status.send_if_modified(|status| status.busy_since.replace(began).is_some());
+        let interruption = self.catch_up(shell, timestamp).await.err();
+        if interruption.is_some() {
+            // The next try waits for a statement. Those that are waiting ask again.
+            shell.projection.demand.send_if_modified(|demand| {
+                demand.timestamp = Timestamp::ZERO;
+                false
+            });
+        }
+        let has_failed = matches!(interruption, Some(Interruption::Failed(_)));
+        let pause = match interruption {
+            None => None,
+            Some(Interruption::Failed(error)) => {
+                kotoba_runtime::debug!(%error, "the projection could not be advanced");
+                if self
+                    .feed
+                    .as_ref()
+                    .is_none_or(|feed| feed.through().is_none() || feed.sink.damage.is_some())
+                {
+                    self.discard(shell);
+                }
+                let pause = if errors::is_passing(&error) { RETRY } else { 10 * RETRY + began.elapsed() };
+                Some(pause.min(REBUILD / 2))
+            }
+            Some(Interruption::Vetoed) => {
+                self.discard(shell);
+                None
+            }
+            Some(Interruption::Expired) => {
+                self.discard(shell);
+                Some(RETRY)
+            }
+            Some(Interruption::TooLarge) => {
+                kotoba_runtime::warn!(
+                    "the graph does not fit in the projection's {} MiB, so statements read the store; next: raise \
+                     --projection-memory",
+                    shell.budget.projection_bytes >> 20
+                );
+                self.discard(shell);
+                self.overflows += 1;
+                Some(REBUILD * (1 << self.overflows.min(10)) / 2)
+            }
+        };
+        let is_too_large = pause.is_some_and(|pause| pause >= REBUILD);
+        status.send_if_modified(|status| {
+            (status.busy_since, status.has_failed, status.is_too_large) = (None, has_failed, is_too_large);
+            pause.is_some()
+        });
+        let metrics = &shell.coordinator.handle.shared.metrics.projection;
+        let bytes = self.feed.as_ref().map_or_else(ProjectionBytes::default, |feed| feed.sink.editor.bytes());
+        metrics.set_bytes([bytes.topology, bytes.columns, bytes.indexes, self.retained.charge(shell)]);
+        pause
+    }
+
+    /// The readers that wait come first: a fence takes a timestamp and a round of its own.
+    async fn catch_up(
+        &mut self,
+        shell: &Arc<Transactions>,
+        timestamp: Timestamp,
+    ) -> Result<(), Interruption> {
+        self.advance(shell, timestamp, None).await?;
+        self.add_indexes(shell).await?;
+        match self.prepare_fence(shell).await {
+            Some((fence, fresh)) => self.advance(shell, fresh, Some(fence)).await,
+            None => Ok(()),
+        }
+    }
+
+    fn discard(&mut self, shell: &Transactions) {
+        shell.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
+        shell.scheduler.discard((self.feed.take(), self.latest.take()));
+        (self.published_changes, self.catalogue) = (0, None);
+    }
+
+    /// Brings the projection to a timestamp, and gives open transactions their snapshots on the way.
+    async fn advance(
+        &mut self,
+        shell: &Arc<Transactions>,
+        timestamp: Timestamp,
+        fence: Option<StandingFence>,
+    ) -> Result<(), Interruption> {
+        if shell.projection.status.borrow().veto.is_some() {
+            return Err(Interruption::Vetoed);
+        }
+        let feed = self.feed.get_or_insert_with(|| Box::new(Feed::new(ProjectionSink::default())));
+        let (since, lowest) = (feed.through(), feed.target());
+        let timestamp = timestamp.max(lowest);
+        if since.unwrap_or_default() >= timestamp {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let fence_index = fence.as_ref().map(|standing| standing.fence.index());
+        let is_closed = timestamp <= shell.safe_timestamp();
+        let RoundAdmission { admitted, changed, is_fenced } = match is_closed {
+            true => shell.closed_round(timestamp, since.unwrap_or_default()),
+            false => shell.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
+        };
+        if admitted.len() == shell.partitions().count() {
+            shell.projection.status.send_if_modified(|status| {
+                // A slow round must not make the next statements wait long.
+                if !is_closed {
+                    status.round_trip =
+                        began.elapsed().min(2 * status.round_trip + Duration::from_millis(20));
+                }
+                take(&mut status.has_failed)
+            });
+        }
+        let changed =
+            if since.is_some() { changed } else { shell.partitions().map(PartitionId::group).collect() };
+        let mut stops: Vec<_> = match changed.is_empty() {
+            true => Vec::new(),
+            false => shell.projection.open_from(lowest).iter().map(|slot| slot.timestamp).collect(),
+        };
+        stops.retain(|stop| Some(*stop) > since && *stop < timestamp);
+        for stop in stops.into_iter().take(bound!(STOPS_MAX)).chain([timestamp]) {
+            // An admission that a stop's reads make up for does not hold for later timestamps.
+            let mut admitted = admitted.clone();
+            self.round(shell, stop, &changed, &mut admitted).await?;
+            if since.is_none() && self.latest.is_none() {
+                self.build_declared_indexes(shell).await?;
+                let seconds = began.elapsed().as_secs_f32();
+                let mib = self.feed().sink.editor.bytes().total() >> 20;
+                kotoba_runtime::debug!("the projection is built: {mib} MiB in {seconds:.1} s");
+            }
+            self.publish(shell, admitted, false);
+        }
+        if let Some(fence) = fence.filter(|_| is_fenced && (changed.is_empty() || mutant!(M361))) {
+            shell.projection.status.send_modify(|status| status.fence = Some(Arc::new(fence)));
+        }
+        self.overflows = 0;
+        Ok(())
+    }
+
+    /// A fence for another round, if readers want one and the graph is quiet, and a timestamp that was requested after it.
+    async fn prepare_fence(&mut self, shell: &Transactions) -> Option<(StandingFence, Timestamp)> {
+        let (latest, service) = (self.latest.as_ref()?, &shell.projection);
+        let is_due = latest.through.0 - latest.from.0 >= bound!(QUIET_MICROS, 10_000)
+            && self.fenced_at.is_none_or(|at| at.elapsed() >= RETRY)
+            && service.wants_fence.swap(false, Relaxed)
+            && service.status.borrow().fence.is_none()
+            && !shell.is_alone();
+        if !is_due {
+            return None;
+        }
+        self.fenced_at = Some(Instant::now());
+        let (fence, voters) = shell.coordinator.handle.ask_fence(FenceCommand::Create).await?;
+        let timestamp = shell.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
+        Some((StandingFence { fence, voters }, timestamp))
+    }
+
+    async fn round(
+        &mut self,
+        shell: &Arc<Transactions>,
+        timestamp: Timestamp,
+        changed: &[GroupId],
+        admitted: &mut GroupMap<Index>,
+    ) -> Result<(), Interruption> {
+        self.feed().begin(timestamp, changed.iter().copied());
+        let (mut report, mut batch) = (Instant::now() + REPORT, Batch::default());
+        let known = self.latest.as_ref().map(|latest| Arc::clone(&latest.projection));
+        loop {
+            if batch.responses.is_empty() {
+                let requests = self
+                    .feed()
+                    .next_requests(|node| shell.partition_of_node(&Cid::from_digest(*node)).group());
+                if requests.is_empty() {
+                    return Ok(());
+                }
+                batch = read(shell, requests, timestamp, admitted, known.as_deref()).await?;
+            }
+            let reading = read(shell, self.feed().requests_ahead(), timestamp, admitted, known.as_deref());
+            let (applied, next) = join(self.apply(shell, batch), reading).await;
+            batch = applied.and(next.map_err(Interruption::Failed))?;
+            if left(report).is_zero() {
+                report += REPORT;
+                kotoba_runtime::info!(
+                    "the projection has taken in {} nodes and relationships so far",
+                    self.feed().sink.changes
+                );
+            }
+        }
+    }
+
+    async fn apply(&mut self, shell: &Transactions, batch: Batch) -> Result<(), Interruption> {
+        let found = || batch.responses.iter().flat_map(|(_, response)| &response.found);
+        // A deleted node may take many edges with it.
+        let is_large =
+            found().count() > ENTITIES_IN_PLACE || found().any(|found| found.deleted && found.edge.is_none());
+        let bytes_max = shell.budget.projection_bytes;
+        let apply = move |feed: &mut Feed<ProjectionSink>| {
+            feed.sink.allocated_ids.extend(batch.allocated_ids);
+            for (request, response) in batch.responses {
+                feed.on_response(request, response).map_err(|Expired| Interruption::Expired)?;
+            }
+            // A parked edge still needs its id.
+            if !feed.sink.allocated_ids.is_empty() && feed.awaited_targets().is_empty() {
+                feed.sink.allocated_ids.clear();
+            }
+            feed.sink.damage.clone().map_or(Ok(()), Err)?;
+            let bytes_max = bytes_max.saturating_sub(feed.bytes());
+            if feed.sink.editor.shrink_to(bytes_max) { Ok(()) } else { Err(Interruption::TooLarge) }
+        };
+        self.with_feed(shell, is_large, apply).await?
+    }
+
+    async fn add_indexes(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+        // After a failed round the feed is between two snapshots.
+        let Some(latest) = self.latest.clone().filter(|latest| latest.through == self.feed().target()) else {
+            return Ok(());
+        };
+        let mut wanted = Vec::new();
+        shell.projection.demand.send_if_modified(|demand| {
+            wanted.extend(take(&mut demand.indexes));
+            false
+        });
+        if self.build_declared_indexes(shell).await? | self.build_indexes(shell, wanted).await? {
+            self.publish(shell, latest.admitted.clone(), true);
+        }
+        Ok(())
+    }
+
+    async fn build_declared_indexes(&mut self, shell: &Transactions) -> Result<bool, ClusterError> {
+        let version = shell.coordinator.handle.shared.registers().version();
+        if self.catalogue.replace(version) == Some(version) {
+            return Ok(false);
+        }
+        let keys = shell.catalogue()?.rules.iter().filter_map(Rule::sorted_index).collect();
+        self.build_indexes(shell, keys).await
+    }
+
+    /// Returns whether the projection has gained an index.
+    async fn build_indexes(
+        &mut self,
+        shell: &Transactions,
+        mut keys: Vec<IndexKey>,
+    ) -> Result<bool, ClusterError> {
+        let bytes_max = shell.budget.projection_bytes.saturating_sub(self.feed().bytes());
+        keys.retain(|key| self.feed().sink.editor.can_add_index(key, bytes_max));
+        if keys.is_empty() {
+            return Ok(false);
+        }
+        let build = move |feed: &mut Feed<ProjectionSink>| {
+            for key in &keys {
+                feed.sink.editor.add_index(key, bytes_max);
+            }
+        };
+        self.with_feed(shell, true, build).await.map(|()| true)
+    }
+
+    /// Publishes the state after a complete round.
+    fn publish(&mut self, shell: &Transactions, admitted: GroupMap<Index>, has_new_index: bool) {
+        let (through, total) = (self.feed().target(), self.feed().sink.changes);
+        let changes = total - std::mem::replace(&mut self.published_changes, total);
+        let same = self.latest.take().filter(|_| changes == 0);
+        let from = same.as_ref().map_or(through, |same| same.from);
+        let awaited_targets = self.feed().awaited_targets().into_iter().collect();
+        let bytes = self.feed().sink.editor.bytes().total();
+        let (projection, is_new) = match same.as_ref().filter(|_| !has_new_index) {
+            Some(same) => (Arc::clone(&same.projection), false),
+            None => (Arc::new(self.feed().sink.editor.snapshot()), true),
+        };
+        self.versions += u64::from(is_new);
+        let snapshot =
+            Snapshot { projection, version: self.versions, bytes, from, through, admitted, awaited_targets };
+        if is_new {
+            self.retained.add(&snapshot, changes);
+        }
+        let snapshot = self.latest.insert(Arc::new(snapshot));
+        let open = shell.projection.open_from(from);
+        open.iter().take_while(|slot| slot.timestamp <= through).for_each(|slot| slot.fill(snapshot));
+        shell
+            .projection
+            .status
+            .send_modify(|status| (status.snapshot, status.has_failed) = (Some(Arc::clone(snapshot)), false));
+    }
+
+    fn feed(&mut self) -> &mut Feed<ProjectionSink> {
+        self.feed.as_mut().expect("a round has created the feed")
+    }
+
+    /// Works on the feed, on another thread if the step is large. After an error the feed is gone.
+    async fn with_feed<T: Send + 'static>(
+        &mut self,
+        shell: &Transactions,
+        is_large: bool,
+        step: impl FnOnce(&mut Feed<ProjectionSink>) -> T + Send + 'static,
+    ) -> Result<T, ClusterError> {
+        let lost = || ClusterError::new(ErrorCode::Internal, "the projection is lost");
+        let mut feed = self.feed.take().ok_or_else(lost)?;
+        let (result, feed) = shell.step(is_large, move || (step(&mut feed), feed)).await?;
+        self.feed = Some(feed);
+        Ok(result)
+    }
+}
+
+/// The ids of the nodes in `known` are not read again.
+async fn read(
+    shell: &Transactions,
+    requests: Vec<Request>,
+    timestamp: Timestamp,
+    admitted: &mut GroupMap<Index>,
+    known: Option<&Projection>,
+) -> Result<Batch, ClusterError> {
+    let read = |Request { partition, question, after, limit }: &Request| {
+        let read = PartitionRead::new(partition_of(*partition)?, Arc::clone(question));
+        Ok(PartitionRead { after: after.clone(), limit: *limit, ..read })
+    };
+    let reads: Vec<_> = requests.iter().map(read).collect::<Result<_, ClusterError>>()?;
+    let activity = &shell.internal_activity();
+    let responses = shell.ask(&reads, View { activity, timestamp, committing: None, admitted }).await?;
+    // A node of a later generation may be removed and added again.
+    let is_known = |found: &Found| {
+        found.edge.is_none()
+            && found.generation == Generation::FIRST.0
+            && known.is_some_and(|known| known.find_node(NodeId(found.identity)).is_some())
+    };
+    let found = responses.iter().flat_map(|response| &response.found);
+    let later = found.filter(|found| !found.deleted && found.version != found.identity && !is_known(found));
+    let later = later.map(|found| (found.identity, found.edge.as_ref().map(|edge| edge.source))).collect();
+    let allocated_ids =
+        shell.allocated_ids(later, View { activity, timestamp, committing: None, admitted }).await?;
+    Ok(Batch { responses: requests.into_iter().zip(responses).collect(), allocated_ids })
+}

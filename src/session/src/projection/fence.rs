@@ -1,0 +1,179 @@
+//! Reads of a quiet graph. While a [`Fence`] stands the projection is current, so a reader asks a majority of the meta group, and
+//! neither the oracle nor the partitions' leaders.
+
+use std::{
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::future::{join, join_all};
+use kotoba_consensus::raft::{GroupId, Index, PeerId};
+use kotoba_node::{
+    handle::{Command, fence::FenceCommand},
+    routing::Route,
+};
+use kotoba_rpc::error::ClusterError;
+use kotoba_txn::{Fence, LogEnd, Timestamp};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use crate::{
+    Access, Transaction, Transactions, backoff,
+    calls::{self, Call, Reply},
+    commit::proposal::ANSWER,
+    supervision::activity::Activity,
+    timestamp::oracle::log_barrier,
+};
+
+/// How long a reader waits for the voters, beside its messages. Then it takes a timestamp.
+const QUORUM_WAIT: Duration = Duration::from_millis(100);
+/// The round trip from which a reader takes a timestamp beside its check of the fence, in case that has fallen.
+const FAR: Duration = Duration::from_millis(15);
+
+/// A fence that the leaders of all partitions have accepted.
+#[derive(Debug)]
+pub(super) struct StandingFence {
+    pub(super) fence: Fence,
+    /// The nodes of its voters.
+    pub(super) voters: Vec<PeerId>,
+}
+
+impl Transactions {
+    /// Begins a read-only transaction at the projection's timestamp, if nothing was written since. `after` is from a bookmark.
+    /// A far node may begin one at a fresh timestamp instead.
+    pub(crate) async fn begin_fenced(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        after: Option<Timestamp>,
+    ) -> Option<Transaction> {
+        let service = &self.projection;
+        if service.status.borrow().fence.is_none() {
+            service.wants_fence.store(true, Relaxed);
+            return None;
+        }
+        // The latest state covers every bookmark that was issued. Only the oracle can refuse another.
+        let reserved = Timestamp(self.coordinator.handle.shared.reserved.load(Relaxed));
+        if after > Some(reserved) {
+            return None;
+        }
+        let (check, round_trip) =
+            (service.quorum_reads.share(self.check_fence()), service.status.borrow().round_trip);
+        let spare = async {
+            if round_trip < FAR {
+                None
+            } else {
+                Box::pin(self.allocate_timestamp(Instant::now() + 2 * round_trip)).await.ok()
+            }
+        };
+        if let (false, spare) = Box::pin(join(check, spare)).await {
+            let timestamp = spare.filter(|spare| after <= Some(*spare))?;
+            return Some(Transaction { access: Access::ReadOnly, ..self.at(activity, timestamp, None) });
+        }
+        let snapshot = service.latest()?;
+        let mut reader =
+            Transaction { access: Access::ReadOnly, ..self.at(activity, snapshot.through, None) };
+        reader.pin_snapshot(&snapshot);
+        self.coordinator.handle.shared.metrics.projection.fenced_reads.inc();
+        Some(reader)
+    }
+
+    /// Returns whether the fence stood at the call, and how many nodes were asked. One that has fallen is forgotten.
+    async fn check_fence(&self) -> (bool, u32) {
+        let status = &self.projection.status;
+        let (standing, within) = {
+            let status = status.borrow();
+            (status.fence.clone(), QUORUM_WAIT + 3 * status.round_trip)
+        };
+        let Some(standing) = standing else { return (false, 0) };
+        let quorum = self.quorum_of(&standing);
+        let answers = join_all(quorum.iter().map(|peer| self.log_end_at(*peer, within))).await;
+        let ends: Vec<_> = answers.iter().flatten().flatten().copied().collect();
+        let stands = standing.fence.stands(&ends);
+        let has_later_entry = ends.iter().any(|end| end.last > standing.fence.index());
+        if !stands && (has_later_entry || answers.iter().all(Result::is_ok)) {
+            // Nobody has to be woken for this.
+            status.send_if_modified(|status| {
+                status.fence.take_if(|known| Arc::ptr_eq(known, &standing));
+                false
+            });
+        }
+        (stands, quorum.iter().filter(|peer| **peer != self.peer()).count() as u32)
+    }
+
+    /// The voters to ask: healthy ones, in this node's zone first. A voter begins with itself and goes on in order, and other
+    /// nodes take turns, so that all are asked equally often.
+    fn quorum_of(&self, standing: &StandingFence) -> Vec<PeerId> {
+        let (own, handle, mut voters) = (self.peer(), &self.coordinator.handle, standing.voters.clone());
+        let (meta, health) = (handle.meta(), handle.shared.health.borrow().clone());
+        let zone = |peer: PeerId| meta.zones.get(&meta.members.get(&peer)?.node);
+        voters.sort_unstable();
+        let first = voters
+            .binary_search(&own)
+            .unwrap_or((self.next.load(Relaxed) % voters.len().max(1) as u64) as usize);
+        voters.rotate_left(first);
+        voters.sort_by_cached_key(|&peer| {
+            let is_healthy = peer == own || health.is_fit(peer) && self.coordinator.peers.is_connected(peer);
+            (!is_healthy, zone(peer) != zone(own))
+        });
+        voters.truncate(standing.fence.quorum());
+        voters
+    }
+
+    async fn log_end_at(&self, peer: PeerId, within: Duration) -> Result<Option<LogEnd>, ClusterError> {
+        if peer == self.peer() {
+            return Ok(self.coordinator.handle.ask_fence(FenceCommand::LogEnd).await);
+        }
+        match self.call(peer, || Call::LogEnd, within).await? {
+            Some(Reply::LogEnd(end)) => Ok(end),
+            Some(_) => Err(calls::unreadable()),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns a committed index of the meta group above `fence`, if this node leads that group.
+    pub(crate) async fn serve_barrier(&self, fence: Index) -> Option<Index> {
+        let handle = &self.coordinator.handle;
+        let applied = handle.hint(GroupId::META)?.applied();
+        if applied > fence { Some(applied) } else { log_barrier(handle).await }
+    }
+
+    async fn request_barrier(&self, fence: Index, attempt: u32) -> Option<Index> {
+        match self.coordinator.route(GroupId::META, attempt) {
+            Route::Here => tokio::time::timeout(ANSWER, self.serve_barrier(fence)).await.ok()?,
+            Route::Peer(peer) => {
+                let calling = self.call(peer, || Call::Barrier(fence), ANSWER);
+                match self.coordinator.unless_silent(peer, calling).await {
+                    Ok(Some(Reply::Barrier(index))) => index,
+                    _ => None,
+                }
+            }
+            Route::Nobody => None,
+        }
+    }
+}
+
+/// Gets a barrier for each fence that holds back a write on this node.
+pub(super) async fn lift_fences(shell: Weak<Transactions>, mut blocking: watch::Receiver<Index>) {
+    while blocking.changed().await.is_ok() {
+        let (fence, began) = (*blocking.borrow_and_update(), Instant::now());
+        for attempt in 0.. {
+            let Some(shell) = shell.upgrade() else { return };
+            let handle = &shell.coordinator.handle;
+            // A stopped node must not be kept alive by retries.
+            let barrier = tokio::select! {
+                biased;
+                barrier = shell.request_barrier(fence, attempt) => barrier,
+                () = handle.commands.closed() => return,
+            };
+            if let Some(index) = barrier.filter(|index| *index > fence) {
+                // A stopping node has no write left.
+                let _ = handle.send(Command::Fence(FenceCommand::Lift(index))).await;
+                break;
+            }
+            drop(shell);
+            sleep(backoff::polling(began.elapsed())).await;
+        }
+    }
+}

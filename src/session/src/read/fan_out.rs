@@ -1,0 +1,127 @@
+//! One selective read of many partitions of a node, as a call: a seek or a validation, for which most partitions have nothing.
+
+use std::sync::Arc;
+
+use kotoba_consensus::raft::{Index, PeerId};
+use kotoba_graph::mvcc::{ReadOp, ReadResponse};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::{Attempt, LeaderWindow, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    requests::PartitionRead,
+    transport::{AdmittedRead, Answer, ReadOptions, Replicas, ResponseMemory},
+};
+use crate::{
+    Transactions,
+    calls::{self, Call, Reply},
+};
+
+/// The first page of one question.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FanOut {
+    timestamp: Timestamp,
+    wants_blocks: bool,
+    window: Option<LeaderWindow>,
+    question: Arc<ReadOp>,
+    limit: u32,
+    ignored: Vec<Attempt>,
+    /// Each with the reader's admission index.
+    partitions: Vec<(u32, Index)>,
+}
+
+/// One partition's answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum FanOutAnswer {
+    Empty(Index),
+    Found(Index, Box<ReadResponse>),
+    Failed { code: String, message: String },
+}
+
+impl FanOut {
+    /// `None` unless the reads differ only in their partitions, and are small.
+    pub(super) fn of(reads: &[AdmittedRead], options: ReadOptions) -> Option<Self> {
+        let first = reads.first().filter(|first| first.is_selective())?;
+        let is_alike = |AdmittedRead { ask, ignored, .. }: &AdmittedRead| {
+            Arc::ptr_eq(&ask.question, &first.ask.question)
+                && (&ask.after, &ask.until, ask.limit, ignored)
+                    == (&None, &None, first.ask.limit, &first.ignored)
+        };
+        reads.iter().all(is_alike).then(|| Self {
+            timestamp: options.timestamp,
+            wants_blocks: options.wants_blocks,
+            window: options.window,
+            question: Arc::clone(&first.ask.question),
+            limit: first.ask.limit,
+            ignored: first.ignored.clone(),
+            partitions: reads.iter().map(|read| (read.ask.partition.0, read.admitted)).collect(),
+        })
+    }
+}
+
+impl Transactions {
+    /// `None`: the reads have to be made through gRPC.
+    pub(super) async fn fan_out(
+        &self,
+        peer: PeerId,
+        request: FanOut,
+        memory: &ResponseMemory,
+    ) -> Result<Option<Vec<Answer>>, ClusterError> {
+        let count = request.partitions.len();
+        let calling = self.call(peer, || Call::FanOut(request), self.coordinator.deadline);
+        let answers = match self.coordinator.unless_silent(peer, calling).await? {
+            Some(Reply::FanOut(answers)) if answers.len() == count => answers,
+            Some(_) => return Err(calls::unreadable()),
+            None => return Ok(None),
+        };
+        let answer = |answer| match answer {
+            FanOutAnswer::Empty(admitted) => Ok((admitted, ReadResponse::default())),
+            FanOutAnswer::Found(admitted, response) => {
+                memory
+                    .hold(response.found.iter().map(|found| size_of_val(found) + found.block.len()).sum())?;
+                Ok((admitted, *response))
+            }
+            FanOutAnswer::Failed { code, message } => Err(ClusterError::from_wire(&code, &message)),
+        };
+        Ok(Some(answers.into_iter().map(answer).collect()))
+    }
+
+    /// # Errors
+    /// [`ErrorCode::TooLarge`] if the answers do not fit in `memory`.
+    pub(crate) async fn serve_fan_out(
+        &self,
+        request: FanOut,
+        memory: &ResponseMemory,
+    ) -> Result<Vec<FanOutAnswer>, ClusterError> {
+        let FanOut { timestamp, wants_blocks, window, question, limit, ignored, partitions } = request;
+        self.window.hear(window);
+        let read = |(partition, admitted)| {
+            let ask =
+                PartitionRead::new(self.coordinator.checked_partition(partition)?, Arc::clone(&question));
+            Ok(AdmittedRead { ask: PartitionRead { limit, ..ask }, admitted, ignored: ignored.clone() })
+        };
+        let reads = partitions.into_iter().map(read).collect::<Result<_, ClusterError>>()?;
+        let options = ReadOptions { timestamp, wants_blocks, window, replicas: Replicas::Leader };
+        let answer = |answer: Answer| match answer {
+            Ok((admitted, response)) if response == ReadResponse::default() => {
+                Ok(FanOutAnswer::Empty(admitted))
+            }
+            Ok((admitted, response)) => {
+                // The encoded response, and the frame that it is copied into.
+                memory.hold(
+                    2 * response
+                        .found
+                        .iter()
+                        .map(|found| size_of_val(found) + found.block.len())
+                        .sum::<usize>(),
+                )?;
+                Ok(FanOutAnswer::Found(admitted, Box::new(response)))
+            }
+            Err(error) if error.code() == ErrorCode::TooLarge => Err(error),
+            Err(error) => {
+                Ok(FanOutAnswer::Failed { code: error.code().to_string(), message: error.to_string() })
+            }
+        };
+        self.read_here(reads, options, memory).await.into_iter().map(answer).collect()
+    }
+}

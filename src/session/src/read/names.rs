@@ -1,0 +1,64 @@
+//! Tells whether a label, type or property key is in use, for the warnings about misspelt ones.
+//!
+//! The projection knows all three. The store has an index of labels only, and the others are not worth a scan.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use kotoba_base::hashed::HashSet;
+use kotoba_graph::mvcc::{Filter, ReadOp};
+use kotoba_query::{Counted, NameKind};
+
+use super::requests::{Blocks, PartitionRead};
+use crate::{Transaction, supervision::activity::Protocol};
+
+const KNOWN_LABELS_MAX: usize = 4096;
+
+/// The labels that this node has found in the store.
+#[derive(Debug, Default)]
+pub(crate) struct KnownLabels(Mutex<HashSet<Arc<str>>>);
+
+impl KnownLabels {
+    fn lock(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Transaction {
+    /// Like [`Graph::knows_name`](kotoba_query::Graph::knows_name). It adds nothing to the read set.
+    pub(crate) async fn is_name_used(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
+        if self.any_projection().is_some_and(|projection| projection.knows_name(kind, name)) {
+            return Some(true);
+        }
+        if self.current_projection().is_some() {
+            return Some(false);
+        }
+        let is_told = matches!(self.activity.client.protocol, Protocol::Bolt | Protocol::Grpc);
+        if kind != NameKind::Label || !is_told || !self.write_set.is_empty() {
+            return None;
+        }
+        let shell = Arc::clone(&self.shell);
+        if shell.known_labels.lock().contains(name) {
+            return Some(true);
+        }
+        let is_used =
+            shell.estimate(Counted::Nodes(name)) > Some(0) || Box::pin(self.has_label(name)).await?;
+        if is_used {
+            let mut known = shell.known_labels.lock();
+            if known.len() >= KNOWN_LABELS_MAX {
+                known.clear();
+            }
+            known.insert(Arc::clone(name));
+        }
+        Some(is_used)
+    }
+
+    /// `None`: the partitions do not answer, which the statement will report if it needs them.
+    async fn has_label(&mut self, label: &str) -> Option<bool> {
+        let filter = Filter { labels: vec![label.to_owned()], equal: Vec::new() };
+        let requests = self.everywhere(ReadOp::NodesLike(vec![filter]));
+        let requests =
+            Vec::from_iter(requests.into_iter().map(|request| PartitionRead { limit: 1, ..request }));
+        let responses = Arc::clone(&self.shell).ask_for(&requests, self.view(), Blocks::Unread).await.ok()?;
+        Some(responses.iter().any(|response| !response.found.is_empty() || response.resume.is_some()))
+    }
+}

@@ -1,0 +1,536 @@
+//! The task that owns one search index. A scan builds it, and rounds over the change rows advance it.
+
+use std::{
+    collections::VecDeque,
+    io,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use kotoba_consensus::raft::{GroupMap, Index};
+use kotoba_graph::mvcc::{ChangeQuery, Entities, Filter, Found, ReadOp};
+use kotoba_query::{
+    EntityKind, SearchIndex, Share,
+    search::{ChangeLog, EntityKey},
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::errors,
+};
+use kotoba_search::{self as search, IndexDirectory, IndexWriter};
+use kotoba_txn::Timestamp;
+use tokio::{
+    sync::oneshot::{self, error::TryRecvError},
+    task::JoinHandle,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{Contents, LocalIndex, Status};
+use crate::{
+    Transactions,
+    locks::resolver::partition_of,
+    read::requests::{PartitionRead, View},
+    statement::values,
+};
+
+/// How often an index follows writes while no search asks, and how long changes wait for a commit.
+const REFRESH: Duration = Duration::from_secs(1);
+/// Changed entities from which on they do not wait: each search reads them from the store meanwhile.
+const UNCOMMITTED_MAX: usize = 128;
+/// The pause after a failed read, and the first after a failure of the index itself, which doubles.
+const RETRY: Duration = Duration::from_millis(100);
+const REBUILD: Duration = Duration::from_secs(15);
+/// The least time between two saves, and how many times as long as the last one took.
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+const SAVE_PAUSE_FACTOR: u32 = 50;
+/// Entities in a page, and pages that are read at a time.
+const PAGE_ROWS: u32 = 256;
+const PAGES_MAX: usize = 8;
+/// Bytes of blocks that an index in memory takes in without going to another thread.
+const BYTES_IN_PLACE: usize = 64 << 10;
+/// How often a long build reports its progress.
+const REPORT: Duration = Duration::from_secs(10);
+
+/// Why the indexer has to pause.
+enum Interruption {
+    /// The round goes on later.
+    Unavailable(ClusterError),
+    /// The index and its files are given up.
+    Broken(String),
+    /// The index does not fit in memory.
+    TooLarge(String),
+}
+
+impl From<ClusterError> for Interruption {
+    fn from(error: ClusterError) -> Self {
+        if errors::is_passing(&error) { Self::Unavailable(error) } else { Self::Broken(error.to_string()) }
+    }
+}
+
+/// The reads that bring the index to a timestamp. They are repeated until they succeed, so no round is abandoned.
+struct Round {
+    timestamp: Timestamp,
+    admitted: GroupMap<Index>,
+    requests: VecDeque<PartitionRead>,
+}
+
+struct Indexer {
+    index: Arc<SearchIndex>,
+    local: Arc<LocalIndex>,
+    directory: Option<IndexDirectory>,
+    /// Builds in a row that failed.
+    failures: u32,
+    /// The node's count of versions when the index last followed them unasked.
+    followed_versions: u64,
+    saving: Option<JoinHandle<Duration>>,
+    next_save: Instant,
+    next_report: Instant,
+    progress: Progress,
+}
+
+/// What is given up after a failure.
+#[derive(Default)]
+struct Progress {
+    /// `None` before it is opened, and while another thread has it.
+    writer: Option<Box<dyn IndexWriter>>,
+    /// The timestamp of the last complete round.
+    through: Option<Timestamp>,
+    round: Option<Round>,
+    /// Entities that have changed in the index since its last commit, and when the first one did.
+    uncommitted: usize,
+    uncommitted_since: Option<Instant>,
+    /// A restart would have to read change rows again.
+    is_unsaved: bool,
+    entities_read: usize,
+    memory: Option<Share>,
+}
+
+pub(super) async fn run(
+    shell: Weak<Transactions>,
+    index: SearchIndex,
+    local: Arc<LocalIndex>,
+    directory: Option<IndexDirectory>,
+    mut stop: oneshot::Receiver<()>,
+) {
+    let (mut demand, now) = (local.demand.subscribe(), Instant::now());
+    let mut indexer = Indexer {
+        index: Arc::new(index),
+        local,
+        directory,
+        failures: 0,
+        followed_versions: 0,
+        saving: None,
+        next_save: now,
+        next_report: now + REPORT,
+        progress: Progress::default(),
+    };
+    let mut refreshed = now;
+    while stop.try_recv() == Err(TryRecvError::Empty) {
+        let Some(shell) = shell.upgrade() else { return };
+        let (wanted, is_refresh) = (*demand.borrow_and_update(), refreshed.elapsed() >= REFRESH);
+        if is_refresh {
+            refreshed = Instant::now();
+        }
+        // A stopped node must not be kept alive by retries.
+        let stepped = tokio::select! {
+            biased;
+            stepped = Box::pin(indexer.step(&shell, wanted, is_refresh)) => stepped,
+            () = shell.coordinator.handle.commands.closed() => return,
+        };
+        let pause = match stepped {
+            Ok(true) => continue,
+            Ok(false) => None,
+            Err(interruption) => Some(indexer.interrupt(&shell, interruption).await),
+        };
+        drop(shell);
+        let waiting = async {
+            match pause {
+                Some(pause) => sleep(pause).await,
+                None => drop(timeout(REFRESH, demand.changed()).await),
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = &mut stop => break,
+            () = waiting => {}
+        }
+    }
+    if let Some(shell) = shell.upgrade() {
+        indexer.close(&shell).await;
+    }
+}
+
+impl Indexer {
+    /// Does a bounded piece of work. Returns whether there is more.
+    async fn step(
+        &mut self,
+        shell: &Arc<Transactions>,
+        wanted: Timestamp,
+        is_refresh: bool,
+    ) -> Result<bool, Interruption> {
+        if self.progress.writer.is_none() {
+            self.open(shell).await?;
+        }
+        if self.progress.round.is_none()
+            && let Some(timestamp) = self.next_timestamp(shell, wanted, is_refresh).await?
+        {
+            self.begin_round(shell, timestamp).await?;
+        }
+        if self.progress.round.is_some() {
+            self.advance_round(shell).await?;
+        }
+        self.report();
+        if self.progress.round.is_some() {
+            return Ok(true);
+        }
+        let is_linking = self.link(shell).await?;
+        let Progress { uncommitted, uncommitted_since, .. } = self.progress;
+        if uncommitted >= UNCOMMITTED_MAX || uncommitted_since.is_some_and(|since| since.elapsed() >= REFRESH)
+        {
+            self.commit(shell, None).await?;
+        }
+        self.save(shell).await?;
+        Ok(is_linking)
+    }
+
+    /// Opens the index's files, or deletes them if they cannot be used.
+    async fn open(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+        self.set_status(|status| (status.busy_since, status.is_unavailable) = (Some(Instant::now()), false));
+        let mut is_retry = false;
+        let (writer, checkpoint) = loop {
+            let (index, directory) = (Arc::clone(&self.index), self.directory.clone());
+            let open = move || {
+                directory.iter().filter(|_| is_retry).try_for_each(IndexDirectory::remove)?;
+                search::open(&index, directory)
+            };
+            match shell.step(true, open).await.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
+                Ok(opened) => break opened,
+                // A node that has just stopped in this process has not closed them yet.
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                    return Err(Interruption::Unavailable(ClusterError::NoLeader));
+                }
+                Err(error) if is_retry => return Err(Interruption::Broken(error.to_string())),
+                Err(error) => {
+                    kotoba_runtime::warn!("search index {} is built again: {error}", self.index.name)
+                }
+            }
+            is_retry = true;
+        };
+        (self.progress.writer, self.progress.through) = (Some(writer), checkpoint.map(Timestamp));
+        self.charge(shell)?;
+        if checkpoint.is_none() {
+            shell.coordinator.handle.shared.metrics.search.builds.inc();
+            return Ok(());
+        }
+        self.commit(shell, None).await
+    }
+
+    async fn next_timestamp(
+        &mut self,
+        shell: &Transactions,
+        wanted: Timestamp,
+        is_refresh: bool,
+    ) -> Result<Option<Timestamp>, ClusterError> {
+        let through = self.progress.through;
+        // A build must not begin at a snapshot that has expired, or that a lagging replica serves with erased data.
+        let retention = shell.retention()?;
+        if wanted > through.unwrap_or(retention.horizon().max(retention.erased)) {
+            return Ok(Some(wanted));
+        }
+        let versions = shell.coordinator.reads.versions_written();
+        if through.is_some() && (!is_refresh || versions == self.followed_versions) {
+            return Ok(None);
+        }
+        // A search that needs no leader must not wait behind this for long.
+        let timestamp = match shell.allocate_timestamp(Instant::now() + REFRESH / 4).await {
+            Err(_) if through.is_some() => return Ok(None),
+            timestamp => timestamp?,
+        };
+        self.followed_versions = versions;
+        Ok(Some(timestamp).filter(|timestamp| Some(*timestamp) > through))
+    }
+
+    async fn begin_round(&mut self, shell: &Transactions, timestamp: Timestamp) -> Result<(), ClusterError> {
+        self.set_status(|status| _ = status.busy_since.get_or_insert_with(Instant::now));
+        let (since, labels) = (self.progress.through, self.index.labels.iter().map(ToString::to_string));
+        let admission = shell.admit_any_round(timestamp, since.unwrap_or_default()).await;
+        let question = Arc::new(match (since, self.index.entity) {
+            (Some(since), EntityKind::Node) => {
+                ReadOp::Changes(ChangeQuery { since, entities: Entities::Nodes })
+            }
+            (Some(since), EntityKind::Relationship) => {
+                ReadOp::Changes(ChangeQuery { since, entities: Entities::Edges })
+            }
+            (None, EntityKind::Node) => ReadOp::NodesLike(
+                labels.map(|label| Filter { labels: vec![label], equal: Vec::new() }).collect(),
+            ),
+            (None, EntityKind::Relationship) => ReadOp::EdgesLike(labels.collect()),
+        });
+        let partitions: Vec<_> = match since {
+            Some(_) => admission.changed.into_iter().map(partition_of).collect::<Result<_, _>>()?,
+            None => shell.partitions().collect(),
+        };
+        let request = |partition| PartitionRead {
+            limit: bound!(PAGE_ROWS, 2),
+            ..PartitionRead::new(partition, Arc::clone(&question))
+        };
+        let requests = partitions.into_iter().map(request).collect();
+        self.progress.round = Some(Round { timestamp, admitted: admission.admitted, requests });
+        Ok(())
+    }
+
+    /// Reads and applies some pages, and publishes the round after its last one.
+    async fn advance_round(&mut self, shell: &Arc<Transactions>) -> Result<(), Interruption> {
+        let Round { timestamp, admitted, requests } =
+            self.progress.round.as_mut().expect("a round is under way");
+        let (timestamp, batch) = (*timestamp, Vec::from_iter(requests.iter().take(PAGES_MAX).cloned()));
+        let view = View { activity: &shell.internal_activity(), timestamp, committing: None, admitted };
+        let responses = shell.ask(&batch, view).await.map_err(|error| match error.code() {
+            ErrorCode::Expired => Interruption::Broken(error.what()),
+            _ => Interruption::Unavailable(error),
+        })?;
+        let mut found = Vec::new();
+        for response in responses {
+            let request = requests.pop_front().expect("each response has its request");
+            if response.resume.as_deref() == Some(ChangeQuery::EXPIRED) {
+                return Err(Interruption::Broken("the change rows do not reach back to it".to_owned()));
+            }
+            requests.extend(response.resume.map(|resume| PartitionRead { after: Some(resume), ..request }));
+            found.extend(response.found);
+        }
+        let is_complete = requests.is_empty();
+        self.set_status(|status| status.is_unavailable = false);
+        if !found.is_empty() {
+            self.apply(shell, found).await?;
+        }
+        if !is_complete {
+            return Ok(());
+        }
+        let is_first = self.progress.through.replace(timestamp).is_none();
+        self.progress.round = None;
+        let uncommitted = self.progress.uncommitted;
+        let is_due = !self.writer().commits_to_disk() || uncommitted >= UNCOMMITTED_MAX;
+        if is_first || uncommitted > 0 && is_due {
+            self.failures = 0;
+            return self.commit(shell, Some(timestamp)).await;
+        }
+        let mut is_served = true;
+        self.publish(|contents| {
+            contents.log.end_round(timestamp);
+            if uncommitted == 0 {
+                contents.timestamp = timestamp;
+            }
+            is_served = contents.log.reaches(contents.timestamp);
+        });
+        // After a large round the log may not reach back to the last commit.
+        if is_served { Ok(()) } else { self.commit(shell, None).await }
+    }
+
+    async fn apply(&mut self, shell: &Transactions, found: Vec<Found>) -> Result<(), Interruption> {
+        let (index, bytes) =
+            (Arc::clone(&self.index), found.iter().map(|found| found.block.len()).sum::<usize>());
+        let is_large = self.writer().commits_to_disk() || bytes > BYTES_IN_PLACE;
+        (self.progress.entities_read, self.progress.is_unsaved) =
+            (self.progress.entities_read + found.len(), true);
+        let put_all = move |writer: &mut dyn IndexWriter| {
+            found
+                .iter()
+                .filter_map(|found| put(writer, &index, found).transpose())
+                .collect::<io::Result<Vec<_>>>()
+        };
+        let changes = self.with_writer(shell, is_large, put_all).await?;
+        self.add_uncommitted(changes.iter().filter(|(_, is_reindexed)| *is_reindexed).count());
+        self.set_status(|status| {
+            if let Some(Contents { log, .. }) = &mut status.contents {
+                changes.into_iter().for_each(|(key, is_reindexed)| log.record(key, is_reindexed));
+            }
+        });
+        self.charge(shell)
+    }
+
+    fn add_uncommitted(&mut self, entities: usize) {
+        self.progress.uncommitted += entities;
+        if entities > 0 {
+            self.progress.uncommitted_since.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// Publishes a reader of the last complete round, together with the end of that round if it is given.
+    async fn commit(&mut self, shell: &Transactions, ended: Option<Timestamp>) -> Result<(), Interruption> {
+        let (timestamp, is_large) =
+            (self.progress.through.unwrap_or_default(), self.writer().commits_to_disk());
+        let reader = self.with_writer(shell, is_large, move |writer| writer.commit(timestamp.0)).await?;
+        (self.progress.uncommitted, self.progress.uncommitted_since) = (0, None);
+        self.progress.is_unsaved &= !is_large;
+        let is_linking = self.writer().unlinked() > 0;
+        self.local.status.send_modify(|status| {
+            let mut log = status.contents.take().map_or_else(|| ChangeLog::new(timestamp), |old| old.log);
+            ended.into_iter().for_each(|ended| log.end_round(ended));
+            let contents = Some(Contents { reader, timestamp, log });
+            *status = Status { contents, busy_since: None, is_unavailable: false, is_linking };
+        });
+        Ok(())
+    }
+
+    fn publish(&self, change: impl FnOnce(&mut Contents)) {
+        self.local.status.send_modify(|status| {
+            status.busy_since = None;
+            if let Some(contents) = &mut status.contents {
+                change(contents);
+            }
+        });
+    }
+
+    /// Adds a few vectors to the HNSW graph. Returns whether more can follow at once.
+    async fn link(&mut self, shell: &Transactions) -> Result<bool, Interruption> {
+        if self.writer().unlinked() == 0 || self.saving.as_ref().is_some_and(|job| !job.is_finished()) {
+            return Ok(false);
+        }
+        self.with_writer(shell, true, |writer| writer.link()).await?;
+        self.progress.is_unsaved = true;
+        self.commit(shell, None).await.map(|()| true)
+    }
+
+    /// Begins to save the index, if that is due.
+    async fn save(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+        if let Some(job) = self.saving.take_if(|job| job.is_finished()) {
+            self.next_save += job.await.unwrap_or_default() * SAVE_PAUSE_FACTOR;
+        }
+        let Progress { through: Some(through), is_unsaved: true, uncommitted: 0, .. } = self.progress else {
+            return Ok(());
+        };
+        if self.directory.is_none() || self.saving.is_some() || Instant::now() < self.next_save {
+            return Ok(());
+        }
+        (self.progress.is_unsaved, self.next_save) = (false, Instant::now() + SAVE_INTERVAL);
+        let job = self.with_writer(shell, true, move |writer| writer.save(through.0)).await?;
+        let (scheduler, name) = (Arc::clone(&shell.scheduler), Arc::clone(&self.index.name));
+        self.saving = job.map(|job| {
+            tokio::spawn(async move {
+                let began = Instant::now();
+                if let Err(error) =
+                    scheduler.blocking(job).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
+                {
+                    kotoba_runtime::warn!(
+                        "search index {name} could not be saved, so a restart has more to index: {error}"
+                    );
+                }
+                began.elapsed()
+            })
+        });
+        Ok(())
+    }
+
+    /// Charges the index to the statements' memory. Half of that stays theirs, whatever all indexes need.
+    fn charge(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+        let (bytes, pool, bytes_max) =
+            (self.writer().bytes(), &shell.search.pool, shell.budget.query_bytes / 2);
+        // Statements that fill the pool for a while are no reason to give the index up.
+        let _ = self.progress.memory.insert(Share::new(pool.clone(), "an index", bytes_max)).hold(bytes);
+        if bytes == 0 || pool.held_bytes() <= bytes_max {
+            return Ok(());
+        }
+        Err(Interruption::TooLarge(format!("more than the {} MiB that all indexes share", bytes_max >> 20)))
+    }
+
+    fn report(&mut self) {
+        let (now, unlinked) = (Instant::now(), self.writer().unlinked());
+        let busy_since = self.local.status.borrow().busy_since;
+        if now < self.next_report {
+            return;
+        }
+        self.next_report = now + REPORT;
+        if busy_since.is_some_and(|since| now - since >= REPORT / 2) {
+            let count = self.progress.entities_read;
+            kotoba_runtime::info!("search index {} has read {count} entities so far", self.index.name);
+        } else if unlinked > PAGE_ROWS as usize {
+            kotoba_runtime::info!("search index {} has {unlinked} vectors left to link", self.index.name);
+        }
+    }
+
+    /// Returns the pause before the next step.
+    async fn interrupt(&mut self, shell: &Transactions, interruption: Interruption) -> Duration {
+        self.local.status.send_modify(|status| status.is_unavailable = true);
+        let name = Arc::clone(&self.index.name);
+        let directory = match interruption {
+            Interruption::Unavailable(error) => {
+                kotoba_runtime::debug!(%error, "search index {name} could not be advanced");
+                return RETRY;
+            }
+            Interruption::Broken(why) => {
+                kotoba_runtime::warn!(
+                    "search index {name} will be built again, and searches scan until then: {why}"
+                );
+                self.directory.clone()
+            }
+            Interruption::TooLarge(why) => {
+                kotoba_runtime::warn!(
+                    "searches scan, since index {name} needs {why}; next: raise --query-memory"
+                );
+                self.failures += 4;
+                None
+            }
+        };
+        self.close(shell).await;
+        // Files that stay are checked when they are opened.
+        drop(shell.step(true, move || directory.map(|directory| directory.remove())).await);
+        self.failures += 1;
+        if self.failures == 1 { RETRY } else { REBUILD * (1 << (self.failures - 2).min(8)) }
+    }
+
+    /// Frees the index, and waits until nothing writes its files.
+    async fn close(&mut self, shell: &Transactions) {
+        self.local
+            .status
+            .send_modify(|status| *status = Status { is_unavailable: true, ..Status::default() });
+        if let Some(job) = self.saving.take() {
+            drop(job.await);
+        }
+        let progress = std::mem::take(&mut self.progress);
+        drop(shell.step(true, move || drop(progress)).await);
+    }
+
+    /// Changes the status in a way that no search has to be woken for.
+    fn set_status(&self, change: impl FnOnce(&mut Status)) {
+        self.local.status.send_if_modified(|status| {
+            change(status);
+            false
+        });
+    }
+
+    fn writer(&self) -> &dyn IndexWriter {
+        self.progress.writer.as_deref().expect("a step has opened the index")
+    }
+
+    /// Works on the index, on another thread if the step is large.
+    async fn with_writer<T: Send + 'static>(
+        &mut self,
+        shell: &Transactions,
+        is_large: bool,
+        step: impl FnOnce(&mut dyn IndexWriter) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Interruption> {
+        let mut writer = self.progress.writer.take().expect("a step has opened the index");
+        let stepped = shell.step(is_large, move || (step(&mut *writer), writer)).await;
+        let (result, writer) = stepped.map_err(|panic| Interruption::Broken(panic.to_string()))?;
+        self.progress.writer = Some(writer);
+        result.map_err(|error| Interruption::Broken(error.to_string()))
+    }
+}
+
+/// Indexes a version. Returns its key and whether its entry has changed, unless no version of it concerns the index.
+fn put(
+    writer: &mut dyn IndexWriter,
+    index: &SearchIndex,
+    found: &Found,
+) -> io::Result<Option<(EntityKey, bool)>> {
+    let key =
+        EntityKey { id: found.identity, source: found.edge.as_ref().map_or([0; 32], |edge| edge.source) };
+    if found.edge.as_ref().is_some_and(|edge| index.labels.iter().all(|kind| **kind != edge.label)) {
+        return Ok(None);
+    }
+    let properties = values::indexed_properties(found, index).map_err(io::Error::other)?;
+    if properties.is_none() && found.version == found.identity && !found.deleted {
+        return Ok(None);
+    }
+    Ok(Some((key, writer.put(key, &properties.unwrap_or_default())?)))
+}

@@ -1,0 +1,192 @@
+//! Auto-commit statements, and the steps that all statements begin with.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use kotoba_graph::Cid;
+use kotoba_query::{Context, DateTime, Error, Failure, Map, Share, Statement, Zone};
+use kotoba_rpc::{
+    error::{CONFLICT, ClusterError, UNKNOWN_OUTCOME, of_statement},
+    types::{Bookmark, Freshness, ReadLevel},
+};
+use kotoba_runtime::{Step, clock};
+use kotoba_txn::Timestamp;
+use tokio::time::Instant;
+
+use super::{
+    graph::failure,
+    options::BeginOptions,
+    results::{Buffer, Rows, Stream},
+};
+use crate::{
+    Scope, Transaction, Transactions, conflict, random_bytes,
+    supervision::{
+        activity::Activity,
+        reservation::{Cost, Purpose, Reservation},
+    },
+};
+
+/// How long a statement is repeated after its first conflict: as long as drivers repeat a transaction.
+const REPEATING: Duration = Duration::from_secs(30);
+
+impl Transactions {
+    /// Runs a statement as a transaction of its own, and again after a conflict.
+    pub(crate) async fn run_on(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+        text: &str,
+        parameters: Map,
+    ) -> Result<(Rows, Freshness), Error> {
+        let waiting = reserve_parameters(activity, &parameters)?;
+        let (statement, plan_memory) = self.prepare(activity, text)?;
+        terms.allow(&statement)?;
+        if !statement.is_read_only() {
+            return Box::pin(self.run_writing(activity, terms, &statement, parameters, waiting)).await;
+        }
+        let mut transaction = if statement.only_calls("dbms.transactions.") {
+            // The statement reads no data, so it needs neither a new timestamp nor a quorum.
+            self.at(activity, self.known().max(terms.after.unwrap_or(Timestamp::ZERO)), None)
+        } else {
+            self.begin_on(activity, BeginOptions { only_reads: true, ..terms }, None).await?
+        };
+        transaction.scope = Scope::Autocommit;
+        transaction.attach_projection(&statement).await?;
+        drop(waiting);
+        transaction.trace_statement(&parameters);
+        let freshness = terms.freshness_of(&transaction);
+        let cursor =
+            activity.within(pin!(statement.run(transaction, parameters, context(activity)?))).await?;
+        let stream = Stream { cursor, activity: Arc::clone(activity), _plan_memory: plan_memory };
+        Ok((Rows::Streaming(Box::new(stream)), freshness))
+    }
+
+    async fn run_writing(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+        statement: &Statement,
+        parameters: Map,
+        _parameter_memory: Option<Share>,
+    ) -> Result<(Rows, Freshness), Error> {
+        let has_batches = statement.commits_in_batches();
+        if has_batches {
+            activity.checkpoint(Step::Irreversible)?;
+        }
+        let explain = |error| if has_batches { activity.after_batches(error) } else { error };
+        let (mut age, mut first_retry) = (None, None);
+        loop {
+            let mut transaction = self.begin_on(activity, terms, age).await?;
+            if age.is_some() {
+                first_retry.get_or_insert_with(Instant::now);
+            }
+            transaction.scope = Scope::Autocommit;
+            if has_batches {
+                // Batches are transactions of their own, and this one only reads their input.
+                transaction.only_reads();
+            }
+            transaction.attach_projection(statement).await?;
+            transaction.trace_statement(&parameters);
+            age = Some(transaction.age());
+            let running = pin!(async {
+                Buffer::fill(
+                    statement.run(transaction, parameters.clone(), context(activity)?).await?,
+                    activity,
+                )
+                .await
+            });
+            let done = match activity.within(running).await {
+                Ok((buffer, _)) if terms.told.is_some_and(|told| told != buffer.summary.counters) => {
+                    return Err(failure(conflict()).into());
+                }
+                // Batches and changes of the schema are committed by now.
+                Ok((buffer, transaction)) if transaction.write_set.is_empty() => Ok(buffer),
+                Ok((buffer, transaction)) => Box::pin(transaction.commit())
+                    .await
+                    .map(|()| buffer)
+                    .map_err(|error| explain(error.into())),
+                Err(error) => Err(explain(error)),
+            };
+            let has_time = first_retry.is_none_or(|since| since.elapsed() < REPEATING);
+            match done {
+                Err(error) if error.code == CONFLICT && has_time => {}
+                Err(error) if mutant!(M255) && error.code == UNKNOWN_OUTCOME && has_time => activity.reopen(),
+                done => return Ok((Rows::Buffered(done?), self.freshness_of_writes())),
+            }
+        }
+    }
+
+    /// Begins a transaction with a client's options.
+    pub(crate) async fn begin_on(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+        age: Option<Timestamp>,
+    ) -> Result<Transaction, Error> {
+        let beginning = async {
+            match (terms.as_of, terms.only_reads && terms.level != ReadLevel::Strong) {
+                (Some(moment), _) => Box::pin(self.begin_past(activity, moment)).await.map_err(failure),
+                (None, true) => self.begin_weak(activity, terms).await,
+                (None, false) => self.begin_strong(activity, terms, age).await,
+            }
+        };
+        Ok(activity.within(pin!(beginning)).await?)
+    }
+
+    pub(crate) async fn begin_strong(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+        age: Option<Timestamp>,
+    ) -> Result<Transaction, Failure> {
+        if terms.only_reads
+            && let Some(reader) = self.begin_fenced(activity, terms.after).await
+        {
+            return Ok(reader);
+        }
+        let begun = match terms.only_reads {
+            true => self.begin_reading(activity, terms.after).await,
+            false => Box::pin(self.begin_again(activity, age)).await,
+        };
+        let transaction = begun.map_err(failure)?;
+        terms.check_order(&transaction).map(|()| transaction)
+    }
+
+    /// Its bookmark includes every transaction that this node has acknowledged.
+    pub fn freshness_of_writes(&self) -> Freshness {
+        let mut freshness = Freshness::default();
+        freshness.bookmark = Bookmark(self.known().including().0);
+        freshness
+    }
+
+    /// The deadline for retrying an operation that begins now.
+    pub fn deadline(&self) -> Instant {
+        Instant::now() + self.coordinator.deadline
+    }
+}
+
+/// Charges parameters while they are kept outside the query engine: before a run, or for a retry.
+pub(crate) fn reserve_parameters(activity: &Arc<Activity>, parameters: &Map) -> Result<Option<Share>, Error> {
+    let mut memory = Reservation::new(activity, Purpose::Request);
+    memory.add_values(parameters.values(), Cost::VALUES)?;
+    Ok(memory.into_share())
+}
+
+/// The context of a statement: its time, random seed and limits.
+pub(crate) fn context(activity: &Activity) -> Result<Context, Error> {
+    let now = clock::time_of_day();
+    let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    Ok(Context {
+        now: DateTime { seconds, nanoseconds: now.subsec_nanos(), zone: Zone::Offset(0) },
+        seed: u64::from_le_bytes(random_bytes().map_err(failure)?),
+        memory_bytes_max: activity.statement_bytes_max,
+        element_id: |digest| Cid::from_digest(*digest).to_string(),
+        parse_element_id: |text| text.parse::<Cid>().ok().map(|cid| *cid.digest()),
+        ..Context::default()
+    })
+}
+
+/// Converts a statement's error to this database's error codes.
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+pub(crate) fn to_cluster_error(error: Error) -> ClusterError {
+    of_statement(error.code, &error.message)
+}

@@ -1,0 +1,184 @@
+//! Statements of the application that embeds the node.
+//!
+//! The caller's task may be on any runtime and must stay responsive. A statement is first attempted inline; if it turns out
+//! long, it is undone and runs again as a job.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use futures_util::future::BoxFuture;
+use kotoba_query::{Error, Map, Monitor as _};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{QueryOptions, Table},
+};
+use kotoba_runtime::{
+    Interrupt,
+    scheduler::{INLINE_MAX, attempt},
+};
+use kotoba_txn::Timestamp;
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    autocommit::{context, to_cluster_error},
+    results::{Buffer, Rows},
+};
+use crate::{
+    Transaction, Transactions,
+    supervision::{
+        activity::{Abort, Activity},
+        reservation::LARGE_ENCODED_BYTES,
+    },
+};
+
+/// Hashes of statements whose latest run was long. They skip the inline attempt.
+#[derive(Debug, Default)]
+pub(crate) struct LongStatements([AtomicU64; 32]);
+
+impl LongStatements {
+    fn entry(&self, text: &str) -> (&AtomicU64, u64) {
+        let hash = xxh3_64(text.as_bytes());
+        (&self.0[hash as usize % self.0.len()], hash)
+    }
+
+    fn contains(&self, text: &str) -> bool {
+        let (entry, hash) = self.entry(text);
+        entry.load(Relaxed) == hash
+    }
+
+    fn note(&self, text: &str, began: Instant) {
+        let (entry, hash) = self.entry(text);
+        entry.store(if began.elapsed() >= INLINE_MAX { hash } else { 0 }, Relaxed);
+    }
+}
+
+impl Transactions {
+    /// Runs an auto-commit statement.
+    pub async fn query(
+        self: &Arc<Self>,
+        text: &str,
+        parameters: Map,
+        options: QueryOptions,
+    ) -> Result<Table, ClusterError> {
+        let activity = self.activity(&self.application, None, Map::new());
+        if !self.long_statements.contains(text)
+            && let Some(result) =
+                attempt(pin!(self.table(&activity, text, parameters.clone(), options))).await
+        {
+            return result.map_err(to_cluster_error);
+        }
+        let (shell, owned, began) = (Arc::clone(self), text.to_owned(), Instant::now());
+        let _cancel = Cancel(Some(Arc::clone(&activity)));
+        let result = self
+            .job(Box::pin(async move { shell.table(&activity, &owned, parameters, options).await }))
+            .await?;
+        self.long_statements.note(text, began);
+        result.map_err(to_cluster_error)
+    }
+
+    /// Begins an explicit transaction. One that is retried passes its `age`.
+    pub async fn begin_embedded(
+        self: &Arc<Self>,
+        age: Option<Timestamp>,
+    ) -> Result<Transaction, ClusterError> {
+        self.drain.admit()?;
+        let activity = self.activity(&self.application, None, Map::new());
+        // The application can read whole entities without a statement.
+        activity.reads_all_properties();
+        let mut transaction = self.begin_again(&activity, age).await?;
+        transaction.expect_statements();
+        Ok(transaction)
+    }
+
+    /// Runs a job as a task of its own, and cancels it when this future is dropped.
+    pub async fn job<T: Send + 'static>(&self, work: BoxFuture<'static, T>) -> Result<T, ClusterError> {
+        let stopped = || ClusterError::new(ErrorCode::UnknownOutcome, "the node's runtime has shut down");
+        self.scheduler.spawn(work).await.ok_or_else(stopped)
+    }
+
+    async fn table(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        text: &str,
+        parameters: Map,
+        options: QueryOptions,
+    ) -> Result<Table, Error> {
+        let (rows, freshness) = self.run_on(activity, options.into(), text, parameters).await?;
+        let buffer = match rows {
+            Rows::Buffered(buffer) => buffer,
+            Rows::Streaming(stream) => activity.within(pin!(Buffer::fill(stream.cursor, activity))).await?.0,
+        };
+        let mut table = buffer.into_table();
+        table.freshness = freshness;
+        Ok(table)
+    }
+}
+
+/// Aborts a transaction whose caller stops waiting for its job.
+struct Cancel(Option<Arc<Activity>>);
+
+impl Drop for Cancel {
+    fn drop(&mut self) {
+        if let Some(activity) = &self.0 {
+            activity.abort(Abort::Interrupt(Interrupt::Cancelled));
+        }
+    }
+}
+
+impl Transaction {
+    /// Runs a statement as a part of the transaction.
+    pub async fn query(&mut self, text: &str, parameters: Map) -> Result<Table, ClusterError> {
+        if !self.shell.long_statements.contains(text) {
+            self.write_set.set_savepoint();
+            let attempted = attempt(pin!(self.table(text, parameters.clone()))).await;
+            self.return_to_present();
+            if let Some(result) = attempted {
+                self.write_set.release_savepoint();
+                return result.map_err(to_cluster_error);
+            }
+            self.write_set.roll_back_to_savepoint();
+        }
+        // If this future is dropped, an empty and aborted transaction stays behind.
+        let mut cancel = Cancel(Some(Arc::clone(&self.activity)));
+        let (mut moved, owned, began) = (self.take(), text.to_owned(), Instant::now());
+        let result;
+        (result, *self) =
+            self.shell.job(Box::pin(async move { (moved.table(&owned, parameters).await, moved) })).await?;
+        cancel.0 = None;
+        self.shell.long_statements.note(text, began);
+        result.map_err(to_cluster_error)
+    }
+
+    /// Commits, as a job where there is much to encode.
+    pub async fn commit_embedded(self) -> Result<(), ClusterError> {
+        if self.activity.pool.held_bytes() <= LARGE_ENCODED_BYTES {
+            return Ok(self.commit().await?);
+        }
+        Ok(Arc::clone(&self.shell).job(Box::pin(self.commit())).await??)
+    }
+
+    async fn table(&mut self, text: &str, parameters: Map) -> Result<Table, Error> {
+        let activity = Arc::clone(&self.activity);
+        let result = {
+            let running = pin!(async {
+                let (statement, _plan_memory) = self.shell.prepare(&activity, text)?;
+                self.attach_projection(&statement).await?;
+                if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
+                    return Ok(buffer.into_table());
+                }
+                let cursor = statement.run(&mut *self, parameters, context(&activity)?).await?;
+                Ok(Buffer::fill(cursor, &activity).await?.0.into_table())
+            });
+            activity.within(running).await
+        };
+        self.return_to_present();
+        activity.end_statement();
+        result
+    }
+}

@@ -1,0 +1,446 @@
+//! One transaction's view of the graph, as the query engine sees it.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use kotoba_node::probe::{self, Event};
+use kotoba_query::{
+    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, HistoryProcedure,
+    Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, Projection, Read,
+    Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination,
+    TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids, search::SearchView,
+};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
+    types::{Role, resources::NoProjection},
+};
+use kotoba_runtime::{Step, sleep_until};
+use tokio::time::timeout;
+
+use super::values::to_properties;
+use crate::{
+    Access, Locality, Scope, Transaction,
+    commit::{blocks::check_names, prepare::CommitError},
+    read::requests::Blocks,
+    supervision::reservation::{Cost, Purpose, Reservation},
+};
+
+/// Converts an error to the failure that a driver gets.
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+pub fn failure(error: ClusterError) -> Failure {
+    Failure { code: statement_code(&error), message: error.to_string() }
+}
+
+/// The failure of a read, where only memory can be exceeded.
+fn read_failure(error: ClusterError) -> Failure {
+    match error.code() {
+        ErrorCode::TooLarge => Failure { code: Error::MEMORY, message: error.what().to_string() },
+        _ => failure(error),
+    }
+}
+
+impl Transaction {
+    /// Makes pages smaller if one did not fit in memory, so that the read can be repeated. Passes other errors on.
+    fn shrink_pages(&mut self, error: ClusterError) -> Result<(), Failure> {
+        if error.code() != ErrorCode::TooLarge || self.page_shift >= 12 {
+            return Err(read_failure(error));
+        }
+        self.page_shift += 3;
+        Ok(())
+    }
+
+    async fn change_catalogue<T>(&self, change: BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
+        self.activity.checkpoint(Step::Irreversible)?;
+        self.activity.set_changing_schema(true);
+        let changed = change.await;
+        self.activity
+            .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
+        changed
+    }
+
+    /// Ends a batch of `IN TRANSACTIONS`, and begins the next. Returns whether it has committed.
+    async fn next_batch(&mut self, commits: bool) -> Result<bool, Failure> {
+        if !self.is_autocommit() {
+            return Err(Failure::no_batches());
+        }
+        let (age, previous) = (self.age(), self.attempt);
+        let (input, outcome) = match (self.input.take(), Box::new(self.take())) {
+            (None, first) => (first, Ok(true)),
+            (Some(input), _) if !commits => (input, Ok(false)),
+            (Some(input), batch) => match Box::pin(batch.commit_as_batch()).await {
+                Ok(()) => (input, Ok(true)),
+                Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Conflict => (input, Ok(false)),
+                Err(error) => match Failure::from(error) {
+                    // `ON ERROR` may go on after it.
+                    refusal if refusal.code.starts_with("Neo.ClientError.S") => (input, Err(refusal)),
+                    failure => return Err(failure),
+                },
+            },
+        };
+        let is_retry = commits && outcome == Ok(false);
+        *self = self.shell.begin_again(&self.activity, is_retry.then_some(age)).await.map_err(|error| {
+            match outcome {
+                Ok(true) => Failure {
+                    code: Error::DATABASE,
+                    message: format!("The last batch is committed, and no other can begin: {error}"),
+                },
+                _ => failure(error),
+            }
+        })?;
+        (self.scope, self.access, self.input) = (Scope::Autocommit, Access::Writing, Some(input));
+        probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.timestamp });
+        outcome
+    }
+
+    /// Reserves memory for converting values to their stored form.
+    fn conversion_memory<'a>(
+        &self,
+        values: impl IntoIterator<Item = &'a Value>,
+    ) -> Result<Reservation, Failure> {
+        let mut memory = Reservation::new(&self.activity, Purpose::Property);
+        memory.add_values(values, Cost::CONVERSION)?;
+        memory.before_use().map(|()| memory)
+    }
+}
+
+impl Graph for Transaction {
+    async fn scan_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        let _memory = self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        loop {
+            match self.nodes_like(filter, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    fn is_spread(&self) -> bool {
+        let shell = &self.shell;
+        match self.locality {
+            Locality::SharedSnapshot => false,
+            Locality::Closed => !shell.partitions().all(|partition| shell.holds(partition)),
+            Locality::Distributed => {
+                shell.has_pushdown()
+                    && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
+            }
+        }
+    }
+
+    async fn scan_through(
+        &mut self,
+        labels: &[Arc<str>],
+        fragment: &Fragment,
+        after: Option<&[u8]>,
+    ) -> Result<Scanned, Failure> {
+        loop {
+            match self.nodes_through(labels, fragment, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
+        // The planner has no checkpoints of its own. A failure comes again at the next one.
+        let _ = self.activity.check();
+        self.shell.estimate(counted)
+    }
+
+    fn projection(&self) -> Option<Arc<Projection>> {
+        self.current_projection()
+    }
+
+    fn why_no_projection(&self) -> Option<&'static str> {
+        self.shell
+            .why_no_projection()
+            .filter(|_| self.current_projection().is_none())
+            .map(NoProjection::reason)
+    }
+
+    fn want_indexes(&self, keys: &[IndexKey]) {
+        self.shell.projection.want_indexes(keys);
+    }
+
+    fn records_reads(&self) -> bool {
+        !self.is_read_only()
+    }
+
+    fn record_read(&mut self, read: Read) {
+        self.record_projected(read);
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        self.shell.files.temporary.clone()
+    }
+
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        self.shell.files.csv.clone()
+    }
+
+    async fn knows_name(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
+        self.is_name_used(kind, name).await
+    }
+
+    fn pool(&self) -> Pool {
+        self.activity.pool.clone()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.activity.clone())
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        Some(self.write_set.pending_deletes_mut())
+    }
+
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        Ok(self.shell.list(&self.activity.client.login).await)
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.activity.checkpoint(Step::Irreversible)?;
+        Ok(self.shell.terminate(ids, &self.activity.client.login).await)
+    }
+
+    fn expect_changes(&mut self) {
+        self.expect_writes();
+        self.expect_no_projection();
+    }
+
+    async fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
+        sleep_until(tokio::time::Instant::now().checked_add(duration)).await;
+        Ok(())
+    }
+
+    async fn end_changes(&mut self) -> Result<(), Failure> {
+        if self.is_autocommit() || !self.activity.client.wants_early_uniqueness {
+            return Ok(());
+        }
+        Box::pin(self.check_statement()).await.map_err(failure)
+    }
+
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        self.next_batch(true).await
+    }
+
+    async fn roll_back_batch(&mut self) -> Result<(), Failure> {
+        self.next_batch(false).await.map(drop)
+    }
+
+    fn keeps_input_snapshot(&self) -> bool {
+        true
+    }
+
+    fn swap_input_snapshot(&mut self) {
+        if let Some(mut other) = self.input.take() {
+            std::mem::swap(self, &mut *other);
+            self.input = Some(other);
+        }
+    }
+
+    async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
+        for filter in filters {
+            // Filters are converted one at a time.
+            self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        }
+        self.nodes_like_each(filters).await.map_err(read_failure)
+    }
+
+    async fn scan_relationships(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        self.scan_relationships_without(kinds, Unread::default(), after).await
+    }
+
+    async fn scan_relationships_without(
+        &mut self,
+        kinds: &[Arc<str>],
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        loop {
+            match self.find_edges(kinds, Blocks::unless(unread.properties), after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Failure> {
+        self.nodes_named(ids).await.map_err(read_failure)
+    }
+
+    async fn relationships(
+        &mut self,
+        ids: &[RelationshipId],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        self.edges_named(&Vec::from_iter(ids.iter().map(|id| (None, *id)))).await.map_err(read_failure)
+    }
+
+    async fn relationships_from(
+        &mut self,
+        ids: &[(NodeId, RelationshipId)],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        let ids = Vec::from_iter(ids.iter().map(|(source, id)| (Some(*source), *id)));
+        self.edges_named(&ids).await.map_err(read_failure)
+    }
+
+    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
+        self.ids_of(entities).await.map_err(read_failure)
+    }
+
+    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
+        if !self.has_allocated_ids() {
+            return Box::pin(scan_for_ids(self, kind, ids)).await;
+        }
+        self.with_ids(kind, ids).await.map_err(read_failure)
+    }
+
+    async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
+        self.expand_without(expansion, Unread::default(), after).await
+    }
+
+    async fn expand_without(
+        &mut self,
+        expansion: &Expansion,
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Hop>, Failure> {
+        loop {
+            match self.hops(expansion, unread, after).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
+    async fn create_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> Result<Arc<Node>, Failure> {
+        let _memory = self.conversion_memory(properties.values())?;
+        let node = self.new_node(labels, properties).await.map_err(failure)?;
+        self.write_set.check("CREATE").map(|()| node)
+    }
+
+    async fn create_relationship(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> Result<Arc<Relationship>, Failure> {
+        let _memory = self.conversion_memory(properties.values())?;
+        let edge = self.new_edge(kind, start, end, properties).await.map_err(failure)?;
+        self.write_set.check("CREATE").map(|()| edge)
+    }
+
+    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
+        let _memory = self.conversion_memory(node.properties.values())?;
+        to_properties(&node.properties).and_then(|_| check_names(node.labels.iter())).map_err(failure)?;
+        self.write_set.set_node(node);
+        self.write_set.check("SET")
+    }
+
+    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
+        let _memory = self.conversion_memory(relationship.properties.values())?;
+        to_properties(&relationship.properties).map_err(failure)?;
+        self.write_set.set_edge(relationship);
+        self.write_set.check("SET")
+    }
+
+    fn expect_deletion(&mut self, relationship: &Relationship) {
+        self.write_set.locate(relationship);
+    }
+
+    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
+        self.write_set.delete_edge(id);
+        self.write_set.check("DELETE")
+    }
+
+    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
+        self.write_set.delete_node(id);
+        self.write_set.check("DELETE")
+    }
+
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        let indexes = self.shell.indexes().map_err(failure)?;
+        Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
+    }
+
+    async fn contents(&mut self) -> Result<Schema, Failure> {
+        let names = self.names().await.map_err(failure)?;
+        Ok(Schema { indexes: self.schema().await?.indexes, finds_any_value: true, ..names })
+    }
+
+    async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.change_catalogue(Box::pin(self.shell.change_schema(EntityKind::Node, change))).await
+    }
+
+    fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
+        Ok(self.shell.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
+    }
+
+    async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
+        self.change_catalogue(Box::pin(self.shell.change_schema(EntityKind::Relationship, change))).await
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        Ok(self.shell.catalogue().map_err(failure)?.search_indexes)
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        Ok(Box::pin(self.view_of(index)).await)
+    }
+
+    async fn await_search_indexes(
+        &mut self,
+        indexes: &[SearchIndex],
+        within: Duration,
+    ) -> Result<bool, Failure> {
+        Ok(timeout(within, Box::pin(self.await_built(indexes))).await.is_ok())
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        self.change_catalogue(Box::pin(self.shell.create_search_index(index, if_missing))).await
+    }
+
+    async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
+        let moment = self.shell.point_in_time(moment).map_err(failure)?;
+        Box::pin(self.begin_historical_read(moment)).await.map_err(failure)
+    }
+
+    async fn call_history(
+        &mut self,
+        procedure: HistoryProcedure,
+        arguments: &[Value],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, Failure> {
+        Box::pin(self.call_history_procedure(procedure, arguments, after)).await.map_err(read_failure)
+    }
+
+    fn current_user(&self) -> Result<UserInfo, Failure> {
+        self.shell.current_user(&self.activity.client.login).map_err(failure)
+    }
+
+    fn roles(&self) -> Vec<String> {
+        Vec::from(Role::ALL.map(|role| role.to_string()))
+    }
+
+    async fn users(&mut self) -> Result<Vec<UserInfo>, Failure> {
+        Box::pin(self.shell.list_users(&self.activity.client.login)).await.map_err(failure)
+    }
+
+    async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {
+        let (shell, login) = (&self.shell, &self.activity.client.login);
+        let change = async move { shell.run_user_command(login, command).await.map_err(failure) };
+        self.change_catalogue(Box::pin(change)).await
+    }
+}

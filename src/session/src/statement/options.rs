@@ -1,0 +1,89 @@
+//! What a client asks of a transaction, beside its statements.
+
+use std::time::Duration;
+
+use kotoba_query::{Counters, Failure, Statement};
+use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
+use kotoba_txn::Timestamp;
+
+use crate::{Transaction, history::point_in_time::PointInTime};
+
+/// The status code for a bookmark that this cluster has not issued.
+pub const INVALID_BOOKMARK: &str = "Neo.ClientError.Transaction.InvalidBookmark";
+
+/// The options of one transaction. By default none is set.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BeginOptions {
+    /// How long the transaction may take until its commit begins. `None`: the node's default. Zero: no limit.
+    pub timeout: Option<Duration>,
+    /// The transaction is read-only.
+    pub only_reads: bool,
+    /// The transaction may terminate other transactions and change users although it only reads: tools do so in the database `system`.
+    pub is_administrative: bool,
+    /// The lowest snapshot that includes the client's earlier transactions, from a bookmark.
+    pub after: Option<Timestamp>,
+    /// The snapshot of a read-only transaction.
+    pub level: ReadLevel,
+    pub max_staleness: Option<Duration>,
+    /// The transaction reads the past, and is read-only.
+    pub as_of: Option<PointInTime>,
+    /// The counters that the client got from an earlier run of the only statement. A rerun may commit only with the same counters.
+    pub told: Option<Counters>,
+}
+
+impl From<QueryOptions> for BeginOptions {
+    fn from(QueryOptions { level, max_staleness, after, .. }: QueryOptions) -> Self {
+        Self { level, max_staleness, after: Some(Timestamp(after.0)), ..Self::default() }
+    }
+}
+
+impl BeginOptions {
+    pub(crate) fn query_options(&self) -> QueryOptions {
+        let after = Bookmark(self.after.unwrap_or_default().0);
+        let mut options = QueryOptions::default();
+        options.level = self.level;
+        options.max_staleness = self.max_staleness;
+        options.after = after;
+        options
+    }
+
+    /// What the client is told of a transaction's snapshot. Drivers replace their bookmarks with the new one, so it includes them.
+    pub(crate) fn freshness_of(&self, transaction: &Transaction) -> Freshness {
+        let level = if transaction.is_read_only() { self.level } else { ReadLevel::Strong };
+        let bookmark = Bookmark(transaction.lowest_equal_timestamp().max(self.after.unwrap_or_default()).0);
+        let mut freshness = Freshness::default();
+        freshness.level = level;
+        freshness.age = transaction.staleness;
+        freshness.bookmark = bookmark;
+        freshness
+    }
+
+    /// Refuses a statement that may not run.
+    pub(crate) fn allow(&self, statement: &Statement) -> Result<(), Failure> {
+        let is_refused = match statement.changes_users() || statement.is_read_only() && statement.terminates()
+        {
+            true => !self.is_administrative,
+            false => !statement.is_read_only(),
+        };
+        if self.as_of.is_some() && is_refused {
+            let message =
+                "The statement writes, and its transaction reads the past: leave out the metadata asOf.";
+            return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });
+        }
+        if self.only_reads && is_refused {
+            let message =
+                "The statement writes, and its transaction was begun for reading: begin one for writing.";
+            return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });
+        }
+        Ok(())
+    }
+
+    /// Refuses a bookmark that was never issued. There is nothing to wait for: a transaction sees all that was acknowledged.
+    pub(crate) fn check_order(&self, transaction: &Transaction) -> Result<(), Failure> {
+        if self.after > Some(transaction.timestamp) {
+            let message = "A bookmark names a transaction that this cluster has not had: begin without it.";
+            return Err(Failure { code: INVALID_BOOKMARK, message: message.into() });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,282 @@
+//! A client's session: its open transaction, and results whose rows it pulls at its own pace.
+//!
+//! The latest statement runs only as far as its rows are pulled, and owns the transaction meanwhile. The next statement must see all
+//! its writes, and it must see none of the next one's: so it first runs to its end, and its rows are buffered.
+
+use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
+
+use kotoba_query::{Error, Failure, Kind, Map, Monitor as _, Notification, Share, Summary};
+use kotoba_rpc::{error::CONFLICT, types::Freshness};
+
+use super::{
+    autocommit::{context, reserve_parameters},
+    options::BeginOptions,
+    results::{Batch, Buffer, Rows, Stream},
+};
+use crate::{
+    Transaction, Transactions,
+    supervision::{
+        activity::{Activity, Client},
+        drain::WorkGuard,
+        reservation::LARGE_BYTES,
+    },
+};
+
+/// One client's statements. After an error it is to be [rolled back](Self::roll_back).
+#[derive(Debug)]
+pub struct Session {
+    transactions: Arc<Transactions>,
+    client: Arc<Client>,
+    is_in_transaction: bool,
+    open: Open,
+    /// Why the transaction was aborted while its client was silent.
+    failure: Option<Failure>,
+    /// Of the client's latest transaction.
+    pub freshness: Option<Freshness>,
+    /// Of the result that was closed last.
+    pub notifications: Vec<Notification>,
+}
+
+/// What a rollback drops.
+#[derive(Debug, Default)]
+struct Open {
+    /// Present while there is something to abort.
+    activity: Option<Arc<Activity>>,
+    /// The explicit transaction, while no result owns it.
+    idle: Option<Transaction>,
+    terms: BeginOptions,
+    /// Open results, by the client's ids for them.
+    results: BTreeMap<u64, Rows>,
+    /// A stop waits until the client has the result of a statement that has committed.
+    committed: Option<WorkGuard>,
+    has_statements: bool,
+    /// The transaction's statement, its parameters and their memory, while it has only one and that one writes.
+    sole: Option<(String, Map, Option<Share>)>,
+}
+
+impl Session {
+    pub fn new(transactions: Arc<Transactions>, client: Client) -> Self {
+        let (client, open) = (Arc::new(client), Open::default());
+        Self {
+            transactions,
+            client,
+            is_in_transaction: false,
+            open,
+            failure: None,
+            freshness: None,
+            notifications: Vec::new(),
+        }
+    }
+
+    pub fn is_in_transaction(&self) -> bool {
+        self.is_in_transaction
+    }
+
+    /// Whether the statement of a result has not run to its end.
+    #[cfg(not(madsim))]
+    pub fn is_under_way(&self, result: u64) -> bool {
+        matches!(self.open.results.get(&result), Some(Rows::Streaming(_)))
+    }
+
+    /// Begins a transaction.
+    pub async fn begin(&mut self, terms: BeginOptions, metadata: Map) -> Result<(), Error> {
+        if self.is_in_transaction {
+            return Err(invalid(
+                "A transaction was open already, and is rolled back: end one before the next begins.",
+            ));
+        }
+        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
+        transaction.expect_statements();
+        (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
+        self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
+        Ok(())
+    }
+
+    /// Runs a statement as a transaction of its own. Returns the names of its columns.
+    pub async fn run_alone(
+        &mut self,
+        terms: BeginOptions,
+        metadata: Map,
+        result: u64,
+        text: &str,
+        parameters: Map,
+    ) -> Result<Vec<Arc<str>>, Error> {
+        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+        let work = self.transactions.drain.guard();
+        let (rows, freshness) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+        self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
+        // A statement that has committed can no longer be aborted.
+        self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
+        self.freshness = Some(freshness);
+        Ok(self.keep(result, rows))
+    }
+
+    /// Runs a statement in the explicit transaction. Returns the names of its columns.
+    pub async fn run(&mut self, result: u64, text: &str, parameters: Map) -> Result<Vec<Arc<str>>, Error> {
+        let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
+        let memory = reserve_parameters(&activity, &parameters)?;
+        let mut transaction = activity.within(pin!(self.take_transaction())).await?;
+        let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
+        self.open.terms.allow(&statement)?;
+        let may_repeat = !self.open.has_statements && !statement.is_read_only();
+        self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
+        self.open.has_statements = true;
+        transaction.attach_projection(&statement).await?;
+        let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
+        self.freshness = Some(self.open.terms.freshness_of(&transaction));
+        if let Some(buffer) = buffer {
+            self.end_statement(&buffer.summary, transaction);
+            return Ok(self.keep(result, Rows::Buffered(buffer)));
+        }
+        transaction.trace_statement(&parameters);
+        let cursor =
+            activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
+        Ok(self
+            .keep(result, Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory }))))
+    }
+
+    /// The next rows of a result, at most `most`. With a summary they are the last ones, and the result is closed.
+    pub async fn next(&mut self, result: u64, most: usize) -> Result<(Batch, Option<Summary>), Error> {
+        let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
+        let batch = rows.next(most).await?;
+        let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
+        Ok((batch, summary))
+    }
+
+    /// Ends a result. What its statement writes is written, even where its rows are not wanted.
+    pub async fn close(&mut self, result: u64) -> Result<Summary, Error> {
+        self.open.committed = None;
+        let mut stream =
+            match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
+                Rows::Buffered(mut buffer) => {
+                    self.notifications = take(&mut buffer.notifications);
+                    if buffer.bytes <= LARGE_BYTES {
+                        return Ok(buffer.summary);
+                    }
+                    let summary = buffer.summary.clone();
+                    self.transactions.scheduler.discard(buffer);
+                    return Ok(summary);
+                }
+                Rows::Streaming(stream) => stream,
+            };
+        if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
+            // Finishing frees all of that memory.
+            stream.activity.check_before_long_step()?;
+        }
+        let (activity, notifications) = (Arc::clone(&stream.activity), &mut self.notifications);
+        let finishing = async move {
+            stream.cursor.discard_rows().await?;
+            *notifications = stream.cursor.notifications().to_vec();
+            stream.cursor.finish().await
+        };
+        let (summary, transaction) = activity.within(pin!(finishing)).await?;
+        if self.is_in_transaction {
+            self.end_statement(&summary, transaction);
+        } else {
+            self.open.activity = None;
+        }
+        Ok(summary)
+    }
+
+    /// Commits the transaction. Its results end with it.
+    ///
+    /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
+    /// that the client has seen is the update counters, the statement is repeated here: the client cannot tell the runs apart.
+    pub async fn commit(&mut self) -> Result<(), Error> {
+        let open: Vec<u64> = self.open.results.keys().copied().collect();
+        for result in open {
+            self.close(result).await?;
+        }
+        self.is_in_transaction = false;
+        let Open { activity: Some(activity), idle: Some(transaction), terms, sole, .. } =
+            take(&mut self.open)
+        else {
+            return Err(not_open(self.failure.as_ref()));
+        };
+        let has_writes = !transaction.write_set.is_empty();
+        let committed = transaction.commit().await.map_err(Error::from);
+        match (committed, sole.filter(|_| has_writes && terms.told.is_some())) {
+            (Err(error), Some((text, parameters, memory))) if error.code == CONFLICT => {
+                drop(memory);
+                self.transactions.run_on(&activity, terms, &text, parameters).await?;
+            }
+            (committed, _) => committed?,
+        }
+        if has_writes {
+            self.freshness = Some(self.transactions.freshness_of_writes());
+        }
+        Ok(())
+    }
+
+    /// Rolls back the transaction, and drops the open results.
+    pub fn roll_back(&mut self) {
+        self.release();
+        (self.is_in_transaction, self.failure, self.freshness) = (false, None, None);
+    }
+
+    /// Poll this while waiting for the client: it frees the transaction as soon as that is aborted. The client's next request
+    /// then fails with the reason.
+    pub async fn watch(&mut self) -> std::convert::Infallible {
+        if let Some(activity) = &self.open.activity {
+            self.failure = Some(activity.aborted().await);
+            self.release();
+        }
+        std::future::pending().await
+    }
+
+    fn release(&mut self) {
+        let open = take(&mut self.open);
+        let is_large = |rows: &Rows| matches!(rows, Rows::Buffered(buffer) if buffer.bytes > LARGE_BYTES);
+        if open.activity.as_ref().is_some_and(|activity| activity.pool.held_bytes() > LARGE_BYTES)
+            || open.results.values().any(is_large)
+        {
+            self.transactions.scheduler.discard(open);
+        }
+    }
+
+    /// A statement of the explicit transaction has run to its end.
+    fn end_statement(&mut self, summary: &Summary, mut transaction: Transaction) {
+        transaction.return_to_present();
+        transaction.activity.end_statement();
+        // A write-only statement returns no rows.
+        self.open.terms.told =
+            (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
+        self.open.idle = Some(transaction);
+    }
+
+    fn keep(&mut self, result: u64, rows: Rows) -> Vec<Arc<str>> {
+        let columns = rows.columns().to_vec();
+        self.open.results.insert(result, rows);
+        columns
+    }
+
+    async fn take_transaction(&mut self) -> Result<Transaction, Error> {
+        if let Some(transaction) = self.open.idle.take() {
+            return Ok(transaction);
+        }
+        let Some((result, Rows::Streaming(stream))) = self.open.results.pop_last() else {
+            return Err(not_open(self.failure.as_ref()));
+        };
+        let (buffer, mut transaction) = Box::pin(Buffer::fill(stream.cursor, &stream.activity)).await?;
+        transaction.return_to_present();
+        self.open.results.insert(result, Rows::Buffered(buffer));
+        Ok(transaction)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+fn not_open(reason: Option<&Failure>) -> Error {
+    reason
+        .cloned()
+        .map_or_else(|| invalid("No such transaction or result is open: begin one first."), Error::from)
+}
+
+fn invalid(message: &str) -> Error {
+    Failure { code: "Neo.ClientError.Request.Invalid", message: message.into() }.into()
+}

@@ -1,0 +1,15 @@
+//! Limits, lists and ends running transactions.
+//!
+//! | module | role |
+//! |---|---|
+//! | `activity` | one client transaction's deadline, memory and termination |
+//! | `registry` | `SHOW TRANSACTIONS` and `TERMINATE TRANSACTIONS` |
+//! | `drain` | waits for commits when the node stops |
+//! | `budget` | the node's memory limits |
+//! | `reservation` | charges memory against them |
+
+pub mod activity;
+pub mod budget;
+pub mod drain;
+pub(crate) mod registry;
+pub mod reservation;

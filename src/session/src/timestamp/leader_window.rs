@@ -1,0 +1,81 @@
+//! How nodes exchange a [`LeaderWindow`]: in the metadata of their calls, which earlier versions neither send nor read.
+
+use std::sync::{Mutex, MutexGuard};
+
+use kotoba_txn::{LeaderWindow, Timestamp};
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+/// The metadata key of a window: both its timestamps, 8 bytes each, big-endian.
+const WINDOW: &str = "kotoba-calm-bin";
+/// The metadata key which says that a timestamp is not requested for a new leader.
+const READER: &str = "kotoba-reader";
+
+/// The kind of caller that requests a timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Requester {
+    /// A new partition leader, or a caller that does not say.
+    Leader,
+    /// Any other caller.
+    Reader,
+}
+
+impl Requester {
+    pub(crate) fn write(self, metadata: &mut MetadataMap) {
+        if self == Self::Reader {
+            metadata.insert(READER, MetadataValue::from_static("1"));
+        }
+    }
+
+    pub(crate) fn read(metadata: &MetadataMap) -> Self {
+        if metadata.contains_key(READER) { Self::Reader } else { Self::Leader }
+    }
+}
+
+pub(crate) fn write(LeaderWindow { after, through }: LeaderWindow, metadata: &mut MetadataMap) {
+    let numbers = [after, through].map(|timestamp| timestamp.0.to_be_bytes());
+    metadata.insert_bin(WINDOW, MetadataValue::from_bytes(numbers.as_flattened()));
+}
+
+pub(crate) fn read(metadata: &MetadataMap) -> Option<LeaderWindow> {
+    let bytes = metadata.get_bin(WINDOW)?.to_bytes().ok()?;
+    let (&[after, through], []) = bytes.as_chunks() else { return None };
+    let [after, through] = [after, through].map(u64::from_be_bytes).map(Timestamp);
+    Some(LeaderWindow { after, through })
+}
+
+/// The latest window that this node has heard of.
+#[derive(Debug, Default)]
+pub(crate) struct Latest(Mutex<Option<LeaderWindow>>);
+
+impl Latest {
+    pub(crate) fn get(&self) -> Option<LeaderWindow> {
+        *self.lock()
+    }
+
+    pub(crate) fn hear(&self, window: Option<LeaderWindow>) {
+        let mut latest = self.lock();
+        *latest = latest.iter().copied().chain(window).max_by_key(|window| window.through);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<LeaderWindow>> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_says_nothing_may_be_a_leader_and_vouches_for_nobody() {
+        let mut metadata = MetadataMap::new();
+        Requester::Leader.write(&mut metadata);
+        assert!(metadata.is_empty());
+        assert_eq!((Requester::read(&metadata), read(&metadata)), (Requester::Leader, None));
+        let window = LeaderWindow { after: Timestamp(1), through: Timestamp(258) };
+        write(window, &mut metadata);
+        Requester::Reader.write(&mut metadata);
+        assert_eq!((Requester::read(&metadata), read(&metadata)), (Requester::Reader, Some(window)));
+        assert_eq!(metadata.into_headers()["kotoba-calm-bin"], "AAAAAAAAAAEAAAAAAAABAg");
+    }
+}

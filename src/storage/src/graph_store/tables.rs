@@ -1,0 +1,204 @@
+//! The graph store on disk: sorted tables without a journal of their own. The Raft log is the journal.
+
+use std::{path::Path, sync::atomic::Ordering::Relaxed};
+
+use bytes::Bytes;
+use kotoba_consensus::raft::GroupId;
+
+use super::{
+    Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
+    Visitor, batch::INLINE_BYTES_MAX, key_length,
+};
+use crate::tables::{self, Row, Stretch, Tables, TablesOptions, Value};
+
+/// A graph store in a directory of its own. Clones share it.
+///
+/// What was committed and not persisted is lost when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct TablesStore(Tables);
+
+/// A [`TablesStore`] as it was at one moment. Tables that it can see are kept on disk until it is dropped.
+#[derive(Clone, Debug)]
+pub struct TablesView(tables::TablesView);
+
+const NO_FILES: &str = "the process has as many files open as it may";
+
+impl StoreError {
+    /// Whether too many files were open. Nothing is wrong with the disk then.
+    #[doc(hidden)]
+    pub fn lacks_files(&self) -> bool {
+        matches!(self, Self::Io { cause, .. } if cause == NO_FILES)
+    }
+}
+
+impl From<tables::Error> for StoreError {
+    fn from(error: tables::Error) -> Self {
+        match error {
+            tables::Error::Full { action } => Self::Full { action },
+            tables::Error::Busy { action } => Self::Io { action, cause: NO_FILES.to_owned() },
+            tables::Error::Io { action, cause } => Self::Io { action, cause },
+            tables::Error::Damaged { action, cause } => {
+                kotoba_runtime::error!(
+                    "a table of the graph store is damaged; it failed to {action}: {cause}"
+                );
+                Self::Damaged("in a table")
+            }
+        }
+    }
+}
+
+impl TablesStore {
+    /// Opens the store in a directory; creates both where they do not exist.
+    ///
+    /// # Errors
+    /// Where the directory cannot be used, is open elsewhere, or holds a damaged store.
+    pub fn open(directory: &Path, options: &TablesOptions) -> Result<Self, StoreError> {
+        Ok(Self(Tables::open(directory, options)?))
+    }
+
+    /// Whether there is a store in a directory.
+    ///
+    /// # Errors
+    /// Where that cannot be told.
+    #[doc(hidden)]
+    pub fn exists(directory: &Path) -> Result<bool, StoreError> {
+        Ok(tables::exists(directory)?)
+    }
+
+    /// Fills the directory of a store that does not exist yet with the rows of another one, which come in order of their
+    /// keys. A crash leaves all of them or no store.
+    ///
+    /// # Errors
+    /// Where the disk fails or has no room, or the rows end with an error.
+    #[doc(hidden)]
+    pub fn import<V: AsRef<[u8]>>(
+        directory: &Path,
+        options: &TablesOptions,
+        rows: impl Iterator<Item = Result<(V, V), StoreError>>,
+    ) -> Result<(), StoreError> {
+        tables::import(directory, options, rows)
+    }
+
+    /// The groups that have rows, or had some.
+    #[doc(hidden)]
+    pub fn groups(&self) -> Vec<GroupId> {
+        let groups = self.0.groups().into_iter();
+        groups.filter_map(|group| group.try_into().ok().map(u32::from_be_bytes).map(GroupId)).collect()
+    }
+
+    /// Bytes on disk.
+    #[must_use]
+    pub fn disk_bytes(&self) -> u64 {
+        self.0.disk_bytes()
+    }
+
+    #[cfg(test)]
+    pub(super) fn merge_now(&self) {
+        self.0.merge_now();
+    }
+
+    #[cfg(test)]
+    pub(super) fn newest_runs(&self) -> usize {
+        self.0.newest_runs()
+    }
+
+    #[cfg(test)]
+    pub(super) fn wait_for_merges(&self) {
+        self.0.wait_for_merges();
+    }
+}
+
+fn stretch(range: &KeyRange, order: Order) -> Stretch<'_> {
+    Stretch { start: &range.start, end: range.end.as_deref(), descending: order == Order::Descending }
+}
+
+impl ReadView for TablesView {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !key_length::fits(key) {
+            return Ok(None);
+        }
+        Ok(self.0.get(key)?)
+    }
+
+    fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+        let Some(range) = key_length::clamp(range) else { return Ok(()) };
+        Ok(self.0.scan(&stretch(&range, order), visit)?)
+    }
+}
+
+impl ReadView for TablesStore {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !key_length::fits(key) {
+            return Ok(None);
+        }
+        Ok(self.0.get(key)?)
+    }
+
+    fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+        let group = range.start.first_chunk::<4>();
+        let view = match group.filter(|&group| range.end.as_ref().is_some_and(|end| end.starts_with(group))) {
+            Some(group) => self.0.group_view(group),
+            None => self.0.view(),
+        };
+        TablesView(view).scan(range, order, visit)
+    }
+}
+
+impl GraphStore for TablesStore {
+    type View = TablesView;
+
+    fn view(&self) -> TablesView {
+        TablesView(self.0.view())
+    }
+
+    fn group_view(&self, group: GroupId) -> TablesView {
+        TablesView(self.0.group_view(&group.0.to_be_bytes()))
+    }
+
+    fn commit(&self, batch: Batch) -> Result<(), StoreError> {
+        key_length::check(&batch)?;
+        const { assert!(INLINE_BYTES_MAX <= tables::SMALL_VALUE_BYTES) };
+        let rows = batch.changes().map(|Change { key, value, shared, before }| Row {
+            key,
+            value: shared.map(Value::of).or(value.map(Value::Small)),
+            fresh: before == Known::Absent,
+        });
+        Ok(self.0.commit(rows)?)
+    }
+
+    fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
+        self.0.end_group(&group.0.to_be_bytes());
+        Ok(())
+    }
+
+    fn persist(&self) -> Result<(), StoreError> {
+        Ok(self.0.persist()?)
+    }
+
+    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+        if all {
+            self.0.begin_persist();
+        }
+        let (committed, durable) = self.0.progress()?;
+        Ok(Persisting { committed, durable })
+    }
+
+    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
+        Ok(self.0.scrub(request)?)
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.is_full()
+    }
+
+    fn figures(&self) -> StoreFigures {
+        let tables::Counters { waits, flushes, merges } = self.0.counters();
+        StoreFigures {
+            buffered_bytes: self.0.buffered_bytes() as u64,
+            waits: waits.load(Relaxed),
+            flushes: flushes.load(Relaxed),
+            merges: merges.load(Relaxed),
+            disk_bytes: self.0.disk_bytes(),
+        }
+    }
+}

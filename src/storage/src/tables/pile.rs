@@ -1,0 +1,166 @@
+//! Rows in the order in which they came, found by the hash of their keys.
+//!
+//! To keep rows sorted takes several waits for memory with each of them, and most are never read in order before they leave for
+//! the disk. Here a row is appended, and all are sorted once, by the first one who asks.
+
+use std::{collections::hash_map::Entry, fmt, sync::OnceLock};
+
+use bytes::Bytes;
+use kotoba_base::hashed::HashMap;
+
+use super::row::{Row, head, more_cost};
+
+/// Bytes of records: whoever has to sort them keeps others waiting, and these are some ten thousand small rows.
+const BYTES_MAX: usize = 1 << 20;
+const CHUNK_BYTES_MIN: usize = 256;
+const CHUNK_BYTES_MAX: usize = 16 << 10;
+/// Bytes that rows which are gone may take, beside a quarter of all.
+const WASTE_BYTES: usize = 1 << 10;
+
+/// Where a record begins.
+#[derive(Clone, Copy)]
+struct Place {
+    chunk: u16,
+    offset: u16,
+}
+
+/// Rows, no two of whose keys have the same hash.
+#[derive(Default)]
+pub(super) struct Pile {
+    places: HashMap<u32, Place>,
+    records: Records,
+    /// With the first bytes of their keys.
+    sorted: OnceLock<Vec<(u64, Place)>>,
+}
+
+#[derive(Default)]
+struct Records {
+    /// None of them ever moves.
+    chunks: Vec<Vec<u8>>,
+    large: Vec<Bytes>,
+    /// Records of rows that are gone, with their lengths. The outcome of a request mostly takes the place of another one.
+    free: Vec<(Place, usize)>,
+    bytes: usize,
+    wasted: usize,
+}
+
+impl fmt::Debug for Pile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Pile of {} rows", self.places.len())
+    }
+}
+
+pub(super) fn hash(key: &[u8]) -> u32 {
+    xxhash_rust::xxh3::xxh3_64(key) as u32
+}
+
+impl Pile {
+    pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
+        Some(self.records.row(*self.places.get(&hash(key))?)).filter(|row| row.key == key)
+    }
+
+    /// Puts a row behind what has become of it so far. Returns what the rows cost more; nothing where the row is not taken, and
+    /// they are better kept sorted from now on.
+    pub(super) fn change(&mut self, row: Row<'_>) -> Option<isize> {
+        let Self { places, records, sorted } = self;
+        if sorted.get().is_some()
+            || records.bytes > BYTES_MAX
+            || records.wasted > WASTE_BYTES + records.bytes / 4
+        {
+            return None;
+        }
+        match places.entry(hash(row.key)) {
+            Entry::Vacant(vacant) => {
+                let Some(row) = row.after(None) else { return Some(0) };
+                vacant.insert(records.add(row));
+                Some(more_cost(None, Some(row)))
+            }
+            Entry::Occupied(mut place) => {
+                let before = Some(records.row(*place.get())).filter(|before| before.key == row.key)?;
+                let row = row.after(Some(before));
+                let more = more_cost(Some(before), row);
+                records.remove(*place.get());
+                match row {
+                    Some(row) => place.insert(records.add(row)),
+                    None => place.remove(),
+                };
+                Some(more)
+            }
+        }
+    }
+
+    /// The rows from `start`, which is included, to `end`, which is not; `None`: to the last.
+    pub(super) fn range<'p>(
+        &'p self,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> impl DoubleEndedIterator<Item = Row<'p>> + use<'p> {
+        let key_at = |place| self.records.row(place).key;
+        let number = |key: &[u8]| u64::from_be_bytes(head(key));
+        let sorted = self.sorted.get_or_init(|| {
+            let mut sorted: Vec<_> =
+                self.places.values().map(|&place| (number(key_at(place)), place)).collect();
+            sorted.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key_at(a.1).cmp(key_at(b.1))));
+            sorted
+        });
+        let before = |key: &[u8]| {
+            let first = number(key);
+            sorted.partition_point(|&(other, place)| {
+                other.cmp(&first).then_with(|| key_at(place).cmp(key)).is_lt()
+            })
+        };
+        let rows = sorted.get(before(start)..end.map_or(sorted.len(), before)).unwrap_or_default();
+        rows.iter().map(|&(_, place)| self.records.row(place))
+    }
+}
+
+impl Records {
+    #[inline]
+    fn read(&self, Place { chunk, offset }: Place) -> (Row<'_>, Option<usize>) {
+        Row::read(&self.chunks[usize::from(chunk)][usize::from(offset)..], &self.large)
+    }
+
+    #[inline]
+    fn row(&self, place: Place) -> Row<'_> {
+        self.read(place).0
+    }
+
+    fn add(&mut self, row: Row<'_>) -> Place {
+        let (bytes, large) = (row.record_bytes(), self.large.len());
+        let place = if let Some((place, _)) = self.free.pop_if(|(_, free)| *free == bytes) {
+            let record = &mut self.chunks[usize::from(place.chunk)][usize::from(place.offset)..];
+            row.overwrite(&mut self.large, record);
+            self.wasted -= bytes;
+            place
+        } else {
+            self.append(row, bytes)
+        };
+        self.bytes += (self.large.len() - large) * size_of::<Bytes>();
+        place
+    }
+
+    fn append(&mut self, row: Row<'_>, bytes: usize) -> Place {
+        if self.chunks.last().is_none_or(|last| last.len() + bytes > last.capacity().min(CHUNK_BYTES_MAX)) {
+            let room = (self.bytes / 4).next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+            self.chunks.push(Vec::with_capacity(room.max(bytes)));
+        }
+        let short = |number| u16::try_from(number).expect("chunks are few and small");
+        let chunk = self.chunks.len() - 1;
+        let records = &mut self.chunks[chunk];
+        let place = Place { chunk: short(chunk), offset: short(records.len()) };
+        row.write(&mut self.large, |piece| records.extend_from_slice(piece));
+        self.bytes += bytes;
+        place
+    }
+
+    fn remove(&mut self, place: Place) {
+        let (row, large) = self.read(place);
+        let bytes = row.record_bytes();
+        if let Some(at) = large {
+            self.large[at] = Bytes::new();
+            self.wasted += size_of::<Bytes>();
+        }
+        self.free.push((place, bytes));
+        self.wasted += bytes;
+    }
+}

@@ -1,0 +1,168 @@
+//! Tables written anew, beside those that are there: from another store, or from what can be read of damaged ones.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    iter::once,
+    path::Path,
+    sync::{Arc, PoisonError},
+};
+
+use super::{
+    Error, GroupKey, Place, Space, Store, TablesOptions,
+    generation::{self, Generation, Generations},
+    lock, own,
+    tree::Tree,
+};
+
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn failed(error: io::Error) -> Error {
+    Error::of_io("write", &error)
+}
+
+/// Writes a generation of tables. `write` fills it and says where each group is, and which space is free.
+fn write(
+    generations: &Generations,
+    number: u64,
+    options: &TablesOptions,
+    write: impl FnOnce(&Tree) -> Result<(BTreeMap<GroupKey, Space>, Space), Error>,
+) -> Result<Generation, Error> {
+    let directory = generations.begin(number).map_err(failed)?;
+    let written = Tree::open(&directory, options).and_then(|tree| {
+        let (groups, next) = write(&tree)?;
+        let groups = groups.into_iter().map(|(group, space)| own::group(group, space));
+        tree.write(once(own::header(next)).chain(groups).map(|(key, value)| (key, Some(value))))
+    });
+    // It may have taken all the room that there was.
+    written.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
+    generations.finish(number).map_err(failed)
+}
+
+/// Whether there is a store in a directory.
+///
+/// # Errors
+/// Where that cannot be told.
+pub(crate) fn exists(directory: &Path) -> Result<bool, Error> {
+    generation::any(directory).map_err(failed)
+}
+
+/// Fills the directory of a store that does not exist yet with rows, which come in order of their keys. Whatever happens
+/// on the way, the directory then has all of them or no store.
+///
+/// # Errors
+/// Where the disk fails or has no room, or the rows end with an error.
+pub(crate) fn import<V: AsRef<[u8]>, E: From<Error>>(
+    directory: &Path,
+    options: &TablesOptions,
+    rows: impl Iterator<Item = Result<(V, V), E>>,
+) -> Result<(), E> {
+    assert!(!exists(directory)?, "{} holds a store already", directory.display());
+    let generations = Generations::lock(directory).map_err(failed)?;
+    let mut problem = None;
+    let written = write(&generations, 1, options, |tree| {
+        let (mut groups, mut next) = (BTreeMap::new(), Space::OWN.next());
+        let rows = rows.map_while(|row| row.map_err(|error| problem = Some(error)).ok());
+        tree.write(rows.map(|(key, value)| {
+            let group = GroupKey::of(key.as_ref());
+            let space = *groups.entry(group).or_insert_with(|| {
+                let space = next;
+                next = space.next();
+                space
+            });
+            (space.key(group.strip(key.as_ref())), Some(value.as_ref().to_vec()))
+        }))?;
+        if problem.is_some() {
+            return Err(Error::Io { action: "read", cause: "the rows ended too early".to_owned() });
+        }
+        Ok((groups, next))
+    });
+    match problem {
+        Some(error) => Err(error),
+        None => Ok(written.and_then(|_| generations.sync().map_err(failed))?),
+    }
+}
+
+impl Store {
+    /// Opens a generation that has its name. The next start would take it, so nothing may be written to the old one any
+    /// more: the store waits for it, or fails.
+    fn open_written(&self, generation: &Arc<Generation>) -> Result<Place, Error> {
+        loop {
+            let synced = self.generations.sync().map_err(failed);
+            match synced.and_then(|()| Place::open(generation, &self.options)) {
+                Ok(place) => return Ok(place),
+                Err(error) if error.passes() && self.signals.pause() => {}
+                Err(error) => {
+                    let error = Error::Io { action: "open new tables", cause: error.to_string() };
+                    self.write().failed = Some(error.clone());
+                    return Err(error);
+                }
+            }
+        }
+    }
+
+    /// Writes all groups that can be read whole to tables of their own, in the place of those that are there. The others
+    /// are lost.
+    pub(super) fn rebuild(&self) -> Result<(), Error> {
+        let _alone = lock(&self.writing);
+        let old = self.place();
+        let (named, version) = {
+            let buffer = self.read();
+            (buffer.named.clone(), Arc::clone(&buffer.version))
+        };
+        kotoba_runtime::warn!(
+            "a table of the graph store is damaged: what can be read is written to new ones"
+        );
+        let (mut lost, mut problem) = (BTreeSet::new(), None);
+        let generation = Arc::new(write(&self.generations, old.generation.next(), &self.options, |tree| {
+            let mut spaces: Vec<(Space, GroupKey)> =
+                named.iter().map(|(&group, &space)| (space, group)).collect();
+            spaces.sort_unstable();
+            let rows = spaces.into_iter().flat_map(|(space, group)| {
+                let (start, end) = (space.0.to_be_bytes().to_vec(), space.next().0.to_be_bytes().to_vec());
+                version.range(start, Some(end)).map(move |row| (group, row))
+            });
+            let rows = rows.map_while(|(group, row)| match row {
+                _ if old.tree.is_stopped() => {
+                    problem = Some(Error::Busy { action: "go on" });
+                    None
+                }
+                Ok((key, value)) => Some(Some((key, Some(value)))),
+                Err(Error::Damaged { .. }) => {
+                    lost.insert(group);
+                    Some(None)
+                }
+                Err(error) => {
+                    problem = Some(error);
+                    None
+                }
+            });
+            tree.write(rows.flatten())?;
+            if let Some(error) = problem.take() {
+                return Err(error);
+            }
+            let next = named.values().max().map_or(Space::OWN.next(), |space| space.next());
+            let next = next.max(self.read().next_space());
+            Ok((
+                named.iter().filter(|(group, _)| !lost.contains(group)).map(|(&g, &s)| (g, s)).collect(),
+                next,
+            ))
+        })?);
+        let place = Arc::new(self.open_written(&generation)?);
+        place.tree.keep_only(named.values().copied().collect());
+        *self.place.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&place);
+        old.generation.retire();
+        self.publish(&place, |buffer, version| {
+            buffer.lose(&lost);
+            buffer.version = version;
+        });
+        match lost.len() {
+            0 => kotoba_runtime::warn!(
+                "nothing is lost of the graph store: the damage was in rows that nobody needed"
+            ),
+            lost => kotoba_runtime::error!(
+                "{lost} groups of the graph store are damaged, and need their state from others"
+            ),
+        }
+        Ok(())
+    }
+}

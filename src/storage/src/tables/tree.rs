@@ -1,0 +1,451 @@
+//! The tables on disk: `lsm-tree`, without its memtables.
+//!
+//! Rows come here sorted, by one ingestion a flush, which becomes visible by one atomic change of the manifest. The
+//! library holds its own lock while it flushes files, so nobody reads through it: whoever writes or merges publishes
+//! a [`Version`], which holds the tables it consists of. What a version needs of the library is hidden from its
+//! documentation, so the exact release is pinned in `Cargo.toml`.
+
+use std::{
+    collections::BTreeSet,
+    fmt, io,
+    ops::Bound,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    },
+};
+
+use bytes::Bytes;
+use lsm_tree::{
+    AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SeqNo,
+    SequenceNumberCounter, UserKey, UserValue,
+    compaction::{
+        CompactionStrategy, MoveDown, PullDown,
+        filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict},
+    },
+    config::{
+        BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
+        PartitioningPolicy,
+    },
+    table::filter::standard_bloom,
+};
+
+use super::{
+    Error, Space, TablesOptions,
+    compaction::{LEVEL_0_TABLES, LEVELS, Level, Scheduler, Step},
+    generation::Generation,
+    leftovers::Leftovers,
+    lock,
+    manifest::Current,
+    pace::{OVERDUE_MAX, Pace},
+    sections,
+    sieve::Newest,
+};
+
+/// More than the library can write down in its manifest. Nothing may be added before a merge has made room.
+pub(super) const LEVEL_0_RUNS_MAX: usize = 128;
+/// A full compaction is due when one space has ended for so many living ones.
+const SPACES_PER_ENDED: usize = 4;
+/// Keys up to this length are looked up without an allocation.
+const SHORT_KEY_BYTES: usize = 128;
+/// Twice the library's default: tables are a twentieth smaller. Larger blocks would save as much again, but slow each cache miss.
+const BLOCK_BYTES: u32 = 8 << 10;
+/// Table files that are kept open.
+const OPEN_FILES: usize = 128;
+
+/// A directory of tables.
+pub(super) struct Tree {
+    tables: AnyTree,
+    scheduler: Mutex<Scheduler>,
+    living: Arc<Living>,
+    newest: Newest,
+    leftovers: Leftovers,
+    current: Current,
+    /// Rises with each manifest.
+    visible: SequenceNumberCounter,
+}
+
+impl fmt::Debug for Tree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tree").field("path", &self.tables.tree_config().path).finish_non_exhaustive()
+    }
+}
+
+fn failed(action: &'static str) -> impl Fn(lsm_tree::Error) -> Error {
+    move |error| match &error {
+        lsm_tree::Error::Io(cause) => Error::of_io(action, cause),
+        _ => Error::Damaged { action, cause: error.to_string() },
+    }
+}
+
+impl Tree {
+    /// Opens the tables of a directory; creates it where it does not exist.
+    ///
+    /// # Errors
+    /// Where it cannot be used or is damaged.
+    pub(super) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
+        let current = Current::new(directory);
+        let is_old = current.check().map_err(|error| Error::of_io("open", &error))?;
+        if is_old {
+            sections::check(directory).map_err(|error| Error::of_io("open", &error))?;
+            // A killed process may not have flushed the name of its last manifest, and the log is purged by what is found here.
+            std::fs::File::open(directory)
+                .and_then(|file| file.sync_all())
+                .map_err(|error| Error::of_io("open", &error))?;
+        }
+        let sequence = SequenceNumberCounter::default();
+        let visible = SequenceNumberCounter::default();
+        let living = Arc::new(Living::default());
+        let bloom = BloomConstructionPolicy::BitsPerKey(options.bloom_bits_per_row);
+        let tables = Config::new(directory, sequence.clone(), visible.clone())
+            .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes)))
+            .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES))))
+            .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
+            // In pieces of a block's size. A whole filter or index has megabytes: a look-up that misses the cache would read
+            // all of it, and the cache, which has four shards for each core, keeps nothing that is larger than a shard.
+            .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+            .index_block_partitioning_policy(PartitioningPolicy::all(true))
+            .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
+            .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
+            .with_compaction_filter_factory(Some(Arc::clone(&living) as Arc<dyn Factory>))
+            .open()
+            .map_err(|error| match error {
+                // It looked for the end of a table before the beginning of its file.
+                lsm_tree::Error::Io(cause) if is_old && cause.kind() == io::ErrorKind::InvalidInput => {
+                    Error::Damaged { action: "open", cause: format!("a table is cut: {cause}") }
+                }
+                error => failed("open")(error),
+            })?;
+        // What is written next must be newer than all there is.
+        let next = tables.get_highest_persisted_seqno().map_or(0, |highest| highest + 1);
+        sequence.set(next);
+        visible.set(next);
+        // Six bits for each of the smallest rows that there are.
+        let newest = Newest::new(usize::try_from(options.write_buffer_bytes / 128).unwrap_or(usize::MAX));
+        Ok(Self {
+            tables,
+            scheduler: Mutex::default(),
+            living,
+            newest,
+            leftovers: Leftovers::new(directory),
+            current,
+            visible,
+        })
+    }
+
+    /// Takes back a change of the manifest that failed half-way.
+    fn settle(&self) -> io::Result<()> {
+        let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
+        let (seen, manifest) = (self.visible.get(), tree.current_version().id());
+        let _nobody_else = tree.get_version_history_lock();
+        // Otherwise another one has just been written whole.
+        if self.visible.get() == seen { self.current.settle(manifest) } else { Ok(()) }
+    }
+
+    /// What is on disk now, in this generation.
+    pub(super) fn version(&self, generation: &Arc<Generation>) -> Version {
+        let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
+        let tables = tree.current_version();
+        self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
+        let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect();
+        let sifted = self.newest.sift(&newest);
+        let overdue = newest.len().saturating_sub(LEVEL_0_TABLES);
+        self.living.urge.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
+        if generation.damaged.load(Relaxed) {
+            self.hurry();
+        }
+        let runs = tables.iter_levels().flat_map(|level| level.iter());
+        let runs = sifted.sort(runs.map(|run| (run.iter().map(lsm_tree::Table::id), Arc::clone(run))));
+        let find = move |key: &[u8]| {
+            let hash = standard_bloom::Builder::get_hash(key);
+            for table in runs.that_may_hold(hash).filter_map(|run| run.get_for_key(key)) {
+                if let Some(row) = table.get(key, SeqNo::MAX, hash)? {
+                    return Ok((!row.is_tombstone()).then_some(row.value));
+                }
+            }
+            Ok(None)
+        };
+        let all = tree.get_version_history_lock().latest_version();
+        let range = move |bounds: Bounds| {
+            let rows = lsm_tree::Tree::create_internal_range(all.clone(), &bounds, SeqNo::MAX, None);
+            Box::new(rows) as RowsOnDisk
+        };
+        Version { find: Box::new(find), range: Box::new(range), generation: Arc::clone(generation) }
+    }
+
+    /// Writes rows, which come in order of their keys, durably and all at once. `None` removes a row.
+    ///
+    /// # Errors
+    /// Where the disk fails or has no room. Nothing has changed then, and the same may be tried again where the disk
+    /// has only no room.
+    pub(super) fn write<K: Into<UserKey>, V: Into<UserValue>>(
+        &self,
+        rows: impl Iterator<Item = (K, Option<V>)>,
+    ) -> Result<(), Error> {
+        let part = self.newest.part();
+        let before = self.newest_tables();
+        let mut ingestion = self.tables.ingestion().map_err(failed("write"))?;
+        for (key, value) in rows {
+            let key = key.into();
+            part.add(standard_bloom::Builder::get_hash(&key));
+            match value {
+                Some(value) => ingestion.write(key, value),
+                None => ingestion.write_tombstone(key),
+            }
+            .map_err(failed("write"))?;
+        }
+        self.settle().map_err(|error| Error::of_io("write", &error))?;
+        // At once, because a merge may be about to end. What fails there is tried again before the next change.
+        ingestion.finish().map_err(failed("write")).inspect_err(|_| drop(self.settle()))?;
+        // Merges only take tables away from there.
+        part.became(self.newest_tables().difference(&before).copied());
+        Ok(())
+    }
+
+    /// The tables of the first level, which a read looks into before all others.
+    fn newest_tables(&self) -> BTreeSet<u64> {
+        let version = self.tables.current_version();
+        version.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect()
+    }
+
+    /// Says whose rows are still wanted: merges drop all others. Call it only when the disk says the same.
+    pub(super) fn keep_only(&self, living: BTreeSet<Space>) {
+        let mut spaces = lock(&self.living.spaces);
+        let ended = spaces.difference(&living).count() as u32;
+        *spaces = living;
+        // An ended space has no tombstones that would bring a full compaction about.
+        let ended = self.living.ended.fetch_add(ended, Relaxed) + ended;
+        if ended > 0 && ended as usize * SPACES_PER_ENDED >= spaces.len() {
+            self.request_full_compaction();
+        }
+    }
+
+    /// Runs the next compaction that is due. Returns whether there was one. `is_idle`: hardly anything is being written.
+    ///
+    /// # Errors
+    /// Where the disk fails, has no room, or a table is damaged. All rows are as they were.
+    pub(super) fn compact(&self, is_idle: bool) -> Result<bool, Error> {
+        self.settle().map_err(|error| Error::of_io("merge", &error))?;
+        let step = {
+            // The levels are read under the lock, so they include every step that has ended.
+            let mut scheduler = lock(&self.scheduler);
+            scheduler.begin(&self.levels(), is_idle)
+        };
+        let Some(step) = step else { return Ok(false) };
+        let strategy: Arc<dyn CompactionStrategy> = match step {
+            Step::Move(level) => Arc::new(MoveDown(level, level + 1)),
+            Step::Merge { from, into, .. } => Arc::new(PullDown(from, into)),
+        };
+        // Old rows are of use to nobody: versions hold tables, not sequence numbers.
+        let compacted = self.tables.compact(strategy, SeqNo::MAX);
+        lock(&self.scheduler).end(step, compacted.is_ok());
+        match compacted {
+            _ if self.is_stopped() => Ok(false),
+            compacted => compacted.map(|()| true).map_err(failed("merge")),
+        }
+    }
+
+    fn levels(&self) -> [Level; LEVELS] {
+        let mut levels = [Level::default(); LEVELS];
+        for (own, level) in levels.iter_mut().zip(self.tables.current_version().iter_levels()) {
+            (own.runs, own.tables, own.bytes) = (level.run_count(), level.table_count(), level.size());
+            for table in level.iter().flat_map(|run| run.iter()) {
+                own.rows += table.metadata.item_count;
+                own.tombstones += table.tombstone_count();
+            }
+        }
+        levels
+    }
+
+    /// Returns the count of [`Self::full_compactions`] that includes the request.
+    pub(super) fn request_full_compaction(&self) -> u64 {
+        self.living.ended.store(0, Relaxed);
+        lock(&self.scheduler).request_full()
+    }
+
+    pub(super) fn full_compactions(&self) -> u64 {
+        lock(&self.scheduler).completed()
+    }
+
+    /// The files of tables that compactions have replaced. Some may be gone already.
+    pub(super) fn obsolete_files(&self) -> Vec<PathBuf> {
+        let spared = self.leftovers.spared();
+        let current =
+            BTreeSet::from_iter(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+        spared.into_iter().filter(|(id, _)| !current.contains(id)).map(|(_, path)| path).collect()
+    }
+
+    /// Removes what flushes and merges left that failed. None may be under way. Returns whether that has succeeded.
+    pub(super) fn remove_leftovers(&self) -> bool {
+        self.leftovers.spare(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+        let removed = self.settle().and_then(|()| self.leftovers.remove());
+        removed
+            .inspect_err(|error| {
+                kotoba_runtime::debug!("unfinished tables of the graph store stay for now: {error}");
+            })
+            .is_ok()
+    }
+
+    /// Ends a merge that is under way, and all later ones. The tables stay as they were.
+    pub(super) fn stop_merging(&self) {
+        self.living.urge.stop.store(true, Relaxed);
+    }
+
+    /// Somebody waits for the end of a merge: it does not rest until the next version.
+    pub(super) fn hurry(&self) {
+        self.living.urge.overdue.store(OVERDUE_MAX, Relaxed);
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.living.urge.stop.load(Relaxed)
+    }
+
+    /// Runs of tables that a read has to look into before the sorted levels.
+    pub(super) fn newest_runs(&self) -> usize {
+        self.tables.l0_run_count()
+    }
+
+    /// Bytes on disk.
+    pub(super) fn disk_bytes(&self) -> u64 {
+        self.tables.disk_space()
+    }
+}
+
+type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+type RowOnDisk = lsm_tree::Result<InternalValue>;
+type RowsOnDisk = Box<dyn DoubleEndedIterator<Item = RowOnDisk>>;
+type Find = dyn Fn(&[u8]) -> lsm_tree::Result<Option<UserValue>> + Send + Sync;
+type Range = dyn Fn(Bounds) -> RowsOnDisk + Send + Sync;
+
+/// Tables as they were at one moment. Their files are kept until it is dropped.
+pub(super) struct Version {
+    // The library's types for this cannot be named.
+    find: Box<Find>,
+    range: Box<Range>,
+    // Behind them: the directory may go when its tables are closed.
+    generation: Arc<Generation>,
+}
+
+impl fmt::Debug for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Version")
+    }
+}
+
+impl Version {
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// Where the disk fails or a table is damaged.
+    pub(super) fn get(&self, space: Space, rest: &[u8]) -> Result<Option<Bytes>, Error> {
+        let found = match [0; SHORT_KEY_BYTES].get_mut(..size_of::<Space>() + rest.len()) {
+            Some(key) => {
+                key[..size_of::<Space>()].copy_from_slice(&space.0.to_be_bytes());
+                key[size_of::<Space>()..].copy_from_slice(rest);
+                (self.find)(key)
+            }
+            None => (self.find)(&space.key(rest)),
+        };
+        let value = found.map_err(failed("read")).inspect_err(|error| self.note(error))?;
+        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// The rows from `start`, which is included, to `end`, which is not. Nothing follows an error.
+    pub(super) fn range(
+        &self,
+        start: Vec<u8>,
+        end: Option<Vec<u8>>,
+    ) -> impl DoubleEndedIterator<Item = Result<(UserKey, UserValue), Error>> {
+        let end = end.map_or(Bound::Unbounded, Bound::Excluded);
+        let rows = (self.range)((Bound::Included(start), end));
+        // The library would go on behind a block that it cannot read, or try an index again for ever.
+        UntilFailure(Some(rows)).map(|row| match row {
+            Ok(row) => Ok((row.key.user_key, row.value)),
+            Err(error) => Err(failed("read")(error)).inspect_err(|error| self.note(error)),
+        })
+    }
+
+    fn note(&self, error: &Error) {
+        if matches!(error, Error::Damaged { .. }) {
+            self.generation.damaged.store(true, Relaxed);
+        }
+    }
+}
+
+/// Rows, up to the first that cannot be read.
+struct UntilFailure(Option<RowsOnDisk>);
+
+impl UntilFailure {
+    fn read(&mut self, next: fn(&mut RowsOnDisk) -> Option<RowOnDisk>) -> Option<RowOnDisk> {
+        Some(next(self.0.as_mut()?)?.inspect_err(|_| self.0 = None))
+    }
+}
+
+impl Iterator for UntilFailure {
+    type Item = RowOnDisk;
+
+    fn next(&mut self) -> Option<RowOnDisk> {
+        self.read(Iterator::next)
+    }
+}
+
+impl DoubleEndedIterator for UntilFailure {
+    fn next_back(&mut self) -> Option<RowOnDisk> {
+        self.read(DoubleEndedIterator::next_back)
+    }
+}
+
+/// Whose rows merges keep, and whether they go on.
+#[derive(Debug, Default)]
+struct Living {
+    spaces: Mutex<BTreeSet<Space>>,
+    /// Spaces that have ended since the last full compaction was requested.
+    ended: AtomicU32,
+    urge: Arc<Urge>,
+}
+
+/// What a merge is told while it works.
+#[derive(Debug, Default)]
+struct Urge {
+    stop: AtomicBool,
+    /// Tables of the first level beyond those that start a merge.
+    overdue: AtomicU32,
+}
+
+impl Factory for Living {
+    fn name(&self) -> &'static str {
+        "living"
+    }
+
+    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+        let spaces = lock(&self.spaces).clone();
+        Box::new(Filter { spaces, last: None, urge: Arc::clone(&self.urge), pace: Pace::default() })
+    }
+}
+
+struct Filter {
+    spaces: BTreeSet<Space>,
+    /// The space of the last row, and whether it lives.
+    last: Option<(Space, bool)>,
+    urge: Arc<Urge>,
+    pace: Pace,
+}
+
+impl CompactionFilter for Filter {
+    fn filter_item(&mut self, row: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        let Urge { stop, overdue } = &*self.urge;
+        self.pace.step(|| overdue.load(Relaxed));
+        if stop.load(Relaxed) {
+            return Err(io::Error::other("the store is closed").into());
+        }
+        let space = Space::of(row.key());
+        let lives = match self.last {
+            Some((last, lives)) if last == space => lives,
+            _ => space == Space::OWN || self.spaces.contains(&space),
+        };
+        self.last = Some((space, lives));
+        // Nobody looks into an ended space again, so older rows that show up there do no harm.
+        Ok(if lives { Verdict::Keep } else { Verdict::Destroy })
+    }
+}

@@ -1,0 +1,177 @@
+//! The timestamp oracle: the meta group's leader, the only issuer of timestamps.
+
+use alloc::vec::Vec;
+use core::mem::take;
+
+use kotoba_consensus::raft::Index;
+use serde::{Deserialize, Serialize};
+
+use super::Timestamp;
+
+/// A stable-leader window: a range of timestamps of which none was issued to a new partition leader. That stays true for ever, so any
+/// node may pass it on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderWindow {
+    /// The exclusive lower bound.
+    pub after: Timestamp,
+    /// The inclusive upper bound.
+    pub through: Timestamp,
+}
+
+/// How far the wall clock may drift from the last anchor before a new one is logged.
+const DRIFT_MICROS_MAX: u64 = 100_000;
+
+/// Two readings of one moment, in microseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    /// Since any fixed point. Never decreases.
+    pub monotonic_micros: u64,
+    /// Since 1970. May jump.
+    pub unix_micros: u64,
+}
+
+/// Issues increasing timestamps. The group's state records up to which they are *reserved*. A leader issues only from its own
+/// reservations, so no timestamp is issued twice, and none costs a log entry. `T` identifies a requester.
+#[derive(Clone, Debug)]
+pub struct Oracle<T> {
+    /// Where the log of earlier leaders ends.
+    inherited: Index,
+    /// How many timestamps are reserved at a time.
+    share: u64,
+    /// The last timestamp that was issued, or may have been. `None` until all reservations of earlier leaders are known.
+    last: Option<Timestamp>,
+    reserved: Timestamp,
+    /// The next timestamp is at least this one, which follows the monotonic clock.
+    due: Timestamp,
+    /// The last anchor: a timestamp, and the clocks when it was due.
+    anchor: Option<(Timestamp, ClockReading)>,
+    /// The last timestamp that was issued to a new partition leader, or may have been.
+    succession: Timestamp,
+    /// The upper bound of the latest proposed reservation.
+    asked_for: Timestamp,
+    waiting: Vec<T>,
+    /// Requesters that wait for the heartbeat round in progress.
+    in_round: Vec<T>,
+    /// Requesters that were waiting at the start of a round that has confirmed leadership.
+    confirmed: Vec<T>,
+}
+
+impl<T> Oracle<T> {
+    /// The oracle of a leader whose log ended at `inherited` when it was elected.
+    #[must_use]
+    pub const fn new(inherited: Index, share: u64) -> Self {
+        Self {
+            inherited,
+            share,
+            last: None,
+            reserved: Timestamp::ZERO,
+            due: Timestamp::ZERO,
+            anchor: None,
+            succession: Timestamp::ZERO,
+            asked_for: Timestamp::ZERO,
+            waiting: Vec::new(),
+            in_round: Vec::new(),
+            confirmed: Vec::new(),
+        }
+    }
+
+    /// The leader has applied its log up to `index`, and timestamps are reserved up to `reserved`.
+    pub fn on_applied(&mut self, index: Index, reserved: Timestamp) {
+        if index < self.inherited {
+            return;
+        }
+        if self.last.is_none() {
+            // An earlier leader may have issued any reserved timestamp.
+            let unsure = if mutant!(M198) { self.share } else { 0 };
+            self.last = Some(Timestamp(reserved.0.saturating_sub(unsure)));
+            self.asked_for = reserved;
+            self.succession = if mutant!(M205) { Timestamp::ZERO } else { reserved };
+        }
+        self.reserved = reserved;
+    }
+
+    /// Advances the timestamps by one per microsecond. Returns a timestamp that must be logged as an anchor for this wall-clock
+    /// time before the next one is issued.
+    #[must_use]
+    pub fn on_time(&mut self, now: ClockReading) -> Option<Timestamp> {
+        let next = Timestamp(self.last?.0 + 1);
+        let (anchor, then) = self.anchor.unwrap_or((next, now));
+        let elapsed = now.monotonic_micros.saturating_sub(then.monotonic_micros);
+        self.due = Timestamp(anchor.0 + elapsed).max(next);
+        let drift = now.unix_micros.abs_diff(then.unix_micros.saturating_add(self.due.0 - anchor.0));
+        (self.anchor.is_none() || drift > DRIFT_MICROS_MAX).then(|| self.anchor.insert((self.due, now)).0)
+    }
+
+    /// Queues a request for a timestamp.
+    pub fn ask(&mut self, who: T) {
+        self.waiting.push(who);
+    }
+
+    /// The upper bound of the next reservation to log, if one is due. It is due before the current range runs out.
+    #[must_use]
+    pub fn reservation(&mut self) -> Option<Timestamp> {
+        let last = self.last?.max(self.due);
+        if last.0 + self.share / 2 < self.asked_for.0 {
+            return None;
+        }
+        self.asked_for.0 = self.asked_for.max(self.due).0 + self.share;
+        Some(self.asked_for)
+    }
+
+    /// The reservation that the next timestamp has to wait for, if any.
+    #[must_use]
+    pub fn shortfall(&self) -> Option<Timestamp> {
+        (Timestamp(self.last?.0 + 1).max(self.due) > self.reserved).then_some(self.asked_for)
+    }
+
+    /// Whether to start a heartbeat round. All requesters waiting now get a timestamp once it confirms leadership.
+    #[must_use]
+    pub fn begin_round(&mut self) -> bool {
+        if !self.in_round.is_empty() || self.waiting.is_empty() {
+            return false;
+        }
+        self.in_round = take(&mut self.waiting);
+        true
+    }
+
+    /// A majority has acknowledged the round.
+    pub fn on_confirmed(&mut self) {
+        self.confirmed.append(&mut self.in_round);
+    }
+
+    /// Whether any entry must be appended and committed before the confirmed requesters are answered. It lifts the
+    /// [fences](super::Fence) that a new leader's predecessor may have accepted.
+    #[must_use]
+    pub fn needs_barrier(&self, may_lead: impl Fn(&T) -> bool) -> bool {
+        self.confirmed.iter().any(may_lead) && !mutant!(M358)
+    }
+
+    /// Issues one timestamp to all confirmed requesters. They asked before any later leader issued timestamps.
+    #[must_use]
+    pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
+        self.answer_telling(|_| true).map(|(window, askers)| (window.through, askers))
+    }
+
+    /// Like [`Self::answer`], where `may_lead` tells which requesters may be new partition leaders. The issued timestamp is the upper
+    /// bound of the returned window.
+    #[must_use]
+    pub fn answer_telling(&mut self, may_lead: impl Fn(&T) -> bool) -> Option<(LeaderWindow, Vec<T>)> {
+        if mutant!(M197) {
+            self.confirmed.append(&mut self.waiting);
+        }
+        let next = Timestamp(self.last?.0 + 1).max(self.due);
+        if self.confirmed.is_empty() || next > self.reserved {
+            return None;
+        }
+        self.last = Some(next);
+        if self.confirmed.iter().any(may_lead) && !mutant!(M204) {
+            self.succession = next;
+        }
+        Some((LeaderWindow { after: self.succession, through: next }, take(&mut self.confirmed)))
+    }
+
+    /// The requesters that get no timestamp here any more, and must ask the next leader.
+    pub fn into_waiting(self) -> impl Iterator<Item = T> {
+        self.waiting.into_iter().chain(self.in_round).chain(self.confirmed)
+    }
+}

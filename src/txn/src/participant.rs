@@ -1,0 +1,352 @@
+//! The participant: applies transaction log entries to a partition's rows.
+
+use alloc::vec::Vec;
+
+use kotoba_consensus::raft::GroupId;
+use serde::{Deserialize, Serialize};
+
+use super::{Attempt, Decision, Holder, ReadKeys, Record, Timestamp};
+
+/// The rows of a partition, as an entry finds them. Equal on every replica that has applied the same entries.
+pub trait Rows {
+    /// A change of one row.
+    type Write;
+    /// What a transaction has read of a row, or of a range of rows.
+    type Read;
+    /// A failure to access the rows.
+    type Error;
+
+    /// The partition clock: the timestamp of the next version, unless that has a commit timestamp. Never decreases.
+    fn clock(&mut self) -> Result<Timestamp, Self::Error>;
+
+    /// Sets the clock.
+    fn set_clock(&mut self, to: Timestamp) -> Result<(), Self::Error>;
+
+    /// The holder of the lock on a write's row.
+    fn holder(&mut self, write: &Self::Write) -> Result<Option<Holder>, Self::Error>;
+
+    /// Whether a write is based on the row's current version.
+    fn fits(&mut self, write: &Self::Write) -> Result<bool, Self::Error>;
+
+    /// Whether a read would have the same result now, and meets no intent.
+    fn is_as_read(&mut self, read: &Self::Read) -> Result<bool, Self::Error>;
+
+    /// Checks reads at `since` against all later versions and against all intents.
+    fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, Self::Error>;
+
+    /// Adds a version to a row.
+    fn write(&mut self, write: Self::Write, at: Timestamp) -> Result<(), Self::Error>;
+
+    /// Locks a row with an intent, which carries the new value.
+    fn lock(&mut self, write: Self::Write, holder: Holder) -> Result<(), Self::Error>;
+
+    /// Resolves one page of a transaction's intents: they become versions if it has committed. Returns whether none is left.
+    fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<bool, Self::Error>;
+
+    /// The record of a transaction whose primary is this partition.
+    fn record(&mut self, attempt: Attempt) -> Result<Option<Record>, Self::Error>;
+
+    /// Replaces or deletes a transaction record.
+    fn set_record(&mut self, attempt: Attempt, record: Option<Record>) -> Result<(), Self::Error>;
+}
+
+/// The result of validating a one-phase commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Validity {
+    /// Nothing that the transaction has read has changed.
+    Valid,
+    /// Something in the read set has changed.
+    Conflict,
+    /// An intent may change the read set, or there are too many versions to check in one entry.
+    Unknown,
+}
+
+/// An entry of a partition's log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Entry<W, R> {
+    /// Advances the partition clock: nothing is written below this timestamp any more.
+    Advance(Timestamp),
+    /// A single write, outside any transaction.
+    Write {
+        /// The change.
+        write: W,
+        /// The highest timestamp that the client has seen.
+        after: Timestamp,
+    },
+    /// A one-phase commit, validated by the versions that were read.
+    Transact {
+        /// The start timestamp.
+        from: Timestamp,
+        /// The read set.
+        reads: Vec<R>,
+        /// The write set.
+        writes: Vec<W>,
+    },
+    /// Writes a transaction's intents (prewrite).
+    Lock {
+        /// The transaction and its primary.
+        holder: Holder,
+        /// The new values.
+        writes: Vec<W>,
+    },
+    /// Commits a transaction at its primary, unless it was aborted.
+    Commit {
+        /// The transaction.
+        attempt: Attempt,
+        /// The commit timestamp.
+        at: Timestamp,
+        /// The secondary partitions, in which the transaction has intents.
+        others: Vec<GroupId>,
+    },
+    /// Aborts a transaction at its primary, unless it has committed.
+    Abort(Attempt),
+    /// Resolves a transaction's intents as its primary has decided.
+    Finish {
+        /// The transaction.
+        attempt: Attempt,
+        /// The primary's decision.
+        decision: Decision,
+    },
+    /// Deletes the record of a committed transaction whose intents are resolved.
+    Forget(Attempt),
+    /// Locks a further chunk of a staged commit. Unlike `Lock`, it never creates the transaction record. From feature level 8.
+    Stage {
+        /// The transaction and its primary.
+        holder: Holder,
+        /// The new values.
+        writes: Vec<W>,
+    },
+    /// Renews the locks of an undecided transaction at its primary. From feature level 8.
+    Renew {
+        /// The transaction.
+        attempt: Attempt,
+        /// The coordinator has not requested a commit timestamp, and will not before a renewal without this flag is applied.
+        is_staging: bool,
+    },
+    /// Validates and commits a transaction that has read and written only this partition. From feature level 9.
+    OnePhase {
+        /// The start timestamp.
+        from: Timestamp,
+        /// The read set.
+        reads: ReadKeys,
+        /// The write set.
+        writes: Vec<W>,
+    },
+}
+
+impl<W, R> Entry<W, R> {
+    /// Whether the entry aborts or resolves a transaction other than `own`.
+    #[must_use]
+    pub fn ends_another(&self, own: Attempt) -> bool {
+        matches!(self, Self::Abort(attempt) | Self::Finish { attempt, .. } if *attempt != own)
+    }
+}
+
+/// The result of applying an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The entry took effect.
+    Done,
+    /// The rows are locked.
+    Locked,
+    /// Another transaction holds a lock on a row: nothing has changed.
+    Met(Holder),
+    /// The single write has this timestamp.
+    Written(Timestamp),
+    /// The one-phase commit has this commit timestamp.
+    Committed(Timestamp),
+    /// The read set has changed, or a row that a one-phase commit needs is locked. The request will never take effect.
+    Refused,
+    /// The primary's decision.
+    Decided(Decision),
+    /// A page of intents was resolved, and others are left. From feature level 8.
+    Unfinished,
+    /// A one-phase commit has had no effect, and a two-phase commit may still succeed. From feature level 9.
+    Inconclusive,
+}
+
+impl Outcome {
+    /// Whether a retry of the request returns this outcome again. A request that a lock blocked may still execute.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::Met(_) | Self::Unfinished => false,
+            Self::Locked => !mutant!(M192),
+            Self::Decided(_) => !mutant!(M193),
+            Self::Refused => !mutant!(M194),
+            Self::Inconclusive => !mutant!(M331),
+            Self::Done | Self::Written(_) | Self::Committed(_) => true,
+        }
+    }
+}
+
+/// Applies an entry. The caller must first check the session for a stored outcome of the request.
+///
+/// # Errors
+/// If the rows cannot be accessed.
+pub fn apply<R: Rows>(
+    rows: &mut R,
+    here: GroupId,
+    entry: Entry<R::Write, R::Read>,
+) -> Result<Outcome, R::Error> {
+    Ok(match entry {
+        Entry::Advance(to) => {
+            raise(rows, to)?;
+            Outcome::Done
+        }
+        Entry::Write { write, after } => {
+            if let Some(holder) = rows.holder(&write)? {
+                return Ok(Outcome::Met(holder));
+            }
+            if !rows.fits(&write)? {
+                return Ok(Outcome::Refused);
+            }
+            let at = raise(rows, after)?;
+            rows.write(write, at)?;
+            Outcome::Written(at)
+        }
+        Entry::Transact { from, reads, writes } => {
+            for read in &reads {
+                if !rows.is_as_read(read)? {
+                    return Ok(Outcome::Refused);
+                }
+            }
+            commit_one_phase(rows, from, writes, Outcome::Refused)?
+        }
+        Entry::OnePhase { from, reads, writes } => match rows.validate(from, &reads)? {
+            Validity::Valid => commit_one_phase(rows, from, writes, Outcome::Inconclusive)?,
+            Validity::Conflict => Outcome::Refused,
+            Validity::Unknown => Outcome::Inconclusive,
+        },
+        Entry::Lock { holder, writes } => {
+            let outcome = lock(rows, holder, writes)?;
+            if outcome == Outcome::Locked && holder.primary == here {
+                rows.set_record(holder.attempt, Some(Record::Undecided))?;
+            }
+            outcome
+        }
+        Entry::Stage { holder, writes } => {
+            // Atomicity: an abort between two chunks has removed the first, so the rest must not commit.
+            if holder.primary == here && !is_undecided(rows, holder.attempt)? {
+                if !mutant!(M288) {
+                    return Ok(Outcome::Refused);
+                }
+                rows.set_record(holder.attempt, Some(Record::Undecided))?;
+            }
+            if mutant!(M333) {
+                return writes
+                    .into_iter()
+                    .try_for_each(|write| rows.lock(write, holder))
+                    .map(|()| Outcome::Locked);
+            }
+            lock(rows, holder, writes)?
+        }
+        Entry::Renew { attempt, is_staging } => {
+            let (count, was_staging) = match rows.record(attempt)? {
+                Some(Record::Undecided) => (0, true),
+                Some(Record::Renewed { count, is_staging }) => (count, is_staging),
+                Some(Record::Committed { .. }) | None => return Ok(Outcome::Refused),
+            };
+            // A delayed renewal must not undo the end of staging.
+            let is_staging = is_staging && (was_staging || mutant!(M290));
+            rows.set_record(attempt, Some(Record::Renewed { count: count.saturating_add(1), is_staging }))?;
+            Outcome::Done
+        }
+        Entry::Commit { attempt, at, others } => {
+            if !is_undecided(rows, attempt)? {
+                return Ok(Outcome::Decided(None));
+            }
+            let is_resolved = (unlock(rows, attempt, Some(at))? || mutant!(M291)) && others.is_empty();
+            rows.set_record(attempt, (!is_resolved).then_some(Record::Committed { at, others }))?;
+            Outcome::Decided(Some(at))
+        }
+        Entry::Abort(attempt) => match rows.record(attempt)? {
+            Some(Record::Committed { at, .. }) => Outcome::Decided(Some(at)),
+            Some(Record::Undecided | Record::Renewed { .. }) => {
+                rows.set_record(attempt, None)?;
+                unlock(rows, attempt, None)?;
+                Outcome::Decided(None)
+            }
+            // Or the transaction has committed and was cleaned up: then it has no intents anywhere.
+            None => Outcome::Decided(None),
+        },
+        Entry::Finish { attempt, decision } => match unlock(rows, attempt, decision)? {
+            true => Outcome::Done,
+            false => Outcome::Unfinished,
+        },
+        Entry::Forget(attempt) => {
+            // Without the record, the primary's own intents would be taken for aborted.
+            if let Some(Record::Committed { at, .. }) = rows.record(attempt)?
+                && !mutant!(M292)
+                && !unlock(rows, attempt, Some(at))?
+            {
+                return Ok(Outcome::Unfinished);
+            }
+            rows.set_record(attempt, None)?;
+            Outcome::Done
+        }
+    })
+}
+
+/// Writes all versions at the partition's clock, or none.
+fn commit_one_phase<R: Rows>(
+    rows: &mut R,
+    from: Timestamp,
+    writes: Vec<R::Write>,
+    if_locked: Outcome,
+) -> Result<Outcome, R::Error> {
+    for write in &writes {
+        if rows.holder(write)?.is_some() {
+            return Ok(if_locked);
+        }
+        // No lost update: a version replaces all properties, also those that the transaction has not read.
+        if !rows.fits(write)? && !mutant!(M323) {
+            return Ok(Outcome::Refused);
+        }
+    }
+    let at = raise(rows, from)?;
+    for write in writes {
+        rows.write(write, at)?;
+    }
+    Ok(Outcome::Committed(at))
+}
+
+fn is_undecided<R: Rows>(rows: &mut R, attempt: Attempt) -> Result<bool, R::Error> {
+    Ok(rows.record(attempt)?.is_some_and(|record| record.is_undecided()))
+}
+
+/// Locks all rows or none.
+fn lock<R: Rows>(rows: &mut R, holder: Holder, writes: Vec<R::Write>) -> Result<Outcome, R::Error> {
+    for write in &writes {
+        let other = rows.holder(write)?.filter(|other| other.attempt != holder.attempt);
+        if let Some(other) = other.filter(|_| !mutant!(M185)) {
+            return Ok(Outcome::Met(other));
+        }
+        if !rows.fits(write)? {
+            return Ok(Outcome::Refused);
+        }
+    }
+    for write in writes {
+        rows.lock(write, holder)?;
+    }
+    Ok(Outcome::Locked)
+}
+
+fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
+    let clock = rows.clock()?;
+    if to > clock {
+        rows.set_clock(to)?;
+    }
+    Ok(clock.max(to))
+}
+
+/// Resolves a page of intents. A commit also advances the clock, so that later writes are ordered after the transaction.
+fn unlock<R: Rows>(rows: &mut R, attempt: Attempt, decision: Decision) -> Result<bool, R::Error> {
+    let Some(at) = decision else { return rows.unlock(attempt, None) };
+    let number = if mutant!(M189) { rows.clock()? } else { at };
+    let is_resolved = rows.unlock(attempt, Some(number))?;
+    if !mutant!(M190) {
+        raise(rows, at)?;
+    }
+    Ok(is_resolved)
+}

@@ -1,0 +1,140 @@
+//! Tracks the highest read timestamp on a partition's leader.
+
+use kotoba_consensus::raft::Index;
+
+use super::{LeaderWindow, Timestamp};
+
+/// Admits readers, and keeps later writes above their timestamps. Each leader starts a new tracker: its predecessor's state is lost,
+/// so it first logs a fresh timestamp.
+#[derive(Clone, Debug)]
+pub struct ReadTracker {
+    /// Where the log of earlier leaders ends.
+    inherited: Index,
+    /// Whether earlier leaders may have admitted readers.
+    had_readers: Option<bool>,
+    is_wanted: bool,
+    /// A fresh timestamp was allocated for this leader.
+    has_timestamp: bool,
+    /// The log index of that timestamp.
+    first_logged: Option<Index>,
+    /// No write may land below this: the highest of the leader's timestamp and those of admitted readers.
+    floor: Timestamp,
+    /// The highest timestamp that this leader has logged.
+    logged: Timestamp,
+    /// The timestamps of all later leaders are above this one.
+    confirmed: Option<Timestamp>,
+    /// Nothing is appended until the meta group has committed an entry above this one.
+    fence: Option<Index>,
+}
+
+impl ReadTracker {
+    /// The tracker of a leader whose log ended at `inherited` when it was elected.
+    #[must_use]
+    pub const fn new(inherited: Index) -> Self {
+        let (floor, logged) = (Timestamp::ZERO, Timestamp::ZERO);
+        let (had_readers, is_wanted, has_timestamp, first_logged) = (None, false, false, None);
+        Self {
+            inherited,
+            had_readers,
+            is_wanted,
+            has_timestamp,
+            first_logged,
+            floor,
+            logged,
+            confirmed: None,
+            fence: None,
+        }
+    }
+
+    /// The leader has applied its log up to `index`, where the partition clock is `clock`.
+    pub fn on_applied(&mut self, index: Index, clock: Timestamp) {
+        if index >= self.inherited && self.had_readers.is_none() {
+            self.had_readers = Some(clock > Timestamp::ZERO);
+        }
+    }
+
+    /// Whether a timestamp must be allocated for the leader.
+    #[must_use]
+    pub fn needs_timestamp(&self) -> bool {
+        !self.has_timestamp && (self.is_wanted || self.had_readers == Some(true))
+    }
+
+    /// The leader's timestamp has arrived. [`ReadTracker::before_write`] now asks to log it, even if there is nothing to write.
+    pub fn on_timestamp(&mut self, allocated: Timestamp) {
+        self.has_timestamp = true;
+        if !mutant!(M181) {
+            self.floor = self.floor.max(allocated);
+        }
+    }
+
+    /// Whether writes may be proposed. A partition that never had readers needs no timestamp for them.
+    #[must_use]
+    pub fn takes_writes(&self) -> bool {
+        (self.has_timestamp || self.had_readers == Some(false) || mutant!(M181))
+            && (self.fence.is_none() || mutant!(M357))
+    }
+
+    /// Accepts a reader's [`Fence`](super::Fence), before that reader is admitted. Returns false while the leader's own timestamp
+    /// is not logged yet.
+    #[must_use]
+    pub fn fence(&mut self, index: Index) -> bool {
+        if self.first_logged.is_some() {
+            self.fence = if mutant!(M360) { self.fence.or(Some(index)) } else { self.fence.max(Some(index)) };
+        }
+        self.first_logged.is_some()
+    }
+
+    /// The meta group has committed its log up to `index`. Returns the fence that still holds writes back, if any.
+    pub fn on_meta_commit(&mut self, index: Index) -> Option<Index> {
+        self.fence.take_if(|fence| *fence < index);
+        self.fence
+    }
+
+    /// Whether a leader that has applied its log up to `applied` admits readers. If not, it is worth asking again soon.
+    #[must_use]
+    pub fn takes_readers(&mut self, applied: Index) -> bool {
+        self.is_wanted = true;
+        self.first_logged.is_some_and(|first_logged| first_logged <= applied || mutant!(M199))
+    }
+
+    /// Admits a reader. Any replica that has the leader's whole current log may serve it, once the leader has confirmed that it led
+    /// throughout, or [is vouched for](Self::is_vouched_for).
+    pub fn admit(&mut self, timestamp: Timestamp) {
+        self.floor = self.floor.max(timestamp);
+        if mutant!(M206) {
+            self.on_confirmed(timestamp);
+        }
+    }
+
+    /// The timestamp below which nothing is written any more.
+    pub(super) const fn floor(&self) -> Timestamp {
+        self.floor
+    }
+
+    /// A majority has acknowledged a heartbeat round that began after this timestamp was issued.
+    pub fn on_confirmed(&mut self, timestamp: Timestamp) {
+        self.confirmed = self.confirmed.max(Some(timestamp));
+    }
+
+    /// Whether a reader needs no heartbeat round. This leader may have been deposed, but its successors write above the reader.
+    #[must_use]
+    pub fn is_vouched_for(&self, timestamp: Timestamp, window: LeaderWindow) -> bool {
+        self.confirmed >= Some(window.after) && timestamp <= window.through
+    }
+
+    /// The timestamp of the [`Advance`](super::Entry::Advance) that must be logged before the next write.
+    #[must_use]
+    pub fn before_write(&self) -> Option<Timestamp> {
+        let is_owed = self.has_timestamp && self.first_logged.is_none();
+        let is_behind = self.floor > self.logged && !mutant!(M180);
+        (is_owed || is_behind).then_some(self.floor)
+    }
+
+    /// The `Advance` to `timestamp` was appended at index `at`.
+    pub fn on_logged(&mut self, timestamp: Timestamp, at: Index) {
+        self.logged = self.logged.max(timestamp);
+        if self.has_timestamp && self.first_logged.is_none() {
+            self.first_logged = Some(at);
+        }
+    }
+}
