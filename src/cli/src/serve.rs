@@ -89,7 +89,7 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
     };
     let node = start::start(config, default_loader()).await?;
     let (services, address) = (node.services.clone(), node.address);
-    let ready = tokio::spawn(async move {
+    let ready = kotoba_runtime::spawn(async move {
         services.ready().await;
         log.say(&format!("ready {address}"));
         if let Some(welcome) = welcome {

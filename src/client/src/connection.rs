@@ -581,7 +581,7 @@ impl Client {
             return;
         }
         let client = self.clone();
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             // Where no node answers, what is known stays.
             let _ = client.refresh().await;
             client.shared.refreshing.store(false, Ordering::Release);
@@ -598,7 +598,7 @@ impl Client {
             return;
         }
         let client = self.for_probe();
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             sleep(PROBE_INTERVAL).await;
             if client.shared.owner.strong_count() == 0 {
                 return;

@@ -67,7 +67,7 @@ impl Client {
         let due = self.routes().begin_probes(Instant::now());
         for (address, before) in due {
             let client = self.for_probe();
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 let found = client.probe(&address, before).await;
                 client.routes().end_probe(&address, before, found, Instant::now());
                 client.probe_while_away();

@@ -93,7 +93,7 @@ impl Reader {
         }
         let service = self.client.shared.channels.service(address).ok()?;
         let (lane, questions) = mpsc::channel(STREAM_READS_MAX);
-        tokio::spawn(run(service, questions));
+        kotoba_runtime::spawn(run(service, questions));
         lanes.insert(address.to_owned(), (lane.clone(), Instant::now()));
         Some(lane)
     }

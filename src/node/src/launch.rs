@@ -325,9 +325,9 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
         peers.set_members_of(&meta, level);
         // One task, so that an idle node wakes once for both.
-        tokio::spawn(join(peers.clone().gossip(node.gossip.clone()), monitor.run()));
+        kotoba_runtime::spawn(join(peers.clone().gossip(node.gossip.clone()), monitor.run()));
         node.server.attach(peers.clone());
-        let driving = tokio::spawn(driver.run(arriving, events));
+        let driving = kotoba_runtime::spawn(driver.run(arriving, events));
         Ok(Replicas { coordinator, views, timestamps_wanted: wanted, driving })
     }
 }

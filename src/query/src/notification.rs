@@ -8,7 +8,7 @@ use std::sync::{
 use super::{
     error::Position,
     excerpt::excerpt,
-    graph::{Graph, Schema},
+    graph::{DynGraph, Schema},
     parser::offset_of_name,
 };
 
@@ -93,7 +93,7 @@ impl Checks {
         self.open.load(Relaxed) == 0 && self.findings.cartesian_product.is_none()
     }
 
-    pub(super) async fn run<G: Graph>(&self, graph: &mut G, schema: &Schema) -> Vec<Notification> {
+    pub(super) async fn run(&self, graph: &mut dyn DynGraph, schema: &Schema) -> Vec<Notification> {
         let (open, mut found) = (self.open.load(Relaxed), Vec::new());
         found.extend(
             self.findings.cartesian_product.map(|at| cartesian_product(Position::in_text(&self.text, at))),

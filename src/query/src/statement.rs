@@ -178,12 +178,12 @@ impl Statement {
         }
         (session.run.schema, session.run.temporary_files) = (schema, session.graph.temporary_files());
         if let Some(projection) = projection {
-            session.use_projection(projection, Arc::clone(&planned.annotations), plan);
+            session.as_dyn().use_projection(projection, Arc::clone(&planned.annotations), plan);
         }
         if self.mode == Mode::Profile {
             session.run.profile = vec![Cell::default(); planned.plan.iter().map(Operator::size).sum()];
         }
-        session.resume_deletes(plan);
+        session.as_dyn().resume_deletes(plan);
         Ok(Cursor {
             pipeline: Pipeline::new(&planned.plan, 0, vec![Vec::new()]),
             session,
@@ -306,7 +306,7 @@ impl<G: Graph> Cursor<G> {
     }
 
     async fn read(&mut self) -> Result<(), Error> {
-        let mut next = self.pipeline.next(&self.planned.plan, &mut self.session);
+        let mut next = self.pipeline.next(&self.planned.plan, self.session.as_dyn());
         let levels = self.bound.levels;
         let outcome =
             match poll_fn(move |context| stack::with_levels(levels, || next.as_mut().poll(context))).await {
@@ -326,7 +326,7 @@ impl<G: Graph> Cursor<G> {
     }
 
     async fn end(&mut self) -> Result<(), Error> {
-        self.session.settle_deletes().await?;
+        self.session.as_dyn().settle_deletes().await?;
         if self.bound.writes {
             self.session.graph.end_changes().await?;
         }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     error::Error,
-    graph::Graph,
+    graph::DynGraph,
     temporal,
     value::{self, DateTime, Map, Value, Zone},
 };
@@ -16,7 +16,7 @@ pub(super) const TERMINATE: &str = "dbms.transactions.terminate";
 /// `SHOW TRANSACTIONS` without `YIELD` returns this many of its columns.
 pub(super) const DEFAULT_COLUMNS: usize = 10;
 
-/// An open transaction, as [`Graph::transactions`] reports it.
+/// An open transaction, as [`Graph::transactions`](crate::Graph::transactions) reports it.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct TransactionInfo {
@@ -46,7 +46,7 @@ pub struct TransactionInfo {
     pub memory_bytes: u64,
 }
 
-/// The outcome of [`Graph::terminate_transactions`] for one id.
+/// The outcome of [`Graph::terminate_transactions`](crate::Graph::terminate_transactions) for one id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Termination {
     /// The transaction's user, if the transaction was found.
@@ -65,7 +65,7 @@ impl Termination {
 
 /// Lists the transactions named by a list of id expressions, or all if there are none.
 pub(super) async fn show(
-    graph: &mut impl Graph,
+    graph: &mut dyn DynGraph,
     named: &Value,
     database: &str,
 ) -> Result<Vec<Vec<Value>>, Error> {
@@ -76,7 +76,7 @@ pub(super) async fn show(
     Ok(found.into_iter().map(|info| row(info, database)).collect())
 }
 
-pub(super) async fn terminate(graph: &mut impl Graph, named: &Value) -> Result<Vec<Vec<Value>>, Error> {
+pub(super) async fn terminate(graph: &mut dyn DynGraph, named: &Value) -> Result<Vec<Vec<Value>>, Error> {
     let ids = ids(named)?;
     let outcomes = graph.terminate_transactions(&ids).await?;
     let row = |(id, Termination { username, message })| {

@@ -37,9 +37,12 @@ mod interrupt;
 #[cfg(feature = "node")]
 pub mod log;
 #[cfg(feature = "node")]
+mod spawn;
+#[cfg(feature = "node")]
 mod timer;
 #[cfg(feature = "node")]
 pub use self::{
     interrupt::{Interrupt, Step},
+    spawn::spawn,
     timer::{left, sleep_until},
 };

@@ -263,21 +263,23 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
         close,
     };
     let network = config.tuning.network.clone();
-    let ended = tokio::spawn(async move {
+    let ended = kotoba_runtime::spawn(async move {
         let _lock = lock;
         let shutdown = told(closing.clone());
         let serving =
-            tokio::spawn(async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await });
+            kotoba_runtime::spawn(
+                async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await },
+            );
         #[cfg(not(madsim))]
         let bolt = bolt.map(|bolt| {
-            tokio::spawn(bolt.serve(
+            kotoba_runtime::spawn(bolt.serve(
                 bringing_up.services.clone(),
                 bringing_up.metrics.connections("bolt"),
                 closing,
             ))
         });
         #[cfg(not(madsim))]
-        let warning = tokio::spawn(exposure.log_warnings());
+        let warning = kotoba_runtime::spawn(exposure.log_warnings());
         let result = bringing_up.run(loader, stopping, serving).await;
         #[cfg(not(madsim))]
         warning.abort();
@@ -350,13 +352,13 @@ impl BringUp {
             Introduction::new(&self.services, &self.identity, &membership, self.config.zone.clone());
         let healing = Healing::new(&self.services, &self.identity, &membership);
         let node = self.assemble(membership, outcome, loader).await?;
-        let health = tokio::spawn(self.health.clone().watch(self.services.clone()));
+        let health = kotoba_runtime::spawn(self.health.clone().watch(self.services.clone()));
         let upgrade =
             Upgrade::new(&self.services, &node.handle, &node.peers, &self.hello, &self.config.data_dir);
-        let upgrading = tokio::spawn(upgrade.run());
-        let absences = tokio::spawn(self.services.clone().watch_absences(self.config.rebuild_after));
+        let upgrading = kotoba_runtime::spawn(upgrade.run());
+        let absences = kotoba_runtime::spawn(self.services.clone().watch_absences(self.config.rebuild_after));
         let comparing = Comparing::new(&self.services, self.config.replication.full_sync_interval);
-        let comparing = tokio::spawn(comparing.run());
+        let comparing = kotoba_runtime::spawn(comparing.run());
         let drain_limit = self.config.tuning.network.shutdown_timeout;
         let ended = tokio::select! {
             biased;
@@ -381,7 +383,7 @@ impl BringUp {
     async fn enter(&mut self) -> Result<Outcome, ClusterError> {
         let (waiting, mut told) = watch::channel(Vec::new());
         let services = self.services.clone();
-        let telling = tokio::spawn(async move {
+        let telling = kotoba_runtime::spawn(async move {
             while told.changed().await.is_ok() {
                 services.wait_for(told.borrow_and_update().clone());
             }
@@ -483,7 +485,7 @@ impl BringUp {
             queue: queue.clone(),
             data_dir: self.config.data_dir.clone(),
         };
-        tokio::spawn(scrubber.run());
+        kotoba_runtime::spawn(scrubber.run());
         self.services.open(Serving::new(
             coordinator,
             own_session,

@@ -1,6 +1,6 @@
 //! Listing and changing users, for statements and for gRPC.
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::Register;
 use kotoba_db_cluster_proto::v1;
@@ -13,11 +13,13 @@ use super::{Transactions, supervision::registry::PEER_TIMEOUT};
 
 impl Transactions {
     /// All users, with every change that was acknowledged before.
-    pub async fn list_users(&self, login: &Login) -> Result<Vec<UserInfo>, ClusterError> {
-        self.latest_registers().await?;
-        self.users.authorize(login, Some(Role::Admin), "listing users")?;
-        let accounts = self.users.accounts()?;
-        Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
+    pub fn list_users<'a>(&'a self, login: &'a Login) -> BoxFuture<'a, Result<Vec<UserInfo>, ClusterError>> {
+        Box::pin(async move {
+            self.latest_registers().await?;
+            self.users.authorize(login, Some(Role::Admin), "listing users")?;
+            let accounts = self.users.accounts()?;
+            Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
+        })
     }
 
     /// The user of a login. A client that is none is an admin.
@@ -74,37 +76,45 @@ impl Transactions {
     }
 
     /// Makes a change. When this returns, it holds at every node that answers.
-    pub async fn change_users(&self, login: &Login, mut change: Change) -> Result<(), ClusterError> {
-        self.users.authorize_change(login, &change)?;
-        self.users.prepare(login, &mut change).await?;
-        let by = login.name();
-        let needs_level =
-            |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
-        // A new cluster is on its way to the level.
-        self.latest_registers().await?;
-        let known = self.users.accounts()?;
-        if needs_level(&known, &known.with(&change)?) {
-            self.await_level(FeatureLevel::ROLES, self.deadline()).await?;
-        }
-        let mut outcome = None;
-        let changed = |stored: &[u8]| {
-            // This node knows the latest users now, and may not have before.
+    pub fn change_users<'a>(
+        &'a self,
+        login: &'a Login,
+        mut change: Change,
+    ) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(async move {
             self.users.authorize_change(login, &change)?;
-            let before = Accounts::decode(stored)?;
-            let after = before.with(&change)?;
-            if needs_level(&before, &after) && self.coordinator.handle.shared.level() < FeatureLevel::ROLES {
-                return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
+            self.users.prepare(login, &mut change).await?;
+            let by = login.name();
+            let needs_level =
+                |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
+            // A new cluster is on its way to the level.
+            self.latest_registers().await?;
+            let known = self.users.accounts()?;
+            if needs_level(&known, &known.with(&change)?) {
+                self.await_level(FeatureLevel::ROLES, self.deadline()).await?;
             }
-            let value = (after != before).then(|| after.encode());
-            outcome = Some((before, after));
-            Ok(value)
-        };
-        self.change_register(Register::Users, changed).await?;
-        if let Some((before, after)) = outcome {
-            log_changes(&before, &after, &by);
-        }
-        self.propagate_users().await;
-        Ok(())
+            let mut outcome = None;
+            let changed = |stored: &[u8]| {
+                // This node knows the latest users now, and may not have before.
+                self.users.authorize_change(login, &change)?;
+                let before = Accounts::decode(stored)?;
+                let after = before.with(&change)?;
+                if needs_level(&before, &after)
+                    && self.coordinator.handle.shared.level() < FeatureLevel::ROLES
+                {
+                    return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
+                }
+                let value = (after != before).then(|| after.encode());
+                outcome = Some((before, after));
+                Ok(value)
+            };
+            self.change_register(Register::Users, changed).await?;
+            if let Some((before, after)) = outcome {
+                log_changes(&before, &after, &by);
+            }
+            self.propagate_users().await;
+            Ok(())
+        })
     }
 
     /// Has every member fetch the latest users, which it does to list them.

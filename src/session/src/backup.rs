@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, ReadMode};
 use kotoba_db_cluster_proto::v1;
@@ -15,26 +16,28 @@ use super::{PAUSE, Transactions, commit::proposal::ANSWER, read::requests::Parti
 
 impl Transactions {
     /// Returns when everything below a fresh timestamp is written, and nothing more will be.
-    pub async fn begin_backup(self: &Arc<Self>) -> Result<v1::BeginBackupResponse, ClusterError> {
-        let shared = &self.coordinator.handle.shared;
-        let is_latest = self.hears_meta_group().await?;
-        // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
-        let is_unused = shared.reserved.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
-        if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
-            return Ok(v1::BeginBackupResponse::default());
-        }
-        // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
-        self.allocate_timestamp(self.deadline()).await?;
-        let registers = shared.registers().encode().into();
-        let mut reader = self.begin().await?;
-        reader.only_reads();
-        // Every intent blocks one of these two reads.
-        for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
-            let ask =
-                |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
-            reader.ask(self.partitions().map(ask).collect()).await?;
-        }
-        Ok(v1::BeginBackupResponse { number: reader.timestamp.0, registers })
+    pub fn begin_backup(self: &Arc<Self>) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
+        Box::pin(async move {
+            let shared = &self.coordinator.handle.shared;
+            let is_latest = self.hears_meta_group().await?;
+            // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
+            let is_unused = shared.reserved.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
+            if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
+                return Ok(v1::BeginBackupResponse::default());
+            }
+            // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
+            self.allocate_timestamp(self.deadline()).await?;
+            let registers = shared.registers().encode().into();
+            let mut reader = self.begin().await?;
+            reader.only_reads();
+            // Every intent blocks one of these two reads.
+            for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+                let ask =
+                    |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
+                reader.ask(self.partitions().map(ask).collect()).await?;
+            }
+            Ok(v1::BeginBackupResponse { number: reader.timestamp.0, registers })
+        })
     }
 
     /// Whether this node knows all that the meta group has decided. A node that may have missed transactions waits until it does.

@@ -85,7 +85,7 @@ pub(super) struct Server(pub(super) Weak<Transactions>);
 impl CallHandler for Server {
     fn handle(&self, request: Bytes, reply: CallReplier) {
         let Some(transactions) = self.0.upgrade() else { return reply.reply(Bytes::new()) };
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let within = transactions.coordinator.deadline;
             let served = timeout(within, transactions.serve_call(&request))
                 .await

@@ -137,7 +137,7 @@ impl Transactions {
         index_directory: Option<IndexDirectory>,
     ) -> Result<Arc<Self>, ClusterError> {
         let (oracle, asked) = mpsc::unbounded_channel();
-        tokio::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
+        kotoba_runtime::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
         let own = locks::resolver::coordinator_id(
             coordinator.handle.shared.peer,
             u64::from_le_bytes(random_bytes()?),
@@ -171,22 +171,22 @@ impl Transactions {
             application: Arc::new(Client::new(Protocol::Embedded, Login::trusted(), None)),
             long_statements: LongStatements::default(),
         });
-        tokio::spawn(timestamp::oracle::provide(Arc::downgrade(&transactions), timestamps_wanted));
+        kotoba_runtime::spawn(timestamp::oracle::provide(Arc::downgrade(&transactions), timestamps_wanted));
         transactions
             .coordinator
             .peers
             .set_call_handler(Arc::new(calls::Server(Arc::downgrade(&transactions))));
         let (hooks, asked) = mpsc::unbounded_channel();
         transactions.coordinator.hooks.get_or_init(|| hooks);
-        tokio::spawn(commit::single_writes::run(Arc::downgrade(&transactions), asked));
-        tokio::spawn(schema::catalogue::keep(Arc::downgrade(&transactions)));
-        tokio::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
-        tokio::spawn(locks::cleanup::run(Arc::downgrade(&transactions)));
-        tokio::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(commit::single_writes::run(Arc::downgrade(&transactions), asked));
+        kotoba_runtime::spawn(schema::catalogue::keep(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(locks::cleanup::run(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
         ProjectionService::start(&transactions);
-        tokio::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
-        tokio::spawn(history::retention::advance(Arc::downgrade(&transactions)));
-        tokio::spawn(history::retention::collect(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(history::retention::advance(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(history::retention::collect(Arc::downgrade(&transactions)));
         ClosingService::start(&transactions);
         SearchService::start(&transactions, index_directory);
         Ok(transactions)

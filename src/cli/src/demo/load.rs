@@ -79,7 +79,7 @@ impl Load {
         for share in shares.into_iter().filter(|share| !share.is_empty()) {
             let session = client.session(None)?;
             let work = work(session, share, Arc::clone(&load.stop), Arc::clone(&load.writes));
-            load.writers.push(tokio::spawn(work));
+            load.writers.push(kotoba_runtime::spawn(work));
         }
         Ok(load)
     }

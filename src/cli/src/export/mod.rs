@@ -142,7 +142,7 @@ impl Scan {
     /// Reads on while what was read is written down.
     fn begin(self) -> Pages {
         let (pages, read) = mpsc::channel(1);
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let mut resume = Some(Bytes::new());
             while let Some(at) = resume.take() {
                 let page = self.page(at).await;

@@ -31,7 +31,7 @@ pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), Clu
     let config = config.map_err(broken)?.build();
     let (mut editor, words) = (Editor::with_config(config).map_err(broken)?, Words::new(&shell.parameters));
     editor.set_helper(Some(words.clone()));
-    tokio::spawn(timeout(SEARCH, words.clone().ask(client.clone())));
+    kotoba_runtime::spawn(timeout(SEARCH, words.clone().ask(client.clone())));
     let mut history = HistoryFile::load(&mut editor);
     output::message(GREETING);
     let mut splitter = Splitter::default();

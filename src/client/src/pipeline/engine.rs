@@ -351,7 +351,7 @@ impl Engine {
         }
         self.refreshed = Some(now);
         let (client, events) = (self.client.clone(), self.events.clone());
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             // Where no node answers, what is known stays; the engine may be gone by then.
             let _ = client.refresh().await;
             let _ = events.send(Event::Refreshed).await;

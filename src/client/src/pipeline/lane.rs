@@ -61,7 +61,7 @@ impl Lane {
         self.stream = Some(stream);
         self.generation += 1;
         let (generation, address) = (self.generation, self.address.clone());
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let ended = carry(index, channel, requests, &events).await;
             let error = Purpose::Write.failure(&ended, &address);
             // The engine is gone where this fails, and with it whoever would care.

@@ -165,7 +165,7 @@ impl Pipeline {
     ) -> Self {
         let (jobs, queue) = mpsc::channel(QUEUE);
         let engine = engine::Engine::new(client.clone(), options, Box::new(on_completion));
-        Self { jobs, engine: tokio::spawn(engine.run(queue)), client: client.clone(), last_id: 0 }
+        Self { jobs, engine: kotoba_runtime::spawn(engine.run(queue)), client: client.clone(), last_id: 0 }
     }
 
     /// Hands over one write; waits while the window is full.

@@ -524,7 +524,7 @@ impl NodeHandle {
             self.shared.hints.read().expect("no holder of this lock panics").iter().filter_map(led).collect();
         let handing_over = led.into_iter().map(|(group, hint)| {
             let handle = self.clone();
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 let mut changes = handle.shared.changes.subscribe();
                 if let Ok(TransferOutcome::SteppedDown) = handle.transfer(group, None).await {
                     let own = handle.shared.peer;

@@ -104,7 +104,7 @@ impl PeerService for PeerServer {
         let frames = FrameStream::new(Arc::clone(&queue), connection, self.hello.brief());
         let peer = member.record.peer;
         peers.note_connection(peer);
-        tokio::spawn(async move { receive(&peers, peer, &queue, connection, &mut inbound).await });
+        kotoba_runtime::spawn(async move { receive(&peers, peer, &queue, connection, &mut inbound).await });
         Ok(Response::new(Box::pin(frames.map(Ok))))
     }
 
@@ -120,7 +120,7 @@ impl PeerService for PeerServer {
         // Nothing is said on the way back; the channel closes when reading is over.
         let (open, answers) = mpsc::channel(1);
         let sender_gone = member.dropped();
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             tokio::select! {
                 biased;
                 () = receive_bulk(&peers, peer, inbound) => {}

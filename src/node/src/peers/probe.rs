@@ -33,7 +33,7 @@ impl Prober {
         let (requests, mut requested) = mpsc::channel(1);
         let round_trip = Arc::new(Mutex::new(None));
         let result = Arc::clone(&round_trip);
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             while requested.recv().await.is_some() {
                 let Ok(mut client) = connect(&peers, &address, None).await else { continue };
                 while let Some(took) = call(&peers, &address, &mut client).await {

@@ -72,7 +72,7 @@ impl RelayTunnel {
             |status| io::Error::other(format!("through the relay at {address}: {}", status_story(&status)));
         let inbound = RelayServiceClient::new(channel).tunnel(request).await.map_err(refused)?.into_inner();
         let (near, far) = duplex(CHUNK_BYTES_MAX);
-        tokio::spawn(splice(Box::new(far), inbound, outbound));
+        kotoba_runtime::spawn(splice(Box::new(far), inbound, outbound));
         Ok(Box::new(near))
     }
 }
@@ -113,7 +113,7 @@ impl RelayService for PeerServer {
         let socket = socket.map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
         let (outbound, chunks) = mpsc::channel(CHUNKS_QUEUED_MAX);
         let caller_gone = caller.dropped();
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             tokio::select! {
                 biased;
                 () = splice(socket, request.into_inner(), outbound) => {}

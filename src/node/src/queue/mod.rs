@@ -138,7 +138,7 @@ impl Queue {
             counts: Arc::clone(&counts),
             settings,
         };
-        tokio::spawn(keeper.run(arriving));
+        kotoba_runtime::spawn(keeper.run(arriving));
         Self { asks, counts, coordinator, own_session, nameless: Arc::default() }
     }
 

@@ -93,7 +93,7 @@ impl Barriers {
         if ask {
             let handle = self.handle.clone();
             // The answer is noted where it arrives; without one the age goes on growing.
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 let question = handle.read(group, ReadMode::Index, ReadUntil::Confirmed);
                 drop(timeout(QUESTION_TIMEOUT, question).await);
             });
@@ -211,7 +211,7 @@ impl Barriers {
         questions.waiting.push((group, reply));
         if !questions.under_way {
             questions.under_way = true;
-            tokio::spawn(Arc::clone(self).ask_all(peer));
+            kotoba_runtime::spawn(Arc::clone(self).ask_all(peer));
         }
         answer
     }

@@ -50,7 +50,7 @@ impl ForwardHandler for ForwardedWrites {
         }
         drop(to);
         let routing = Arc::clone(&self.routing);
-        tokio::spawn(send_answers(partitions, answers, reply, routing));
+        kotoba_runtime::spawn(send_answers(partitions, answers, reply, routing));
     }
 }
 

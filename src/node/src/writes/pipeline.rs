@@ -270,7 +270,7 @@ impl Pipeline {
             }
             Need::Edge { edge, hint } => {
                 let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
-                tokio::spawn(async move {
+                kotoba_runtime::spawn(async move {
                     let found = coordinator.find_edge(edge, hint).await;
                     // A pipeline that is gone does not want to know.
                     let _ = events.send(Event::Edge(token, found));
@@ -282,7 +282,7 @@ impl Pipeline {
     /// Asks whether an edge or a version has the CID of a node that was not found.
     fn ask_kind(&self, token: u64, cid: Cid) {
         let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let why = coordinator.why_no_node(cid).await;
             let _ = events.send(Event::Kind(token, why));
         });
@@ -291,7 +291,7 @@ impl Pipeline {
     /// Asks the node's transactions.
     fn ask_for(&self, token: u64, hook: TransactionHook) {
         let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let _ = events.send(Event::TransactionHook(token, coordinator.hook(hook).await));
         });
     }

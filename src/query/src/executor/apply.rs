@@ -4,11 +4,10 @@ use super::{
     super::{
         error::Error,
         eval::put,
-        graph::Graph,
         plan::{Names, Operator, Plan, RowOrder, Slot},
         value::Value,
     },
-    Output, Pipeline, Row, Run, Session, Stage, State, arguments, memory,
+    DynContext, Output, Pipeline, Row, Run, Stage, State, arguments, memory,
 };
 
 /// Bytes of results that are buffered to restore their order, and the part of the statement's limit that they may take.
@@ -48,11 +47,11 @@ impl Inner {
     }
 
     /// The next output rows, whose origins are places in `self.rows`.
-    pub(super) async fn next<G: Graph>(
+    pub(super) async fn next(
         &mut self,
         plan: &Plan,
         join: Join<'_>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Option<Vec<Row>>, Error> {
         if let Some(mut found) = self.pipeline.next(plan, session).await? {
             for row in &mut found {
@@ -85,12 +84,12 @@ impl Inner {
 }
 
 impl Stage {
-    pub(super) async fn apply<G: Graph>(
+    pub(super) async fn apply(
         &mut self,
         plan: &Plan,
         join: Join<'_>,
         order: RowOrder,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let first = if order == RowOrder::InputPrefix { 1 } else { session.run.batch };
@@ -121,12 +120,12 @@ impl Stage {
     }
 
     /// Buffers all matches of some rows and sorts them. If they do not fit, it starts again with fewer rows: the plan only reads.
-    async fn apply_in_order<G: Graph>(
+    async fn apply_in_order(
         &mut self,
         mut inner: Inner,
         plan: &Plan,
         join: Join<'_>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let bytes_max = BUFFER_BYTES_MAX.min(session.run.meter.bytes_max() / BUFFER_SHARE);
         let (mut buffer, before, count) = (Vec::new(), session.run.meter.held_bytes(), inner.rows.len());
@@ -184,10 +183,10 @@ impl Stage {
         self.batch_max.unwrap_or(run.batch)
     }
 
-    pub(super) async fn union<G: Graph>(
+    pub(super) async fn union(
         &mut self,
         parts: &[(Plan, Names)],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let (State::New, Some((first, _))) = (&self.state, parts.first()) {
             let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };

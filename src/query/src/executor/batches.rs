@@ -10,13 +10,12 @@ use super::{
     super::{
         error::Error,
         eval::{Overlay, put},
-        graph::Graph,
         meter::{Holding, Meter, node_bytes, relationship_bytes},
         parser::ast::OnError,
         plan::{Batches, Consumer, Slot},
         value::Value,
     },
-    BATCH, Output, Pipeline, Row, Run, STEP_WORK, Session, Stage, State, arguments,
+    BATCH, DynContext, Output, Pipeline, Row, Run, STEP_WORK, Stage, State, arguments,
     rows::row_count,
     session::EntityIds,
 };
@@ -38,10 +37,10 @@ pub(super) struct Batching {
 }
 
 impl Stage {
-    pub(super) async fn batches<G: Graph>(
+    pub(super) async fn batches(
         &mut self,
         batches: &Batches,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let size =
             usize::try_from(row_count(&batches.rows, "OF .. ROWS", &session.run)?).unwrap_or(usize::MAX);
@@ -94,12 +93,12 @@ impl Stage {
     }
 
     /// The rows of a batch that fails or is skipped stay, with null in the subquery's columns.
-    async fn batch_with_status<G: Graph>(
+    async fn batch_with_status(
         &mut self,
         batches: &Batches,
         rows: &[Row],
         is_broken: &mut bool,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Row>, Error> {
         let (counters, held, is_started) = (session.run.counters, self.held.bytes(), !*is_broken);
         let outcome = if is_started { Some(self.batch(batches, rows, session).await) } else { None };
@@ -146,11 +145,11 @@ impl Stage {
         result.retain(&mut self.held, NAME, meter).map(|()| result)
     }
 
-    async fn batch<G: Graph>(
+    async fn batch(
         &mut self,
         batches: &Batches,
         rows: &[Row],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Row>, Error> {
         let Batches { plan, imports, exports, .. } = batches;
         let (counters, held) = (session.run.counters, self.held.bytes());
@@ -208,7 +207,7 @@ impl Run {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     /// The entities in the rows are those of an earlier transaction: changing them as they are would undo what others did since.
     async fn read_again(&mut self, rows: &[Row], slots: &[Slot]) -> Result<(), Error> {
         let ids = entities_in(rows, slots, &self.run.meter)?;

@@ -6,21 +6,20 @@ use super::{
     super::{
         error::Error,
         eval::{Values, evaluate, kind_name, put},
-        graph::Graph,
         meter::VALUE_BYTES,
         plan::{Creation, Expr},
         value::{Map, Node, Value},
     },
-    Output, STEP_WORK, Session, Stage,
+    DynContext, Output, STEP_WORK, Stage,
     rows::bind_path,
     set::check_storable,
 };
 
 impl Stage {
-    pub(super) async fn create<G: Graph>(
+    pub(super) async fn create(
         &mut self,
         creations: &[Creation],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.all_input("CREATE", &session.run.meter)? else { return Ok(Output::Hungry) };
         for row in &mut rows {
@@ -33,7 +32,7 @@ impl Stage {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     /// Creates a pattern, and puts its parts into a row.
     pub(super) async fn create(&mut self, creations: &[Creation], row: &mut Values) -> Result<(), Error> {
         for creation in creations {

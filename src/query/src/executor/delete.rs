@@ -9,11 +9,11 @@ use super::{
     super::{
         error::Error,
         eval::{evaluate, kind_name},
-        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
+        graph::{Direction, Expansion, Hop, NodeFilter},
         plan::{Expr, Operator, Plan},
         value::{Map, Node, NodeId, Value},
     },
-    BATCH, Output, ROW_WORK, Run, STEP_WORK, Session, Stage,
+    BATCH, DynContext, Output, ROW_WORK, Run, STEP_WORK, Stage,
     session::EntityIds,
 };
 
@@ -36,11 +36,11 @@ impl PendingDeletes {
 }
 
 impl Stage {
-    pub(super) async fn delete<G: Graph>(
+    pub(super) async fn delete(
         &mut self,
         entities: &[Expr],
         detaches: bool,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
         let mut doomed = EntityIds::default();
@@ -73,7 +73,7 @@ impl Stage {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     /// Takes over the transaction's pending deletes, at the start of a statement.
     pub(crate) fn resume_deletes(&mut self, plan: &Plan) {
         fn deletes(operator: &Operator) -> bool {

@@ -8,12 +8,12 @@ use std::{
 use super::{
     super::{
         error::Error,
-        graph::{Direction, Expansion, Graph, NodeFilter},
+        graph::{Direction, Expansion, NodeFilter},
         parser::ast::Shortest,
         plan::ShortestPath,
         value::{NodeId, RelationshipId, Value},
     },
-    BATCH, ROW_WORK, Row, STEP_WORK, Session, Stage,
+    BATCH, DynContext, ROW_WORK, Row, STEP_WORK, Stage,
     expand::Matcher,
     memory::hops_bytes,
     shortest::{Step, step_row},
@@ -25,11 +25,11 @@ const NAME: &str = "shortestPath() with a condition that the shortest path does 
 type Ways = BTreeMap<NodeId, Vec<Vec<Step>>>;
 
 impl Stage {
-    pub(super) async fn detours<G: Graph>(
+    pub(super) async fn detours(
         &mut self,
         sought: &ShortestPath,
         mut row: Row,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Row>, Error> {
         let mut found = Vec::new();
         let ends = [sought.expand.from, sought.expand.to].map(|slot| row.values.get(slot).cloned());
@@ -55,12 +55,12 @@ impl Stage {
     }
 
     /// Adds to each path each relationship that it has not taken yet.
-    async fn lengthen<G: Graph>(
+    async fn lengthen(
         &mut self,
         ways: Ways,
         sought: &ShortestPath,
         row: &mut Row,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Ways, Error> {
         let (expand, mut longer) = (&sought.expand, Ways::new());
         for part in Vec::from_iter(ways).chunks(BATCH) {

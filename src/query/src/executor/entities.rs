@@ -4,11 +4,10 @@ use std::{borrow::Cow, cell::RefCell, sync::Arc};
 
 use kotoba_base::hashed::HashMap;
 
-use super::{Halt, Run, Session, batch::Column};
+use super::{DynContext, Halt, Run, batch::Column};
 use crate::{
     error::Error,
     eval::kind_name,
-    graph::Graph,
     meter::{BYTES_PER_UNIT, Holding},
     projection::{Cell, DenseId, EntityKind, NO_ID, Projection},
     value::Value,
@@ -166,7 +165,7 @@ impl Run {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     /// Reads the entities that the last step has missed. Returns how many.
     pub(super) async fn fetch_missing(&mut self) -> Result<usize, Error> {
         let [mut nodes, mut relationships] = self.run.entities.missing.take();

@@ -8,11 +8,11 @@ use super::{
     super::{
         error::Error,
         eval::{Environment, Values, equal, evaluate, kind_name, put, truth},
-        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
+        graph::{Direction, Expansion, Hop, NodeFilter},
         plan::{Expand, Expr, Slot},
         value::{Node, NodeId, Relationship, Value},
     },
-    Output, Row, Session, Stage, State,
+    DynContext, Output, Row, Stage, State,
     memory::hops_bytes,
     scan::{no_relationship, node_filter, with},
 };
@@ -135,10 +135,10 @@ pub(super) fn starts(rows: &[Row], slot: Slot) -> Result<(Vec<NodeId>, Vec<Vec<u
 }
 
 impl Stage {
-    pub(super) async fn expand<G: Graph>(
+    pub(super) async fn expand(
         &mut self,
         expand: &Expand,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
@@ -202,10 +202,10 @@ impl Stage {
     }
 
     /// The ends of relationships that are known, as the pattern's direction has it.
-    pub(super) async fn endpoints<G: Graph>(
+    pub(super) async fn endpoints(
         &mut self,
         expand: &Expand,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let mut known: Vec<(usize, Arc<Relationship>)> = Vec::new();
@@ -252,12 +252,12 @@ impl Stage {
     }
 
     /// `startNode()` and `endNode()`.
-    pub(super) async fn find_endpoint<G: Graph>(
+    pub(super) async fn find_endpoint(
         &mut self,
         relationship: &Expr,
         slot: Slot,
         is_start: bool,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let (mut places, mut ids) = (Vec::new(), Vec::new());

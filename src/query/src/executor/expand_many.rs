@@ -8,13 +8,13 @@ use super::{
     super::{
         error::Error,
         eval::{Values, put},
-        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
+        graph::{Direction, Expansion, Hop, NodeFilter},
         meter::{node_bytes, relationship_bytes},
         parser::ast::Length,
         plan::Expand,
         value::{Node, NodeId, Path, Relationship, RelationshipId, Value},
     },
-    BATCH, Output, ROW_WORK, Row, Run, Session, Stage, State,
+    BATCH, DynContext, Output, ROW_WORK, Row, Run, Stage, State,
     expand::{Matcher, is_node, matches_node},
     memory::hops_bytes,
     scan::node_filter,
@@ -92,11 +92,11 @@ impl Way {
 }
 
 impl Stage {
-    pub(super) async fn expand_many<G: Graph>(
+    pub(super) async fn expand_many(
         &mut self,
         expand: &Expand,
         length: Length,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let State::ExpandMany(walking) = &mut self.state else {
             return self.begin_walking(expand, length, &session.run);

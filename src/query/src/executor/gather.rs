@@ -7,11 +7,10 @@ use super::{
         error::Error,
         eval::{Values, evaluate, put},
         fragment::{Fragment, Scanned},
-        graph::Graph,
         plan::{Gather, Plan},
         value::{Node, Value},
     },
-    Halt, Output, Row, Run, Session, Stage, State,
+    DynContext, Halt, Output, Row, Run, Stage, State,
     batch::Batch,
     inbox::Inbox,
 };
@@ -23,10 +22,10 @@ pub(super) struct Gathering {
 }
 
 impl Stage {
-    pub(super) async fn gather_rows<G: Graph>(
+    pub(super) async fn gather_rows(
         &mut self,
         gather: &Gather,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if self.inbox.take(1).is_some() {
             let mut fragment = gather.fragment.clone();

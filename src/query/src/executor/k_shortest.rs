@@ -8,14 +8,12 @@ use std::sync::Arc;
 use kotoba_base::hashed::HashMap;
 
 use super::{
-    BATCH, ROW_WORK, Row, STEP_WORK, Session, Stage,
+    BATCH, DynContext, ROW_WORK, Row, STEP_WORK, Stage,
     expand::Matcher,
     memory::hops_bytes,
     shortest::{Step, step_row},
 };
-use crate::{
-    Error, Expansion, Graph, Node, NodeFilter, NodeId, Value, parser::ast::Selector, plan::ShortestPath,
-};
+use crate::{Error, Expansion, Node, NodeFilter, NodeId, Value, parser::ast::Selector, plan::ShortestPath};
 
 const NAME: &str = "SHORTEST";
 /// What a neighbourhood keeps for a step.
@@ -44,13 +42,13 @@ struct Trails<'n> {
 
 impl Stage {
     /// Adds the rows of the selected paths between the ends in a row.
-    pub(super) async fn k_shortest<G: Graph>(
+    pub(super) async fn k_shortest(
         &mut self,
         sought: &ShortestPath,
         selector: Selector,
         mut row: Row,
         found: &mut Vec<Row>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let ends = [sought.expand.from, sought.expand.to].map(|slot| row.values.get(slot).cloned());
         let [Some(Value::Node(from)), Some(Value::Node(to))] = ends else { return Ok(()) };
@@ -85,12 +83,12 @@ impl Stage {
     }
 
     /// Adds the steps that enter the frontier.
-    async fn widen<G: Graph>(
+    async fn widen(
         &mut self,
         near: &mut Neighbourhood,
         sought: &ShortestPath,
         row: &mut Row,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let expand = &sought.expand;
         near.radius += 1;

@@ -2,9 +2,9 @@
 
 use std::{mem::take, sync::Arc};
 
-use super::{Output, ROW_WORK, Row, Session, Stage, State, scan::with};
+use super::{DynContext, Output, ROW_WORK, Row, Stage, State, scan::with};
 use crate::{
-    CsvReader, Error, Failure, Graph, Value,
+    CsvReader, Error, Failure, Value,
     eval::{evaluate, kind_name, put},
     plan::LoadCsv,
 };
@@ -17,10 +17,10 @@ pub(super) struct Loading {
 }
 
 impl Stage {
-    pub(super) async fn load_csv<G: Graph>(
+    pub(super) async fn load_csv(
         &mut self,
         load: &LoadCsv,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let mut loading = match take(&mut self.state) {
             State::LoadCsv(loading) => loading,
@@ -53,7 +53,7 @@ impl Stage {
 }
 
 impl Loading {
-    fn open<G: Graph>(load: &LoadCsv, mut row: Row, session: &Session<G>) -> Result<Self, Error> {
+    fn open(load: &LoadCsv, mut row: Row, session: &DynContext<'_>) -> Result<Self, Error> {
         let url = match evaluate(&load.url, &mut row.values, &session.run.env())? {
             Value::String(url) => url,
             other => {

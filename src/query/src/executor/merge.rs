@@ -6,12 +6,11 @@ use super::{
     super::{
         error::Error,
         eval::{Environment, Key, Values, all, equal, evaluate, order, put, show},
-        graph::Graph,
         meter::Holding,
         plan::{Creation, Merge},
         value::Value,
     },
-    Output, Pipeline, Row, STEP_WORK, Session, Stage, arguments,
+    DynContext, Output, Pipeline, Row, STEP_WORK, Stage, arguments,
     rows::bind_path,
     session::EntityIds,
     set::Watch,
@@ -21,10 +20,10 @@ const NAME: &str = "MERGE";
 
 impl Stage {
     /// Has the effect of merging one row after the other. Rows with an identity share their search.
-    pub(super) async fn merge<G: Graph>(
+    pub(super) async fn merge(
         &mut self,
         merge: &Merge,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
         let (mut results, mut input) = (Vec::new(), std::mem::take(&mut self.held));
@@ -41,12 +40,12 @@ impl Stage {
 
     /// Merges rows until an action changes what a later row looks for, or what it would find.
     /// Returns their number, at least 1.
-    async fn merge_batch<G: Graph>(
+    async fn merge_batch(
         &mut self,
         merge: &Merge,
         rows: &mut [Row],
         results: &mut Vec<Row>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<usize, Error> {
         let mut keys = Vec::new();
         for row in &mut *rows {

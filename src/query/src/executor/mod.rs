@@ -58,12 +58,11 @@ pub(crate) use self::{
     gather::run_over,
     memory::rows_bytes,
     pipeline::Pipeline,
-    session::{Run, Session},
+    session::{DynContext, Run, Session},
 };
 use super::{
     error::Error,
     eval::Values,
-    graph::Graph,
     meter::{Holding, Meter},
     plan::{Annotation, Operator},
     search::TextCursor,
@@ -215,11 +214,11 @@ impl Stage {
     }
 
     /// Takes one step. `arguments` are the rows that the plan began with.
-    async fn advance<G: Graph>(
+    async fn advance(
         &mut self,
         operator: &Operator,
         arguments: &Batch,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Halt> {
         if operator.is_relational() || matches!(operator, Operator::Projected(_)) {
             return self.work(operator, arguments, &session.run);
@@ -233,10 +232,10 @@ impl Stage {
         Ok(output)
     }
 
-    async fn call_graph<G: Graph>(
+    async fn call_graph(
         &mut self,
         operator: &Operator,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         match operator {
             _ if matches!(self.state, State::Ready(_)) => Ok(self.drain(&session.run)),

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{
-    BATCH, Output, ROW_WORK, STEP_WORK, Session, Stage, State,
+    BATCH, DynContext, Output, ROW_WORK, STEP_WORK, Stage, State,
     batch::Column,
     entities::Detail,
     seek::{Joining, REQUESTS_MAX, Requests},
 };
 use crate::{
-    Direction, EntityKind, EntityRef, Error, Expansion, Graph, IndexKey, NodeFilter, Read, Value,
+    Direction, EntityKind, EntityRef, Error, Expansion, IndexKey, NodeFilter, Read, Value,
     eval::{Items, equal, evaluate, kind_name, put},
     plan::{Expr, Slot},
     projection::{DenseId, NO_ID, Projection},
@@ -18,11 +18,11 @@ use crate::{
 const NAME: &str = "A seek by id";
 
 impl Stage {
-    pub(super) async fn numeric_id<G: Graph>(
+    pub(super) async fn numeric_id(
         &mut self,
         entity: &Expr,
         slot: Slot,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if self.inbox.rows.is_empty()
             && let (Expr::Slot(source), Some(batch)) = (entity, self.inbox.batches.front_mut())
@@ -56,12 +56,12 @@ impl Stage {
         Ok(Output::Rows(rows))
     }
 
-    pub(super) async fn seek_numeric_ids<G: Graph>(
+    pub(super) async fn seek_numeric_ids(
         &mut self,
         kind: EntityKind,
         slot: Slot,
         list: &Expr,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let Some(mut rows) = self.inbox.take_many(session.run.batch) else {
@@ -99,8 +99,8 @@ impl Stage {
     }
 }
 
-impl<G: Graph> Session<G> {
-    /// Like [`Graph::seek_numeric_ids`]. A statement that only reads uses the projection, once that has its index.
+impl DynContext<'_> {
+    /// Like [`Graph::seek_numeric_ids`](crate::Graph::seek_numeric_ids). A statement that only reads uses the projection, once that has its index.
     async fn entities_with_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Error> {
         if let Some(projection) = self.run.projection.clone().filter(|_| self.run.only_reads) {
             let Some(found) = projection.with_numeric_ids(kind, ids) else {

@@ -7,13 +7,12 @@ use std::{
 };
 
 use super::{
-    Halt, Output, ROW_WORK, Row, STEP_WORK, Satisfied, Session, Stage, State, batch::Batch, inbox::Inbox,
+    DynContext, Halt, Output, ROW_WORK, Row, STEP_WORK, Satisfied, Stage, State, batch::Batch, inbox::Inbox,
     seek,
 };
 use crate::{
     error::Error,
     eval::Values,
-    graph::Graph,
     meter::Meter,
     plan::{Operator, Plan},
     stack,
@@ -69,10 +68,10 @@ impl Pipeline {
     }
 
     /// Some more rows. `None`: those were all, and it is closed.
-    pub(crate) fn next<'a, G: Graph>(
+    pub(crate) fn next<'a>(
         &'a mut self,
         plan: &'a Plan,
-        session: &'a mut Session<G>,
+        session: &'a mut DynContext<'_>,
     ) -> Next<'a, Vec<Row>> {
         Box::pin(async move {
             loop {
@@ -97,10 +96,10 @@ impl Pipeline {
     }
 
     /// The same, as a batch.
-    pub(super) fn next_batch<'a, G: Graph>(
+    pub(super) fn next_batch<'a>(
         &'a mut self,
         plan: &'a Plan,
-        session: &'a mut Session<G>,
+        session: &'a mut DynContext<'_>,
     ) -> Next<'a, Batch> {
         Box::pin(async move {
             Ok(match stack::with_room(pin!(self.run(plan, session))).await? {
@@ -112,7 +111,7 @@ impl Pipeline {
     }
 
     /// The next output of the last stage, which is never empty.
-    async fn run<G: Graph>(&mut self, plan: &Plan, session: &mut Session<G>) -> Result<Output, Error> {
+    async fn run(&mut self, plan: &Plan, session: &mut DynContext<'_>) -> Result<Output, Error> {
         let input = match self.input.take() {
             Some(Input::Rows(rows)) if !rows.is_empty() => Output::Rows(rows),
             Some(Input::Batch(batch)) if !batch.is_empty() => Output::Batch(batch),
@@ -235,7 +234,7 @@ impl Stage {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     /// Does what a halted step waits for.
     async fn resolve(&mut self, halt: Halt, inbox: &mut Inbox) -> Result<(), Error> {
         match halt {

@@ -1,8 +1,8 @@
 //! Calls of procedures.
 
-use super::{Output, Row, Session, Stage, State};
+use super::{DynContext, Output, Row, Stage, State};
 use crate::{
-    EntityKind, Error, Graph, HistoryProcedure, Procedure, Value,
+    EntityKind, Error, HistoryProcedure, Procedure, Value,
     eval::{all, put},
     plan::{Expr, Slot},
     search::TextCursor,
@@ -18,13 +18,13 @@ pub(super) struct HistoryCall {
 }
 
 impl Stage {
-    pub(super) async fn call<G: Graph>(
+    pub(super) async fn call(
         &mut self,
         procedure: &Procedure,
         arguments: &[Expr],
         columns: &[(usize, Slot)],
         is_void: bool,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let Some(entity) = procedure.text_search() {
             return Box::pin(self.search_text(procedure, entity, arguments, columns, session)).await;
@@ -56,13 +56,13 @@ impl Stage {
         Ok(Output::Rows(found))
     }
 
-    async fn call_history<G: Graph>(
+    async fn call_history(
         &mut self,
         procedure: &Procedure,
         history: HistoryProcedure,
         arguments: &[Expr],
         columns: &[(usize, Slot)],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let State::History(call) = &mut self.state else {
             let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
@@ -86,13 +86,13 @@ impl Stage {
         Ok(Output::Rows(rows))
     }
 
-    async fn search_text<G: Graph>(
+    async fn search_text(
         &mut self,
         procedure: &Procedure,
         entity: EntityKind,
         arguments: &[Expr],
         columns: &[(usize, Slot)],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let State::Search(search) = &mut self.state else {
             let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };

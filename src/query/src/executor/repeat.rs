@@ -1,12 +1,12 @@
 //! Quantified path patterns. The search is depth-first by batches, so its memory grows only with the length of the paths.
 
 use super::{
-    Output, Row, Session, Stage, State,
+    DynContext, Output, Row, Stage, State,
     apply::{Inner, Join},
     memory::rows_bytes,
 };
 use crate::{
-    Error, Graph,
+    Error,
     parser::ast::Length,
     plan::{Plan, RowOrder, Slot},
 };
@@ -24,13 +24,13 @@ pub(super) struct Iteration {
 }
 
 impl Stage {
-    pub(super) async fn repeat<G: Graph>(
+    pub(super) async fn repeat(
         &mut self,
         plan: &Plan,
         columns: &[Slot],
         length: Length,
         order: RowOrder,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if !matches!(self.state, State::Repeat(_)) {
             self.state = State::Repeat(Vec::new());

@@ -6,12 +6,12 @@ use super::{
     super::{
         error::Error,
         eval::{Environment, Values, evaluate, kind_name, put},
-        graph::{Direction, Graph, NodeFilter, Page},
+        graph::{Direction, NodeFilter, Page},
         meter::{node_bytes, relationship_bytes},
         plan::{Expand, Expr, Slot},
         value::{Node, Relationship, Value},
     },
-    Inbox, Output, ROW_WORK, Row, Session, Stage, State,
+    DynContext, Inbox, Output, ROW_WORK, Row, Stage, State,
     expand::Matcher,
     memory::estimate,
 };
@@ -58,12 +58,12 @@ impl Scan {
 }
 
 impl Stage {
-    pub(super) async fn scan_nodes<G: Graph>(
+    pub(super) async fn scan_nodes(
         &mut self,
         slot: Slot,
         labels: &[Arc<str>],
         equal: &[(Arc<str>, Expr)],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(scan) = begin(&mut self.state, &mut self.inbox, session.run.batch) else {
             return Ok(self.inbox.wait());
@@ -98,10 +98,10 @@ impl Stage {
         Ok(Output::Rows(rows))
     }
 
-    pub(super) async fn scan_relationships<G: Graph>(
+    pub(super) async fn scan_relationships(
         &mut self,
         expand: &Expand,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(scan) = begin(&mut self.state, &mut self.inbox, session.run.batch) else {
             return Ok(self.inbox.wait());

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Output, Session, Stage};
+use super::{DynContext, Output, Stage};
 use crate::{
-    EntityKind, Error, Graph, Index, SchemaChange, SearchIndex, Value,
+    EntityKind, Error, Index, SchemaChange, SearchIndex, Value,
     eval::{Values, evaluate, kind_name},
     plan::Expr,
     schema_command::{SchemaAction, SchemaCommand},
@@ -13,10 +13,10 @@ use crate::{
 const NOT_FOUND: &str = "Neo.DatabaseError.Schema.SchemaRuleNotFound";
 
 impl Stage {
-    pub(super) async fn change_schema<G: Graph>(
+    pub(super) async fn change_schema(
         &mut self,
         command: &SchemaCommand<Expr>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if self.inbox.take(1).is_none() {
             return Ok(self.inbox.wait());
@@ -63,7 +63,7 @@ impl Stage {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     async fn drop_rule(
         &mut self,
         name: Arc<str>,

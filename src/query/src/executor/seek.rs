@@ -9,12 +9,12 @@ use super::{
     super::{
         error::Error,
         eval::{Environment, Items, Key},
-        graph::{Graph, NodeFilter},
+        graph::NodeFilter,
         meter::{Holding, Meter, VALUE_BYTES, node_bytes},
         plan::{Expr, Operator, Slot},
         value::{Node, NodeId, Value},
     },
-    BATCH, Output, ROW_WORK, Row, Run, STEP_WORK, Session, Stage, State,
+    BATCH, DynContext, Output, ROW_WORK, Row, Run, STEP_WORK, Stage, State,
     expand::matches_node,
     memory::estimate,
     scan::{node_filter, with},
@@ -95,10 +95,10 @@ impl Joining {
 pub(super) struct Prefetched(NodeFilter, Vec<Arc<Node>>);
 
 /// Serves consecutive seeks for a single row in one round trip, as far as none depends on another's result.
-pub(super) async fn prefetch<G: Graph>(
+pub(super) async fn prefetch(
     plan: &[Operator],
     stages: &mut [Stage],
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
 ) -> Result<(), Error> {
     let first = &mut stages[0];
     let has_one_row =
@@ -162,11 +162,11 @@ impl Seek<'_> {
 
 impl Stage {
     /// Asks an index for all values at once, or else scans all nodes once. Keeps the order of its rows.
-    pub(super) async fn seek_nodes<G: Graph>(
+    pub(super) async fn seek_nodes(
         &mut self,
         seek: &Seek<'_>,
         by_index: bool,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let max = session.run.batch * if by_index { 1 } else { SCAN_BATCHES };
@@ -198,10 +198,10 @@ impl Stage {
     }
 
     /// The nodes for each filter, from an index.
-    async fn look_up<G: Graph>(
+    async fn look_up(
         &mut self,
         filters: &[NodeFilter],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Vec<Arc<Node>>>, Error> {
         let mut found = Vec::with_capacity(filters.len());
         for filters in filters.chunks(BATCH) {
@@ -220,12 +220,12 @@ impl Stage {
     }
 
     /// The nodes for each filter, by one scan.
-    async fn look_through<G: Graph>(
+    async fn look_through(
         &mut self,
         seek: &Seek<'_>,
         requests: &Requests<Key>,
         filters: &[NodeFilter],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Vec<Arc<Node>>>, Error> {
         let filter = NodeFilter { labels: seek.labels.to_vec(), equal: Vec::new() };
         let (mut found, mut resume) = (vec![Vec::new(); filters.len()], None);
@@ -250,11 +250,11 @@ impl Stage {
     }
 
     /// Finds nodes by element id.
-    pub(super) async fn find_nodes<G: Graph>(
+    pub(super) async fn find_nodes(
         &mut self,
         slot: Slot,
         texts: &Expr,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let Some(mut rows) = self.inbox.take_many(session.run.batch) else {

@@ -7,7 +7,7 @@ use super::{
         context::Context,
         error::Error,
         eval::{Environment, Memo, Overlay},
-        graph::{Graph, Schema},
+        graph::{DynGraph, Schema},
         meter::{Holding, Meter},
         notification::{NOTIFICATIONS_MAX, Notification},
         plan::{Annotation, Operator},
@@ -28,9 +28,18 @@ const BATCH_VALUES: usize = 64 * BATCH;
 
 /// A graph, and a statement's run over it.
 #[derive(Debug)]
-pub(crate) struct Session<G> {
-    pub(crate) graph: G,
+pub(crate) struct Session<G: ?Sized> {
     pub(crate) run: Run,
+    pub(crate) graph: G,
+}
+
+/// What the operators run on, whatever the type of the graph.
+pub(crate) type DynContext<'graph> = Session<dyn DynGraph + 'graph>;
+
+impl<G: DynGraph> Session<G> {
+    pub(crate) fn as_dyn(&mut self) -> &mut DynContext<'_> {
+        self
+    }
 }
 
 #[derive(Debug)]
@@ -128,7 +137,7 @@ impl Run {
     }
 }
 
-impl<G: Graph> Session<G> {
+impl DynContext<'_> {
     /// Lets a plan read a projection.
     pub(crate) fn use_projection(
         &mut self,

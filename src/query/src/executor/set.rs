@@ -7,12 +7,11 @@ use super::{
         error::Error,
         eval::{Values, evaluate, kind_name, label_names},
         excerpt::excerpt,
-        graph::Graph,
         meter::{BYTES_PER_UNIT, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
         plan::{Assignment, NewLabels, SetItem},
         value::{Map, Node, Value},
     },
-    Output, ROW_WORK, Run, Session, Stage,
+    DynContext, Output, ROW_WORK, Run, Stage,
     session::EntityIds,
 };
 
@@ -26,10 +25,10 @@ pub(super) struct Watch {
 }
 
 impl Stage {
-    pub(super) async fn set<G: Graph>(
+    pub(super) async fn set(
         &mut self,
         items: &[SetItem],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
         let mut changed = EntityIds::default();

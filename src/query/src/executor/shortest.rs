@@ -11,12 +11,12 @@ use super::{
     super::{
         error::Error,
         eval::{Environment, Values, put},
-        graph::{Direction, Expansion, Graph, Hop, NodeFilter},
+        graph::{Direction, Expansion, Hop, NodeFilter},
         parser::ast::Shortest,
         plan::{Expand, Operator, ShortestPath},
         value::{Node, NodeId, Relationship, Value},
     },
-    BATCH, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Session, Stage,
+    BATCH, DynContext, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Stage,
     expand::Matcher,
     expand_many::put_way,
     memory::hops_bytes,
@@ -64,10 +64,10 @@ struct Reached {
 }
 
 impl Stage {
-    pub(super) async fn shortest_path<G: Graph>(
+    pub(super) async fn shortest_path(
         &mut self,
         sought: &ShortestPath,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let ShortestPath { expand, length, .. } = sought;
         // Any of the shortest may be the one that passes the filter.
@@ -114,11 +114,11 @@ impl Stage {
     }
 
     /// Takes all searches one step further, from the end where fewer nodes wait.
-    async fn search_on<G: Graph>(
+    async fn search_on(
         &mut self,
         searches: &mut [Search],
         sought: &ShortestPath,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let expand = &sought.expand;
         let mut open: Vec<_> = searches.iter_mut().filter(|search| search.is_open()).collect();
@@ -168,14 +168,14 @@ impl Stage {
     }
 
     /// Gives each hop to the searches that wait at its node. `waiting` has them for each node of the request.
-    async fn follow_page<G: Graph>(
+    async fn follow_page(
         &mut self,
         open: &mut [&mut Search],
         end: End,
         waiting: &[&[(NodeId, usize)]],
         hops: &[Hop],
         sought: &ShortestPath,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let hop_bytes = hops_bytes(hops) / hops.len().max(1);
         for hops in hops.chunks(session.run.batch.div_ceil(open.len())) {
@@ -207,11 +207,11 @@ impl Stage {
     }
 
     /// Which of some [`step_row`]s pass the conditions with subqueries.
-    pub(super) async fn filter_steps<G: Graph>(
+    pub(super) async fn filter_steps(
         &self,
         sought: &ShortestPath,
         steps: Vec<Values>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<bool>, Error> {
         let mut verdicts = vec![false; steps.len()];
         if !steps.is_empty() {
@@ -225,13 +225,13 @@ impl Stage {
     }
 
     /// Adds rows for the paths of one length that pass the filter: for all, or for the first.
-    pub(super) async fn offer<G: Graph>(
+    pub(super) async fn offer(
         &mut self,
         sought: &ShortestPath,
         row: &Row,
         paths: &mut (dyn Iterator<Item = (Arc<Node>, Vec<Step>)> + Send),
         found: &mut Vec<Row>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let mut batch = 1;
         loop {

@@ -6,20 +6,19 @@ use super::{
     super::{
         error::Error,
         eval::{Items, evaluate, put, truth},
-        graph::Graph,
         plan::{Expr, Plan, Rollup, Slot},
         value::Value,
     },
-    Output, Pipeline, Row, Session, Stage, arguments,
+    DynContext, Output, Pipeline, Row, Stage, arguments,
 };
 
 impl Stage {
-    pub(super) async fn rollup<G: Graph>(
+    pub(super) async fn rollup(
         &mut self,
         plan: &Plan,
         kind: &Rollup,
         slot: Slot,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let batch = self.batch.unwrap_or(session.run.batch);
         let Some(mut rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
@@ -33,12 +32,12 @@ impl Stage {
     }
 
     /// The value of a subquery for each row.
-    async fn results<G: Graph>(
+    async fn results(
         &mut self,
         plan: &Plan,
         kind: &Rollup,
         rows: &[Row],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Value>, Error> {
         const NAME: &str = "A subquery";
         let mut pipeline = Pipeline::new(plan, self.place + 1, arguments(rows));
@@ -67,11 +66,11 @@ impl Stage {
         results.collect()
     }
 
-    pub(super) async fn conditional<G: Graph>(
+    pub(super) async fn conditional(
         &mut self,
         condition: &Expr,
         plan: &Plan,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let mut chosen = Vec::new();
@@ -85,12 +84,12 @@ impl Stage {
     }
 
     /// All rows of a batch take their next item together, and so share their requests to the graph.
-    pub(super) async fn reduce<G: Graph>(
+    pub(super) async fn reduce(
         &mut self,
         list: &Expr,
         slot: Slot,
         plan: &Plan,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let mut open = Vec::new();
@@ -108,12 +107,12 @@ impl Stage {
     }
 
     /// Runs a plan that only fills slots, on the rows at some places.
-    async fn fill<G: Graph>(
+    async fn fill(
         &self,
         plan: &Plan,
         rows: &mut [Row],
         chosen: &[usize],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         if chosen.is_empty() {
             return Ok(());

@@ -4,22 +4,21 @@ use super::{
     super::{
         error::Error,
         eval::{Items, Values, kind_name, put},
-        graph::Graph,
         plan::{Expr, Operator, Plan, Slot},
         value::Value,
     },
-    Output, Pipeline, Session, Stage,
+    DynContext, Output, Pipeline, Stage,
     apply::joined,
     arguments,
 };
 
 impl Stage {
     /// `CALL { .. RETURN .. }`
-    pub(super) async fn call_for_each<G: Graph>(
+    pub(super) async fn call_for_each(
         &mut self,
         plan: &Plan,
         columns: &[Slot],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(rows) = self.all_input("CALL", &session.run.meter)? else { return Ok(Output::Hungry) };
         let (mut results, mut input) = (Vec::new(), std::mem::take(&mut self.held));
@@ -38,11 +37,11 @@ impl Stage {
     }
 
     /// `CALL { .. }` without RETURN, and FOREACH.
-    pub(super) async fn perform<G: Graph>(
+    pub(super) async fn perform(
         &mut self,
         plan: &Plan,
         list: Option<&(Expr, Slot)>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let name = if list.is_some() { "FOREACH" } else { "CALL" };
         let Some(mut rows) = self.all_input(name, &session.run.meter)? else { return Ok(Output::Hungry) };
@@ -76,11 +75,11 @@ impl Stage {
     }
 
     /// Runs a plan for its writes.
-    async fn run_out<G: Graph>(
+    async fn run_out(
         &self,
         plan: &Plan,
         rows: Vec<Values>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let mut pipeline = Pipeline::new(plan, self.place + 1, rows);
         while pipeline.next(plan, session).await?.is_some() {}

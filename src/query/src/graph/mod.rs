@@ -1,11 +1,13 @@
 //! The graph that a statement reads and changes.
 
 mod borrowed;
+mod dynamic;
 mod reads;
 mod schema;
 
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
 
+pub(crate) use self::dynamic::DynGraph;
 pub use self::{
     reads::{Counted, Direction, Expansion, Hop, NodeFilter, Page, Read, Unread},
     schema::{Index, Schema, SchemaChange},

@@ -25,8 +25,7 @@ use self::native::Native;
 use super::{
     error::Error,
     eval::{Kind, equal, kind_name},
-    executor::Session,
-    graph::Graph,
+    executor::DynContext,
     parser::{
         self,
         ast::{self, Query},
@@ -190,10 +189,10 @@ impl Procedure {
     }
 
     /// Its rows for these arguments.
-    pub(crate) async fn call<G: Graph>(
+    pub(crate) async fn call(
         &self,
         arguments: &[Value],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Vec<Vec<Value>>, Error> {
         let is_same = |(asked, given): (&Value, &Value)| {
             equal(asked, given) == Some(true) || (*asked == Value::Null && *given == Value::Null)

@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use super::{Procedures, rules, subgraph, text, texts, users};
 use crate::{
-    Analyzer, Context, EntityKind, Error, Graph, NodeFilter, Privilege, Schema, Value,
+    Analyzer, Context, EntityKind, Error, NodeFilter, Privilege, Schema, Value,
     eval::{
         functions::{reference, validate},
         label_names,
     },
-    executor::Session,
+    executor::DynContext,
     search, transactions,
 };
 
@@ -56,12 +56,8 @@ impl Native {
         }
     }
 
-    pub(super) async fn call<G: Graph>(
-        self,
-        arguments: &[Value],
-        session: &mut Session<G>,
-    ) -> Result<Rows, Error> {
-        let Session { graph, run } = session;
+    pub(super) async fn call(self, arguments: &[Value], session: &mut DynContext<'_>) -> Result<Rows, Error> {
+        let DynContext { graph, run } = session;
         match self {
             Self::Report(report) => Ok(report(&run.schema, &run.context)),
             Self::Databases => Ok(databases(&arguments[0], &run.context)),
@@ -85,11 +81,7 @@ impl Native {
     }
 }
 
-async fn find_nodes<G: Graph>(
-    labels: &Value,
-    properties: &Value,
-    session: &mut Session<G>,
-) -> Result<Rows, Error> {
+async fn find_nodes(labels: &Value, properties: &Value, session: &mut DynContext<'_>) -> Result<Rows, Error> {
     let (labels, Value::Map(properties)) = (label_names(labels)?, properties) else { return Ok(Rows::new()) };
     if properties.is_empty() {
         return Err(Error::argument(

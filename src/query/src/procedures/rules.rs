@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use super::{text, texts};
-use crate::{EntityKind, Error, Graph, Index, Map, Schema, SearchIndex, SearchKind, Value, eval::show};
+use crate::{
+    EntityKind, Error, Index, Map, Schema, SearchIndex, SearchKind, Value, eval::show, graph::DynGraph,
+};
 
 /// The indexes or the constraints, of some types or of all.
 pub(super) fn rows(
     of_constraints: bool,
     types: &Value,
     schema: &Schema,
-    graph: &impl Graph,
+    graph: &dyn DynGraph,
 ) -> Result<Vec<Vec<Value>>, Error> {
     let (of_relationships, mut ids, mut rows) =
         (graph.relationship_indexes()?, (1..).map(Value::Integer), Vec::new());

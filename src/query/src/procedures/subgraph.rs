@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    Direction, Error, Expansion, Graph, Map, Node, NodeFilter, Unread, Value,
+    Direction, Error, Expansion, Map, Node, NodeFilter, Unread, Value,
     excerpt::excerpt,
-    executor::Session,
+    executor::DynContext,
     meter::{Holding, node_bytes},
 };
 
@@ -16,9 +16,9 @@ const VISITED_BYTES: usize = 64;
 const FILTER_BYTES_MAX: usize = 4096;
 
 /// Each reachable node once, nearest first.
-pub(super) async fn nodes<G: Graph>(
+pub(super) async fn nodes(
     arguments: &[Value],
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
 ) -> Result<Vec<Vec<Value>>, Error> {
     let config = match &arguments[1] {
         Value::Map(map) => Config::parse(map)?,

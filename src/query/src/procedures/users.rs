@@ -1,7 +1,7 @@
 //! The rows of `SHOW USERS`, `SHOW CURRENT USER` and `SHOW ROLES`.
 
 use super::{text, texts};
-use crate::{Error, Graph, Privilege, UserInfo, Value};
+use crate::{Error, Privilege, UserInfo, Value, graph::DynGraph};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Listing {
@@ -21,7 +21,7 @@ impl Listing {
         }
     }
 
-    pub(super) async fn rows(self, graph: &mut impl Graph) -> Result<Vec<Vec<Value>>, Error> {
+    pub(super) async fn rows(self, graph: &mut dyn DynGraph) -> Result<Vec<Vec<Value>>, Error> {
         Ok(match self {
             Self::CurrentUser => vec![user_row(graph.current_user()?)],
             Self::CurrentUserWithFlags => {

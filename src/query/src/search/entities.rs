@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{EntityKey, SearchIndex};
 use crate::{
-    EntityKind, Error, Graph, Map, Node, NodeFilter, NodeId, Projection, RelationshipId, Value,
-    executor::Session,
+    EntityKind, Error, Map, Node, NodeFilter, NodeId, Projection, RelationshipId, Value,
+    executor::DynContext,
     meter::{Meter, node_bytes, relationship_bytes},
 };
 
@@ -13,10 +13,10 @@ use crate::{
 pub(super) const FETCH_MAX: usize = 256;
 
 /// Visits each covered entity once: those among `keys`, or else all.
-pub(super) async fn visit<G: Graph>(
+pub(super) async fn visit(
     index: &SearchIndex,
     keys: Option<&[EntityKey]>,
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
     mut visitor: impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send,
 ) -> Result<(), Error> {
     let Some(keys) = keys else { return scan(index, session, visitor).await };
@@ -28,10 +28,10 @@ pub(super) async fn visit<G: Graph>(
 }
 
 /// The entity of each key, if it exists and is covered.
-pub(super) async fn fetch<G: Graph>(
+pub(super) async fn fetch(
     index: &SearchIndex,
     keys: &[EntityKey],
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
 ) -> Result<Vec<Option<Value>>, Error> {
     if keys.is_empty() {
         return Ok(Vec::new());
@@ -60,9 +60,9 @@ fn projected(projection: &Projection, ids: &[NodeId]) -> Option<Vec<Option<Arc<N
     ids.iter().map(|id| projection.find_node(*id).map_or(Some(None), node)).collect()
 }
 
-async fn scan<G: Graph>(
+async fn scan(
     index: &SearchIndex,
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
     mut visitor: impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send,
 ) -> Result<(), Error> {
     let passes = if index.entity == EntityKind::Node { index.labels.len() } else { 1 };
@@ -90,9 +90,9 @@ async fn scan<G: Graph>(
     Ok(())
 }
 
-async fn visit_page<G: Graph>(
+async fn visit_page(
     entities: Vec<Value>,
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
     visitor: &mut (impl FnMut(&Value, &Map, &Meter) -> Result<(), Error> + Send),
 ) -> Result<(), Error> {
     for entity in entities {

@@ -9,8 +9,8 @@ use super::{
     index_named, lucene,
 };
 use crate::{
-    Analyzer, EntityKind, Error, Graph, Map, Value,
-    executor::Session,
+    Analyzer, EntityKind, Error, Map, Value,
+    executor::DynContext,
     meter::{Holding, Meter},
 };
 
@@ -51,10 +51,10 @@ struct ScannedMatch {
 
 impl TextCursor {
     /// `arguments` are the index, the query, the options, and perhaps the count of rows that the plan needs.
-    pub(crate) async fn open<G: Graph>(
+    pub(crate) async fn open(
         entity: EntityKind,
         arguments: &[Value],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Self, Error> {
         let index = index_named(&session.graph, &arguments[0], "FULLTEXT", entity)?;
         let (SearchKind::FullText(analyzer), Value::String(text)) = (index.kind, &arguments[1]) else {
@@ -139,9 +139,9 @@ impl TextCursor {
     }
 
     /// The next rows of an entity and its score, perhaps none. `None`: those were all.
-    pub(crate) async fn next<G: Graph>(
+    pub(crate) async fn next(
         &mut self,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Option<Vec<Vec<Value>>>, Error> {
         if let Some(depth) = self.depth.filter(|_| self.ranked.is_empty() && self.limit > 0) {
             self.rank(depth, &session.run.meter)?;

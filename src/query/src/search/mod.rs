@@ -40,14 +40,14 @@ pub use self::{
     vector::Similarity,
 };
 pub(super) use self::{full_text::TextCursor, vector::nearest};
-use super::{EntityKind, Error, Graph, Value, excerpt::excerpt};
+use super::{EntityKind, Error, Value, excerpt::excerpt, graph::DynGraph};
 
 /// The holder of a search's memory.
 const NAME: &str = "A search";
 
 /// The index that a procedure's argument names.
 fn index_named(
-    graph: &impl Graph,
+    graph: &dyn DynGraph,
     name: &Value,
     kind: &str,
     entity: EntityKind,
@@ -71,7 +71,7 @@ fn index_named(
 }
 
 /// `db.awaitIndex(name, seconds)` and `db.awaitIndexes(seconds)`.
-pub(super) async fn await_indexes(arguments: &[Value], graph: &mut impl Graph) -> Result<(), Error> {
+pub(super) async fn await_indexes(arguments: &[Value], graph: &mut dyn DynGraph) -> Result<(), Error> {
     let Some((seconds, names)) = arguments.split_last() else { return Ok(()) };
     let seconds = count_of(seconds, "The timeout")?;
     let mut indexes = graph.search_indexes()?;

@@ -10,8 +10,8 @@ use super::{
     index_named,
 };
 use crate::{
-    EntityKind, Error, Graph, Value,
-    executor::Session,
+    EntityKind, Error, Value,
+    executor::DynContext,
     meter::{Holding, Meter},
 };
 
@@ -89,10 +89,10 @@ impl Similarity {
 }
 
 /// The rows of `db.index.vector.queryNodes(index, count, vector)`. Properties that are no such vectors are not indexed.
-pub(crate) async fn nearest<G: Graph>(
+pub(crate) async fn nearest(
     entity: EntityKind,
     arguments: &[Value],
-    session: &mut Session<G>,
+    session: &mut DynContext<'_>,
 ) -> Result<Vec<Vec<Value>>, Error> {
     let index = index_named(&session.graph, &arguments[0], "VECTOR", entity)?;
     let SearchKind::Vector { dimensions, similarity, .. } = index.kind else {
@@ -136,10 +136,10 @@ struct Ranking {
 
 impl Ranking {
     /// Scores the candidates of an index until no other can be better. Returns false if the index fails.
-    async fn add_indexed<G: Graph>(
+    async fn add_indexed(
         &mut self,
         SearchView { reader, changed: mut excluded }: SearchView,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<bool, Error> {
         self.add(Some(&excluded), session).await?;
         let mut wanted = self.count;
@@ -177,10 +177,10 @@ impl Ranking {
     }
 
     /// Scores some entities, or all. Returns how many of them exist.
-    async fn add<G: Graph>(
+    async fn add(
         &mut self,
         keys: Option<&[EntityKey]>,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<usize, Error> {
         let (index, mut found) = (self.index.clone(), 0);
         visit(&index, keys, session, |entity, properties, meter| {

@@ -1,10 +1,13 @@
 //! tokio's tasks.
 
-use std::task::{Context, Poll};
+use std::{
+    any::Any,
+    task::{Context, Poll},
+};
 
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
-    task::{JoinError, spawn_blocking},
+    task::{JoinError, JoinHandle, spawn_blocking},
 };
 
 pub use tokio::task::JoinSet;
@@ -14,7 +17,15 @@ pub use tokio::task::JoinSet;
 /// # Errors
 /// Where it panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
-    spawn_blocking(work).await
+    let output = spawn_erased(Box::new(|| Box::new(work()))).await?;
+    Ok(*output.downcast().expect("the output of `work`"))
+}
+
+type AnyOutput = Box<dyn Any + Send>;
+
+/// Not generic, so that tokio's task harness is compiled once.
+fn spawn_erased(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+    spawn_blocking(work)
 }
 
 /// Lets the other ready tasks run first, so that what they send joins this task's batch.

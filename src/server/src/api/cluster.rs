@@ -296,7 +296,7 @@ impl KotobaCluster {
         self.network.channels.sign_as(node.incarnation.0, self.settings.cluster_secret.as_ref());
         let services = node.services.clone();
         self.shared.run(services.clone());
-        let watching = tokio::spawn(watch(Arc::clone(&self.shared), services.clone()));
+        let watching = kotoba_runtime::spawn(watch(Arc::clone(&self.shared), services.clone()));
         self.running = Some(Running { node, watching });
         if alone { self.until_ready(&services).await } else { Ok(()) }
     }

@@ -57,7 +57,7 @@ impl Services {
         let shared = Arc::clone(&coordinator.handle.shared);
         let pipeline = Pipeline::new(coordinator).counted_as(Call::ExecuteStream);
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-        tokio::spawn(run_stream(shared, pipeline, queue, requests, answers).map(|()| drop(work)));
+        kotoba_runtime::spawn(run_stream(shared, pipeline, queue, requests, answers).map(|()| drop(work)));
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 

@@ -77,7 +77,10 @@ impl State {
 
 impl ClosingService {
     pub(super) fn start(transactions: &Arc<Transactions>) {
-        tokio::spawn(rounds::run(Arc::downgrade(transactions), Arc::clone(&transactions.closing.wanted)));
+        kotoba_runtime::spawn(rounds::run(
+            Arc::downgrade(transactions),
+            Arc::clone(&transactions.closing.wanted),
+        ));
     }
 
     /// Changes the state without waking readers.

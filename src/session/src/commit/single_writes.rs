@@ -68,7 +68,7 @@ pub(crate) async fn run(
                 }
                 TransactionHook::Finish(partition, holders) => {
                     let transactions = Arc::clone(&transactions);
-                    tokio::spawn(async move {
+                    kotoba_runtime::spawn(async move {
                         tell([reply], &transactions.finish_committed(partition, holders).await);
                     });
                     continue;
@@ -94,20 +94,20 @@ pub(crate) async fn run(
         {
             running += 1;
             let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 transactions.answer_batch(partition, batch).await;
                 let _ = ended.send(());
             });
         }
         if !refreshing.is_empty() {
             let transactions = Arc::clone(&transactions);
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 transactions.refresh_timestamp().await;
                 tell(refreshing, &Ok(()));
             });
         }
         if !allocating.is_empty() {
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 tell(allocating, &transactions.allocate_timestamp(transactions.deadline()).await.map(drop));
             });
         }

@@ -64,7 +64,7 @@ impl TwoPhaseCommit {
     /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would block other transactions.
     pub(crate) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
         let ((client, result), work) = (oneshot::channel(), self.shell.drain.guard());
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let mut client = Some(client);
             self.drive(plan, can_stage, &mut |result| {
                 // The client may have stopped waiting.

@@ -44,7 +44,7 @@ impl Transactions {
             let mut state = activity.contention.state();
             let Lease(acquisitions) = state.lease.get_or_insert_with(|| {
                 let (sender, receiver) = mpsc::unbounded_channel();
-                tokio::spawn(Arc::clone(self).hold(Arc::downgrade(activity), owner, receiver));
+                kotoba_runtime::spawn(Arc::clone(self).hold(Arc::downgrade(activity), owner, receiver));
                 Lease(sender)
             });
             // The task is gone only when the node stops.

@@ -101,7 +101,7 @@ impl Transaction {
         let has_several_statements = !self.is_autocommit() && self.statements > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
         let shell = Arc::clone(&self.shell);
-        tokio::spawn(async move { shell.send_lock_request(report).await });
+        kotoba_runtime::spawn(async move { shell.send_lock_request(report).await });
     }
 
     /// The footprint to lock, if the transaction has no lock and has touched a hot key.

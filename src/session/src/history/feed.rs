@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kotoba_consensus::placement::TimeAnchors;
 use kotoba_graph::{
     Cid,
@@ -33,21 +34,23 @@ pub struct FeedReader {
 
 impl Transactions {
     /// Where a consumer begins. Without a point in time, that is the earliest change which all partitions have.
-    pub async fn feed_start(
+    pub fn feed_start(
         self: &Arc<Self>,
         from: Option<PointInTime>,
-    ) -> Result<FeedPosition, ClusterError> {
-        if let Some(point) = from {
-            return Ok(self.locate(point).await?.0);
-        }
-        self.await_history().await?;
-        let mut reader =
-            self.reader_at(&self.internal_activity(), self.allocate_timestamp(self.deadline()).await?);
-        let responses = reader.ask(reader.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
-        let earliest =
-            responses.iter().filter_map(|response| HistoryQuery::earliest(response.resume.as_deref()?));
-        // Collection may reach the horizon at any moment.
-        Ok(FeedPosition::at(earliest.fold(self.retention()?.horizon(), Timestamp::max)))
+    ) -> BoxFuture<'_, Result<FeedPosition, ClusterError>> {
+        Box::pin(async move {
+            if let Some(point) = from {
+                return Ok(self.locate(point).await?.0);
+            }
+            self.await_history().await?;
+            let mut reader =
+                self.reader_at(&self.internal_activity(), self.allocate_timestamp(self.deadline()).await?);
+            let responses = reader.ask(reader.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
+            let earliest =
+                responses.iter().filter_map(|response| HistoryQuery::earliest(response.resume.as_deref()?));
+            // Collection may reach the horizon at any moment.
+            Ok(FeedPosition::at(earliest.fold(self.retention()?.horizon(), Timestamp::max)))
+        })
     }
 
     /// `end` must have been issued. All partitions admit it, so no change can follow below it.
@@ -66,38 +69,45 @@ impl Transactions {
     }
 
     /// The feed up to the present.
-    pub async fn follow_feed(self: &Arc<Self>, from: FeedPosition) -> Result<FeedReader, ClusterError> {
-        let now = self.allocate_timestamp(self.deadline()).await?;
-        Ok(self.open_feed(&self.internal_activity(), from, now).await)
+    pub fn follow_feed(
+        self: &Arc<Self>,
+        from: FeedPosition,
+    ) -> BoxFuture<'_, Result<FeedReader, ClusterError>> {
+        Box::pin(async move {
+            let now = self.allocate_timestamp(self.deadline()).await?;
+            Ok(self.open_feed(&self.internal_activity(), from, now).await)
+        })
     }
 }
 
 impl FeedReader {
     /// The next events. After an empty page the position is the feed's end.
-    pub async fn next_page(&mut self) -> Result<Vec<ChangeEvent>, ClusterError> {
-        let (mut events, mut bytes) = (Vec::new(), 0);
-        while events.len() < bound!(PAGE_EVENTS, 2) && bytes < PAGE_BYTES {
-            if let Some(event) = self.feed.pop() {
-                bytes += event.change.after.len() + event.change.before.as_ref().map_or(0, Vec::len);
-                events.push(event);
-                continue;
+    pub fn next_page(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
+        Box::pin(async move {
+            let (mut events, mut bytes) = (Vec::new(), 0);
+            while events.len() < bound!(PAGE_EVENTS, 2) && bytes < PAGE_BYTES {
+                if let Some(event) = self.feed.pop() {
+                    bytes += event.change.after.len() + event.change.before.as_ref().map_or(0, Vec::len);
+                    events.push(event);
+                    continue;
+                }
+                let requests = self.feed.requests();
+                if requests.is_empty() {
+                    break;
+                }
+                let mut reads = Vec::with_capacity(requests.len());
+                for request in &requests {
+                    let read = PartitionRead::new(partition_of(request.partition)?, request.question.clone());
+                    reads.push(PartitionRead { after: request.after.clone(), limit: request.limit, ..read });
+                }
+                for (request, response) in requests.into_iter().zip(self.reader.ask(reads).await?) {
+                    self.feed.on_response(request, response)?;
+                }
             }
-            let requests = self.feed.requests();
-            if requests.is_empty() {
-                break;
-            }
-            let mut reads = Vec::with_capacity(requests.len());
-            for request in &requests {
-                let read = PartitionRead::new(partition_of(request.partition)?, request.question.clone());
-                reads.push(PartitionRead { after: request.after.clone(), limit: request.limit, ..read });
-            }
-            for (request, response) in requests.into_iter().zip(self.reader.ask(reads).await?) {
-                self.feed.on_response(request, response)?;
-            }
-        }
-        let end = FeedPosition::at(self.reader.timestamp);
-        self.position = events.last().map_or(self.position.max(end), |event| event.position);
-        Ok(events)
+            let end = FeedPosition::at(self.reader.timestamp);
+            self.position = events.last().map_or(self.position.max(end), |event| event.position);
+            Ok(events)
+        })
     }
 }
 

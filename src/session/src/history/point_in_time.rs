@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use data_encoding::BASE32_NOPAD;
+use futures_util::future::BoxFuture;
 use kotoba_consensus::{
     placement::TimeAnchors,
     raft::{GroupId, ReadMode},
@@ -163,17 +164,19 @@ impl Transactions {
     }
 
     /// The anchors of all timestamps that were issued before the call, or without a meta leader those that are known.
-    pub async fn anchors(&self) -> Arc<TimeAnchors> {
-        let handle = &self.coordinator.handle;
-        // Times are approximate anyway.
-        drop(
-            timeout(
-                self.coordinator.deadline / 4,
-                handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied),
-            )
-            .await,
-        );
-        handle.shared.anchors()
+    pub fn anchors(&self) -> BoxFuture<'_, Arc<TimeAnchors>> {
+        Box::pin(async move {
+            let handle = &self.coordinator.handle;
+            // Times are approximate anyway.
+            drop(
+                timeout(
+                    self.coordinator.deadline / 4,
+                    handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied),
+                )
+                .await,
+            );
+            handle.shared.anchors()
+        })
     }
 
     /// The position of a point in time that is not in the future, and a timestamp that was issued for the call.

@@ -57,7 +57,7 @@ pub(crate) async fn run(transactions: Weak<Transactions>) {
             let is_expired = cleanup.first_seen.elapsed() >= transactions.lock_timeout(attempt);
             if is_expired && cleanup.task.as_ref().is_none_or(JoinHandle::is_finished) {
                 let (transactions, (partition, leftover)) = (Arc::clone(&transactions), key.clone());
-                cleanup.task = Some(tokio::spawn(async move {
+                cleanup.task = Some(kotoba_runtime::spawn(async move {
                     // After a failure the next scan finds the leftover again.
                     let outcome = transactions.clean_up(partition, &leftover).await;
                     kotoba_runtime::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");

@@ -154,10 +154,10 @@ impl ProjectionService {
     /// Starts the builder, which does nothing until a statement wants the projection.
     pub(super) fn start(transactions: &Arc<Transactions>) {
         let demand = transactions.projection.demand.subscribe();
-        tokio::spawn(builder::run(Arc::downgrade(transactions), demand));
-        tokio::spawn(policy::run(Arc::downgrade(transactions)));
+        kotoba_runtime::spawn(builder::run(Arc::downgrade(transactions), demand));
+        kotoba_runtime::spawn(policy::run(Arc::downgrade(transactions)));
         let blocking = transactions.coordinator.handle.shared.blocking_fence.subscribe();
-        tokio::spawn(fence::lift_fences(Arc::downgrade(transactions), blocking));
+        kotoba_runtime::spawn(fence::lift_fences(Arc::downgrade(transactions), blocking));
     }
 
     fn set_veto(&self, veto: Option<NoProjection>) {

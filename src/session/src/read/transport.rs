@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{TryFutureExt as _, future::join_all};
+use futures_util::{
+    TryFutureExt as _,
+    future::{BoxFuture, join_all},
+};
 use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
 use kotoba_consensus::{
     placement::{Duty, PartitionId},
@@ -582,13 +585,15 @@ impl Transactions {
     }
 
     /// Serves another node's batch of read requests.
-    pub async fn answer(
+    pub fn answer(
         self: &Arc<Self>,
         request: Request<v1::LookRequest>,
-    ) -> Result<v1::LookResponse, ClusterError> {
-        let (window, memory) =
-            (leader_window::read(request.metadata()), ResponseMemory::new(&self.internal_activity()));
-        self.answer_within(request.into_inner(), window, &memory).await
+    ) -> BoxFuture<'_, Result<v1::LookResponse, ClusterError>> {
+        Box::pin(async move {
+            let (window, memory) =
+                (leader_window::read(request.metadata()), ResponseMemory::new(&self.internal_activity()));
+            self.answer_within(request.into_inner(), window, &memory).await
+        })
     }
 
     pub(crate) async fn answer_within(

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kotoba_base::{level::FeatureLevel, limits::OPERATION_BYTES_MAX};
 use kotoba_consensus::{
     placement::{LevelCommand, Register, RegisterChange, Registers},
@@ -26,11 +27,13 @@ impl Transactions {
     ///
     /// # Errors
     /// If the meta group has no leader, or the cluster no registers yet.
-    pub async fn latest_registers(&self) -> Result<Arc<Registers>, ClusterError> {
-        let until = self.deadline();
-        self.await_level(FeatureLevel::CATALOGUE, until).await?;
-        self.allocate_timestamp(until).await?;
-        Ok(self.coordinator.handle.shared.registers())
+    pub fn latest_registers(&self) -> BoxFuture<'_, Result<Arc<Registers>, ClusterError>> {
+        Box::pin(async move {
+            let until = self.deadline();
+            self.await_level(FeatureLevel::CATALOGUE, until).await?;
+            self.allocate_timestamp(until).await?;
+            Ok(self.coordinator.handle.shared.registers())
+        })
     }
 
     /// Replaces a register by compare-and-set. `change` is called again after a concurrent change. Returns false if it changes
@@ -109,15 +112,17 @@ impl Transactions {
     }
 
     /// Proposes a change to the meta group, which this node leads.
-    pub async fn answer_set(
+    pub fn answer_set(
         &self,
         request: v1::SetRegisterRequest,
-    ) -> Result<v1::SetRegisterResponse, ClusterError> {
-        match LevelCommand::decode(&request.change) {
-            Ok(LevelCommand::Set(change)) if change.value.len() <= OPERATION_BYTES_MAX => {}
-            _ => return Err(errors::malformed("a change of a register cannot be read")),
-        }
-        let applied = self.coordinator.handle.propose(GroupId::META, request.change).await;
-        applied.map(|_| v1::SetRegisterResponse {}).map_err(|_| ClusterError::NoLeader)
+    ) -> BoxFuture<'_, Result<v1::SetRegisterResponse, ClusterError>> {
+        Box::pin(async move {
+            match LevelCommand::decode(&request.change) {
+                Ok(LevelCommand::Set(change)) if change.value.len() <= OPERATION_BYTES_MAX => {}
+                _ => return Err(errors::malformed("a change of a register cannot be read")),
+            }
+            let applied = self.coordinator.handle.propose(GroupId::META, request.change).await;
+            applied.map(|_| v1::SetRegisterResponse {}).map_err(|_| ClusterError::NoLeader)
+        })
     }
 }

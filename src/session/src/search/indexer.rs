@@ -406,7 +406,7 @@ impl Indexer {
         let job = self.with_writer(shell, true, move |writer| writer.save(through.0)).await?;
         let (scheduler, name) = (Arc::clone(&shell.scheduler), Arc::clone(&self.index.name));
         self.saving = job.map(|job| {
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 let began = Instant::now();
                 if let Err(error) =
                     scheduler.blocking(job).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))

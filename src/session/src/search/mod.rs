@@ -92,7 +92,7 @@ impl SearchService {
 
     /// Without a directory, indexes live in memory.
     pub(super) fn start(transactions: &Arc<Transactions>, directory: Option<IndexDirectory>) {
-        tokio::spawn(supervisor::run(Arc::downgrade(transactions), directory));
+        kotoba_runtime::spawn(supervisor::run(Arc::downgrade(transactions), directory));
     }
 
     fn indexes(&self) -> MutexGuard<'_, BTreeMap<IndexId, Arc<LocalIndex>>> {

@@ -86,7 +86,7 @@ impl Supervisor {
                 let directory = self.directory.as_ref().map(|directory| directory.join(name_of(id)));
                 let (stop, stopped) = oneshot::channel();
                 let indexer = indexer::run(Arc::downgrade(shell), index, local, directory, stopped);
-                self.indexers.insert(id, (stop, tokio::spawn(indexer)));
+                self.indexers.insert(id, (stop, kotoba_runtime::spawn(indexer)));
             }
         }
         if let Some(directory) = self.directory.clone().filter(|_| self.has_orphans) {

@@ -60,40 +60,44 @@ impl LongStatements {
 
 impl Transactions {
     /// Runs an auto-commit statement.
-    pub async fn query(
-        self: &Arc<Self>,
-        text: &str,
+    pub fn query<'a>(
+        self: &'a Arc<Self>,
+        text: &'a str,
         parameters: Map,
         options: QueryOptions,
-    ) -> Result<Table, ClusterError> {
-        let activity = self.activity(&self.application, None, Map::new());
-        if !self.long_statements.contains(text)
-            && let Some(result) =
-                attempt(pin!(self.table(&activity, text, parameters.clone(), options))).await
-        {
-            return result.map_err(to_cluster_error);
-        }
-        let (shell, owned, began) = (Arc::clone(self), text.to_owned(), Instant::now());
-        let _cancel = Cancel(Some(Arc::clone(&activity)));
-        let result = self
-            .job(Box::pin(async move { shell.table(&activity, &owned, parameters, options).await }))
-            .await?;
-        self.long_statements.note(text, began);
-        result.map_err(to_cluster_error)
+    ) -> BoxFuture<'a, Result<Table, ClusterError>> {
+        Box::pin(async move {
+            let activity = self.activity(&self.application, None, Map::new());
+            if !self.long_statements.contains(text)
+                && let Some(result) =
+                    attempt(pin!(self.table(&activity, text, parameters.clone(), options))).await
+            {
+                return result.map_err(to_cluster_error);
+            }
+            let (shell, owned, began) = (Arc::clone(self), text.to_owned(), Instant::now());
+            let _cancel = Cancel(Some(Arc::clone(&activity)));
+            let result = self
+                .job(Box::pin(async move { shell.table(&activity, &owned, parameters, options).await }))
+                .await?;
+            self.long_statements.note(text, began);
+            result.map_err(to_cluster_error)
+        })
     }
 
     /// Begins an explicit transaction. One that is retried passes its `age`.
-    pub async fn begin_embedded(
+    pub fn begin_embedded(
         self: &Arc<Self>,
         age: Option<Timestamp>,
-    ) -> Result<Transaction, ClusterError> {
-        self.drain.admit()?;
-        let activity = self.activity(&self.application, None, Map::new());
-        // The application can read whole entities without a statement.
-        activity.reads_all_properties();
-        let mut transaction = self.begin_again(&activity, age).await?;
-        transaction.expect_statements();
-        Ok(transaction)
+    ) -> BoxFuture<'_, Result<Transaction, ClusterError>> {
+        Box::pin(async move {
+            self.drain.admit()?;
+            let activity = self.activity(&self.application, None, Map::new());
+            // The application can read whole entities without a statement.
+            activity.reads_all_properties();
+            let mut transaction = self.begin_again(&activity, age).await?;
+            transaction.expect_statements();
+            Ok(transaction)
+        })
     }
 
     /// Runs a job as a task of its own, and cancels it when this future is dropped.
@@ -133,34 +137,44 @@ impl Drop for Cancel {
 
 impl Transaction {
     /// Runs a statement as a part of the transaction.
-    pub async fn query(&mut self, text: &str, parameters: Map) -> Result<Table, ClusterError> {
-        if !self.shell.long_statements.contains(text) {
-            self.write_set.set_savepoint();
-            let attempted = attempt(pin!(self.table(text, parameters.clone()))).await;
-            self.return_to_present();
-            if let Some(result) = attempted {
-                self.write_set.release_savepoint();
-                return result.map_err(to_cluster_error);
+    pub fn query<'a>(
+        &'a mut self,
+        text: &'a str,
+        parameters: Map,
+    ) -> BoxFuture<'a, Result<Table, ClusterError>> {
+        Box::pin(async move {
+            if !self.shell.long_statements.contains(text) {
+                self.write_set.set_savepoint();
+                let attempted = attempt(pin!(self.table(text, parameters.clone()))).await;
+                self.return_to_present();
+                if let Some(result) = attempted {
+                    self.write_set.release_savepoint();
+                    return result.map_err(to_cluster_error);
+                }
+                self.write_set.roll_back_to_savepoint();
             }
-            self.write_set.roll_back_to_savepoint();
-        }
-        // If this future is dropped, an empty and aborted transaction stays behind.
-        let mut cancel = Cancel(Some(Arc::clone(&self.activity)));
-        let (mut moved, owned, began) = (self.take(), text.to_owned(), Instant::now());
-        let result;
-        (result, *self) =
-            self.shell.job(Box::pin(async move { (moved.table(&owned, parameters).await, moved) })).await?;
-        cancel.0 = None;
-        self.shell.long_statements.note(text, began);
-        result.map_err(to_cluster_error)
+            // If this future is dropped, an empty and aborted transaction stays behind.
+            let mut cancel = Cancel(Some(Arc::clone(&self.activity)));
+            let (mut moved, owned, began) = (self.take(), text.to_owned(), Instant::now());
+            let result;
+            (result, *self) = self
+                .shell
+                .job(Box::pin(async move { (moved.table(&owned, parameters).await, moved) }))
+                .await?;
+            cancel.0 = None;
+            self.shell.long_statements.note(text, began);
+            result.map_err(to_cluster_error)
+        })
     }
 
     /// Commits, as a job where there is much to encode.
-    pub async fn commit_embedded(self) -> Result<(), ClusterError> {
-        if self.activity.pool.held_bytes() <= LARGE_ENCODED_BYTES {
-            return Ok(self.commit().await?);
-        }
-        Ok(Arc::clone(&self.shell).job(Box::pin(self.commit())).await??)
+    pub fn commit_embedded(self) -> BoxFuture<'static, Result<(), ClusterError>> {
+        Box::pin(async move {
+            if self.activity.pool.held_bytes() <= LARGE_ENCODED_BYTES {
+                return Ok(self.commit().await?);
+            }
+            Ok(Arc::clone(&self.shell).job(Box::pin(self.commit())).await??)
+        })
     }
 
     async fn table(&mut self, text: &str, parameters: Map) -> Result<Table, Error> {

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use kotoba_query::{Error, Failure, Kind, Map, Monitor as _, Notification, Share, Summary};
 use kotoba_rpc::{error::CONFLICT, types::Freshness};
 
@@ -79,134 +80,157 @@ impl Session {
     }
 
     /// Begins a transaction.
-    pub async fn begin(&mut self, terms: BeginOptions, metadata: Map) -> Result<(), Error> {
-        if self.is_in_transaction {
-            return Err(invalid(
-                "A transaction was open already, and is rolled back: end one before the next begins.",
-            ));
-        }
-        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
-        let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
-        transaction.expect_statements();
-        (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
-        self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
-        Ok(())
+    pub fn begin(&mut self, terms: BeginOptions, metadata: Map) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if self.is_in_transaction {
+                return Err(invalid(
+                    "A transaction was open already, and is rolled back: end one before the next begins.",
+                ));
+            }
+            let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+            let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
+            transaction.expect_statements();
+            (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
+            self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
+            Ok(())
+        })
     }
 
     /// Runs a statement as a transaction of its own. Returns the names of its columns.
-    pub async fn run_alone(
-        &mut self,
+    pub fn run_alone<'a>(
+        &'a mut self,
         terms: BeginOptions,
         metadata: Map,
         result: u64,
-        text: &str,
+        text: &'a str,
         parameters: Map,
-    ) -> Result<Vec<Arc<str>>, Error> {
-        let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
-        let work = self.transactions.drain.guard();
-        let (rows, freshness) = self.transactions.run_on(&activity, terms, text, parameters).await?;
-        self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
-        // A statement that has committed can no longer be aborted.
-        self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
-        self.freshness = Some(freshness);
-        Ok(self.keep(result, rows))
+    ) -> BoxFuture<'a, Result<Vec<Arc<str>>, Error>> {
+        Box::pin(async move {
+            let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+            let work = self.transactions.drain.guard();
+            let (rows, freshness) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+            self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
+            // A statement that has committed can no longer be aborted.
+            self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
+            self.freshness = Some(freshness);
+            Ok(self.keep(result, rows))
+        })
     }
 
     /// Runs a statement in the explicit transaction. Returns the names of its columns.
-    pub async fn run(&mut self, result: u64, text: &str, parameters: Map) -> Result<Vec<Arc<str>>, Error> {
-        let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
-        let memory = reserve_parameters(&activity, &parameters)?;
-        let mut transaction = activity.within(pin!(self.take_transaction())).await?;
-        let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
-        self.open.terms.allow(&statement)?;
-        let may_repeat = !self.open.has_statements && !statement.is_read_only();
-        self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
-        self.open.has_statements = true;
-        transaction.attach_projection(&statement).await?;
-        let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
-        self.freshness = Some(self.open.terms.freshness_of(&transaction));
-        if let Some(buffer) = buffer {
-            self.end_statement(&buffer.summary, transaction);
-            return Ok(self.keep(result, Rows::Buffered(buffer)));
-        }
-        transaction.trace_statement(&parameters);
-        let cursor =
-            activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
-        Ok(self
-            .keep(result, Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory }))))
+    pub fn run<'a>(
+        &'a mut self,
+        result: u64,
+        text: &'a str,
+        parameters: Map,
+    ) -> BoxFuture<'a, Result<Vec<Arc<str>>, Error>> {
+        Box::pin(async move {
+            let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
+            let memory = reserve_parameters(&activity, &parameters)?;
+            let mut transaction = activity.within(pin!(self.take_transaction())).await?;
+            let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
+            self.open.terms.allow(&statement)?;
+            let may_repeat = !self.open.has_statements && !statement.is_read_only();
+            self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
+            self.open.has_statements = true;
+            transaction.attach_projection(&statement).await?;
+            let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
+            self.freshness = Some(self.open.terms.freshness_of(&transaction));
+            if let Some(buffer) = buffer {
+                self.end_statement(&buffer.summary, transaction);
+                return Ok(self.keep(result, Rows::Buffered(buffer)));
+            }
+            transaction.trace_statement(&parameters);
+            let cursor =
+                activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
+            Ok(self.keep(
+                result,
+                Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory })),
+            ))
+        })
     }
 
     /// The next rows of a result, at most `most`. With a summary they are the last ones, and the result is closed.
-    pub async fn next(&mut self, result: u64, most: usize) -> Result<(Batch, Option<Summary>), Error> {
-        let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
-        let batch = rows.next(most).await?;
-        let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
-        Ok((batch, summary))
+    pub fn next(
+        &mut self,
+        result: u64,
+        most: usize,
+    ) -> BoxFuture<'_, Result<(Batch, Option<Summary>), Error>> {
+        Box::pin(async move {
+            let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
+            let batch = rows.next(most).await?;
+            let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
+            Ok((batch, summary))
+        })
     }
 
     /// Ends a result. What its statement writes is written, even where its rows are not wanted.
-    pub async fn close(&mut self, result: u64) -> Result<Summary, Error> {
-        self.open.committed = None;
-        let mut stream =
-            match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
-                Rows::Buffered(mut buffer) => {
-                    self.notifications = take(&mut buffer.notifications);
-                    if buffer.bytes <= LARGE_BYTES {
-                        return Ok(buffer.summary);
+    pub fn close(&mut self, result: u64) -> BoxFuture<'_, Result<Summary, Error>> {
+        Box::pin(async move {
+            self.open.committed = None;
+            let mut stream =
+                match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
+                    Rows::Buffered(mut buffer) => {
+                        self.notifications = take(&mut buffer.notifications);
+                        if buffer.bytes <= LARGE_BYTES {
+                            return Ok(buffer.summary);
+                        }
+                        let summary = buffer.summary.clone();
+                        self.transactions.scheduler.discard(buffer);
+                        return Ok(summary);
                     }
-                    let summary = buffer.summary.clone();
-                    self.transactions.scheduler.discard(buffer);
-                    return Ok(summary);
-                }
-                Rows::Streaming(stream) => stream,
+                    Rows::Streaming(stream) => stream,
+                };
+            if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
+                // Finishing frees all of that memory.
+                stream.activity.check_before_long_step()?;
+            }
+            let (activity, notifications) = (Arc::clone(&stream.activity), &mut self.notifications);
+            let finishing = async move {
+                stream.cursor.discard_rows().await?;
+                *notifications = stream.cursor.notifications().to_vec();
+                stream.cursor.finish().await
             };
-        if !self.is_in_transaction && stream.activity.pool.held_bytes() > 4 * LARGE_BYTES {
-            // Finishing frees all of that memory.
-            stream.activity.check_before_long_step()?;
-        }
-        let (activity, notifications) = (Arc::clone(&stream.activity), &mut self.notifications);
-        let finishing = async move {
-            stream.cursor.discard_rows().await?;
-            *notifications = stream.cursor.notifications().to_vec();
-            stream.cursor.finish().await
-        };
-        let (summary, transaction) = activity.within(pin!(finishing)).await?;
-        if self.is_in_transaction {
-            self.end_statement(&summary, transaction);
-        } else {
-            self.open.activity = None;
-        }
-        Ok(summary)
+            let (summary, transaction) = activity.within(pin!(finishing)).await?;
+            if self.is_in_transaction {
+                self.end_statement(&summary, transaction);
+            } else {
+                self.open.activity = None;
+            }
+            Ok(summary)
+        })
     }
 
     /// Commits the transaction. Its results end with it.
     ///
     /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
     /// that the client has seen is the update counters, the statement is repeated here: the client cannot tell the runs apart.
-    pub async fn commit(&mut self) -> Result<(), Error> {
-        let open: Vec<u64> = self.open.results.keys().copied().collect();
-        for result in open {
-            self.close(result).await?;
-        }
-        self.is_in_transaction = false;
-        let Open { activity: Some(activity), idle: Some(transaction), terms, sole, .. } =
-            take(&mut self.open)
-        else {
-            return Err(not_open(self.failure.as_ref()));
-        };
-        let has_writes = !transaction.write_set.is_empty();
-        let committed = transaction.commit().await.map_err(Error::from);
-        match (committed, sole.filter(|_| has_writes && terms.told.is_some())) {
-            (Err(error), Some((text, parameters, memory))) if error.code == CONFLICT => {
-                drop(memory);
-                self.transactions.run_on(&activity, terms, &text, parameters).await?;
+    pub fn commit(&mut self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let open: Vec<u64> = self.open.results.keys().copied().collect();
+            for result in open {
+                self.close(result).await?;
             }
-            (committed, _) => committed?,
-        }
-        if has_writes {
-            self.freshness = Some(self.transactions.freshness_of_writes());
-        }
-        Ok(())
+            self.is_in_transaction = false;
+            let Open { activity: Some(activity), idle: Some(transaction), terms, sole, .. } =
+                take(&mut self.open)
+            else {
+                return Err(not_open(self.failure.as_ref()));
+            };
+            let has_writes = !transaction.write_set.is_empty();
+            let committed = transaction.commit().await.map_err(Error::from);
+            match (committed, sole.filter(|_| has_writes && terms.told.is_some())) {
+                (Err(error), Some((text, parameters, memory))) if error.code == CONFLICT => {
+                    drop(memory);
+                    self.transactions.run_on(&activity, terms, &text, parameters).await?;
+                }
+                (committed, _) => committed?,
+            }
+            if has_writes {
+                self.freshness = Some(self.transactions.freshness_of_writes());
+            }
+            Ok(())
+        })
     }
 
     /// Rolls back the transaction, and drops the open results.

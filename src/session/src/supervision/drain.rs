@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::{
     sync::watch,
@@ -85,19 +86,21 @@ impl Transactions {
     }
 
     /// Refuses new transactions, aborts those that stay open, and waits for commits and writes. Returns within `limit`.
-    pub async fn drain_clients(&self, limit: Duration) {
-        let began = Instant::now();
-        self.drain.is_refusing.send_replace(true);
-        wait(began, GRACE.min(limit / 2), || self.registry.all().next().is_none()).await;
-        for (_, activity) in self.registry.all() {
-            activity.terminate(Abort::Stopping);
-        }
-        if !wait(began, limit, || Arc::strong_count(&self.drain.work.0) == 1).await {
-            kotoba_runtime::warn!(
-                "writes are still under way after {limit:?}: their clients may not learn the outcome"
-            );
-        }
-        wait(began, LINGER_MAX.min(limit), || self.is_alone() || self.drain.have_drivers_left()).await;
+    pub fn drain_clients(&self, limit: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let began = Instant::now();
+            self.drain.is_refusing.send_replace(true);
+            wait(began, GRACE.min(limit / 2), || self.registry.all().next().is_none()).await;
+            for (_, activity) in self.registry.all() {
+                activity.terminate(Abort::Stopping);
+            }
+            if !wait(began, limit, || Arc::strong_count(&self.drain.work.0) == 1).await {
+                kotoba_runtime::warn!(
+                    "writes are still under way after {limit:?}: their clients may not learn the outcome"
+                );
+            }
+            wait(began, LINGER_MAX.min(limit), || self.is_alone() || self.drain.have_drivers_left()).await;
+        })
     }
 }
 

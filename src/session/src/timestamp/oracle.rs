@@ -2,6 +2,7 @@
 
 use std::{sync::Weak, time::Duration};
 
+use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{LevelCommand, Registers, TimeAnchor},
@@ -109,7 +110,7 @@ async fn answer(
     if let Some(Timestamp(up_to)) = reservation.take_if(|_| oracle.shortfall().is_none()) {
         // No request waits for this reservation yet. If it fails, the shortfall proposes it again.
         let handle = handle.clone();
-        tokio::spawn(async move { log(&handle, &LevelCommand::Reserve { up_to }).await });
+        kotoba_runtime::spawn(async move { log(&handle, &LevelCommand::Reserve { up_to }).await });
     }
     // The reservation comes first, so that a successor begins above every anchor.
     for command in
@@ -145,7 +146,7 @@ pub(crate) async fn provide(
 ) {
     while let Some((group, term)) = wanted.recv().await {
         let Some(transactions) = transactions.upgrade() else { return };
-        tokio::spawn(async move {
+        kotoba_runtime::spawn(async move {
             let until = Instant::now() + transactions.coordinator.deadline;
             let timestamp = Step::LeaderTimestamp
                 .run(group, transactions.allocate_for(Requester::Leader, until))
@@ -218,18 +219,20 @@ impl Transactions {
     }
 
     /// Serves another node's gRPC request for a timestamp.
-    pub async fn answer_draw(
+    pub fn answer_draw(
         &self,
         request: Request<v1::DrawRequest>,
-    ) -> Result<Response<v1::DrawResponse>, ClusterError> {
-        let is_for_leader = Requester::read(request.metadata()) == Requester::Leader;
-        let Grant { window, registers, hot_keys } =
-            self.grant(is_for_leader, request.get_ref().registers).await?;
-        let mut response =
-            Response::new(v1::DrawResponse { number: window.through.0, registers: registers.into() });
-        leader_window::write(window, response.metadata_mut());
-        write_hot_keys(&hot_keys, response.metadata_mut());
-        Ok(response)
+    ) -> BoxFuture<'_, Result<Response<v1::DrawResponse>, ClusterError>> {
+        Box::pin(async move {
+            let is_for_leader = Requester::read(request.metadata()) == Requester::Leader;
+            let Grant { window, registers, hot_keys } =
+                self.grant(is_for_leader, request.get_ref().registers).await?;
+            let mut response =
+                Response::new(v1::DrawResponse { number: window.through.0, registers: registers.into() });
+            leader_window::write(window, response.metadata_mut());
+            write_hot_keys(&hot_keys, response.metadata_mut());
+            Ok(response)
+        })
     }
 
     pub(crate) async fn grant(

@@ -68,7 +68,7 @@ impl Pipeline {
         let TargetChecks { waiting, asking } = &mut self.targets;
         for (partition, asked) in waiting.extract_if(.., |partition, _| asking.insert(*partition)) {
             let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 let (known, targets) =
                     (coordinator.after(), asked.iter().map(|&(_, node, number)| (node, number)));
                 let lives = match known.unwrap_or_default() {

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use super::super::{
-    Output, Pipeline, Session, Stage, State,
+    DynContext, Output, Pipeline, Stage, State,
     batch::{Batch, Column},
 };
 use crate::{
     error::Error,
-    graph::Graph,
     plan::{Plan, Rollup, Slot},
     value::Value,
 };
@@ -25,11 +24,11 @@ pub(crate) struct OuterJoin {
 }
 
 impl Stage {
-    pub(crate) async fn outer_join<G: Graph>(
+    pub(crate) async fn outer_join(
         &mut self,
         plan: &Plan,
         slots: &[Slot],
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         if let State::New = self.state {
             let Some(input) = self.inbox.batches.pop_front() else { return Ok(self.inbox.wait()) };
@@ -70,12 +69,12 @@ impl Stage {
         Ok(Output::Batch(batch))
     }
 
-    pub(crate) async fn rollup_batch<G: Graph>(
+    pub(crate) async fn rollup_batch(
         &mut self,
         plan: &Plan,
         kind: &Rollup,
         slot: Slot,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(mut batch) = self.inbox.take_chunk(|| true, &session.run) else {
             return Ok(self.inbox.wait());
@@ -95,12 +94,12 @@ impl Stage {
         Ok(Output::Batch(batch))
     }
 
-    async fn rollup_column<G: Graph>(
+    async fn rollup_column(
         &mut self,
         plan: &Plan,
         kind: &Rollup,
         input: &Batch,
-        session: &mut Session<G>,
+        session: &mut DynContext<'_>,
     ) -> Result<Column, Error> {
         let mut pipeline = Pipeline::of_batch(plan, self.place + 1, input);
         if let Rollup::Collect(_) = kind {

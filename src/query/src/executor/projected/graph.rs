@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::{
-    super::{BATCH, Halt, Run, Session, entities::Detail, expand::matches_node},
+    super::{BATCH, DynContext, Halt, Run, entities::Detail, expand::matches_node},
     hops::Hops,
 };
 use crate::{
     error::Error,
-    graph::{Expansion, Graph, Hop, Page, Read, Unread},
+    graph::{Expansion, Hop, Page, Read, Unread},
     projection::{DenseId, EntityKind, Link, NO_ID},
     value::{Node, NodeId, Value},
 };
@@ -16,8 +16,8 @@ use crate::{
 /// Where a page of hops ends: the place of its node, the list, and the rank there.
 type Position = (usize, usize, usize);
 
-impl<G: Graph> Session<G> {
-    /// Like [`Graph::nodes`].
+impl DynContext<'_> {
+    /// Like [`Graph::nodes`](crate::Graph::nodes).
     pub(crate) async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Error> {
         let Some(projection) = self.run.projection.as_ref().filter(|_| self.run.only_reads) else {
             return Ok(self.graph.nodes(ids).await?);
@@ -28,7 +28,7 @@ impl<G: Graph> Session<G> {
             .await
     }
 
-    /// Like [`Graph::expand`].
+    /// Like [`Graph::expand`](crate::Graph::expand).
     pub(crate) async fn expand(
         &mut self,
         expansion: &Expansion,

@@ -160,7 +160,7 @@ impl Requests {
             }
             Request::Commit => {
                 let stopwatch = Stopwatch::start(&serving.coordinator.handle.shared, Call::BoltCommit);
-                stopwatch.stop_with(Box::pin(self.session.commit()).await)?;
+                stopwatch.stop_with(self.session.commit().await)?;
                 Done::Committed { bookmark: self.bookmark(serving) }
             }
             Request::Rollback | Request::Reset => {
@@ -180,7 +180,7 @@ impl Requests {
         let Run { result, statement, parameters, auto_commit } = run;
         let began = Instant::now();
         let columns = match auto_commit {
-            None => Box::pin(self.session.run(result.0, &statement, parameters)).await?,
+            None => self.session.run(result.0, &statement, parameters).await?,
             Some(options) => {
                 let terms = self.terms(serving, routing, url, &options)?;
                 self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await?

@@ -36,7 +36,7 @@ impl UsageMeter {
         });
         if begins {
             let (meter, coordinator, began) = (Arc::clone(self), Arc::clone(coordinator), Instant::now());
-            tokio::spawn(async move {
+            kotoba_runtime::spawn(async move {
                 let usage = scan(&coordinator).await;
                 let kept_until = Some(Instant::now() + began.elapsed() * KEPT_FACTOR);
                 meter.0.send_modify(|state| {

@@ -191,7 +191,7 @@ impl Dialogue {
             }
             Command::Commit => {
                 Stopwatch::start(&self.shared, Call::TransactCommit)
-                    .stop_with(Box::pin(self.session.commit()).await)?;
+                    .stop_with(self.session.commit().await)?;
             }
             Command::RollBack => self.session.roll_back(),
             Command::Run(text, parameters) => return self.statement(&text, parameters).await,
