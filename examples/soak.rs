@@ -15,7 +15,7 @@ mod harness;
 
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 
-use harness::{Cluster, PATIENCE, eventually, rows};
+use harness::{Cluster, WAIT_TIMEOUT, eventually, rows};
 
 /// Partitions, as by default.
 const PARTITIONS: u32 = 64;
@@ -83,7 +83,7 @@ async fn one_minute(cluster: &Cluster) -> serde_json::Value {
 
 /// The term of every group: each election begins a new one.
 async fn terms(cluster: &Cluster) -> BTreeMap<Option<u32>, u64> {
-    eventually("status of all nodes", PATIENCE, async || {
+    eventually("status of all nodes", WAIT_TIMEOUT, async || {
         let status = cluster.status().await?;
         if !status.serving || status.nodes.iter().any(|node| node.state != "up") {
             return Err(format!("{:?}", status.waiting_for));

@@ -12,7 +12,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Authority {
     pem: String,
@@ -53,7 +53,7 @@ async fn start(dir: &TempDir, name: &str, tls: TlsConfig, peers: &[String]) -> K
 
 async fn until(events: &mut ClusterEvents, wanted: ClusterEvent) {
     let heard = async { while events.recv().await.expect("the node runs") != wanted {} };
-    timeout(PATIENCE, heard).await.unwrap_or_else(|_| panic!("no {wanted:?}"));
+    timeout(WAIT_TIMEOUT, heard).await.unwrap_or_else(|_| panic!("no {wanted:?}"));
 }
 
 /// Waits until nothing is left to move.
@@ -70,7 +70,7 @@ async fn until_balanced(partitioning: &placement::manager::PartitionManager, wan
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, balanced).await.expect("it comes to rest");
+    timeout(WAIT_TIMEOUT, balanced).await.expect("it comes to rest");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -104,7 +104,7 @@ async fn a_node_with_a_certificate_joins_and_leaves_and_one_without_does_neither
     client.assign_duty("b", v1::Duty::Leave, 1).await.expect("one copy is enough");
     until(&mut events, ClusterEvent::NodeLeft("b".into())).await;
     until_balanced(&partitioning, &[("a", 8), ("b", 0)]).await;
-    timeout(PATIENCE, second.until_ended()).await.expect("it hears of it");
+    timeout(WAIT_TIMEOUT, second.until_ended()).await.expect("it hears of it");
     assert_eq!(second.stop().await.expect_err("it had to end").code(), ErrorCode::Removed);
     assert!(first.get_node(&created).await.expect("it serves").is_some());
     first.stop().await.expect("stops");

@@ -8,7 +8,7 @@ use kotoba_db_cluster::storage::graph_store::{
 };
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     load::counter_named,
     metrics::{scrape, series},
 };
@@ -82,7 +82,7 @@ async fn altered_cluster(nodes: usize) -> Cluster {
 async fn a_replica_that_differs_from_a_majority_is_replaced() {
     let cluster = altered_cluster(3).await;
     let address = &cluster.nodes[1].address;
-    eventually("new replica", PATIENCE, async || {
+    eventually("new replica", WAIT_TIMEOUT, async || {
         let (_, text) = scrape(address);
         let replaced = series(&text)["kotoba_partition_replaced_total"];
         if replaced == 1.0 { Ok(()) } else { Err(format!("{replaced} were replaced")) }
@@ -106,7 +106,7 @@ async fn without_a_majority_nothing_is_replaced() {
     let sum = |name: &str| -> f64 {
         cluster.addresses().iter().map(|address| series(&scrape(address).1)[name]).sum()
     };
-    eventually("dispute", PATIENCE, async || {
+    eventually("dispute", WAIT_TIMEOUT, async || {
         if sum("kotoba_partition_disputed") == 1.0 { Ok(()) } else { Err("nobody tells of one".to_owned()) }
     })
     .await;

@@ -10,7 +10,7 @@ use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, HandshakeError,
 use crate::{
     bolt::{BEGIN, COMMIT, Driver, RESET, map},
     draining::bolt_address,
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
 };
 
 fn begin(driver: &mut Driver, statements: &[&str]) -> Result<(), String> {
@@ -48,7 +48,7 @@ async fn a_transaction_swaps_unique_values_in_two_statements() {
     cluster.launch_with_settings(0, "bolt_defer_uniqueness = true");
     cluster.until_caught_up(0).await;
     let address = bolt_address(&cluster, 0).await;
-    eventually("a replacement", PATIENCE, async || {
+    eventually("a replacement", WAIT_TIMEOUT, async || {
         let mut driver = Driver::log_on(&address, "", "")?;
         begin(&mut driver, &replace).and_then(|()| driver.ask(COMMIT, &[]))
     })
@@ -124,7 +124,7 @@ async fn without_users_only_local_pages_get_a_websocket() {
         let request = ClientRequestBuilder::new(format!("ws://{address}").parse().unwrap())
             .with_header("Origin", origin);
         let socket = TcpStream::connect(&address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         tungstenite::client(request, socket).map_err(Box::new)
     };
     let refusal = open("https://example.org").unwrap_err();

@@ -9,7 +9,7 @@ use kotoba_db_cluster::client::ReadFrom;
 
 use crate::{
     command::{Finished, run},
-    harness::{Cluster, Group, PATIENCE, eventually},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually},
     load::{Load, count_to, counter_named, seq_of},
 };
 
@@ -30,7 +30,7 @@ pub(crate) async fn restore(backup: &Path, cluster: &Cluster, node: usize) -> Fi
 async fn a_new_cluster_goes_on_where_the_backup_was_taken() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     let graph = cluster.import_graph().await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let kept = client.execute(counter_named("kept"), None).await.expect("a serving cluster");
     let named = client.session(Some("a client that repeats itself".to_owned())).expect("a name");
     let update = count_to(&kept.cid.to_string(), 7);
@@ -66,7 +66,7 @@ async fn a_new_cluster_goes_on_where_the_backup_was_taken() {
     let exported = cluster.export().await;
     assert!(graph.is_subset(&exported), "{} lines, {} exported", graph.len(), exported.len());
     cluster.check_reached(before).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let named = client.session(Some("a client that repeats itself".to_owned())).expect("a name");
     let repeated = named.execute_as(5, update, None).await.expect("the same answer");
     assert_eq!(repeated, first, "an outcome is remembered across a restore");
@@ -75,7 +75,7 @@ async fn a_new_cluster_goes_on_where_the_backup_was_taken() {
     cluster.until_copied(PARTITIONS).await;
     cluster.check_digests().await;
     cluster.kill(0);
-    let without_first = cluster.client(PATIENCE).await;
+    let without_first = cluster.client(WAIT_TIMEOUT).await;
     without_first.execute(counter_named("later"), None).await.expect("two of three are enough");
     cluster.finish();
 }
@@ -83,7 +83,7 @@ async fn a_new_cluster_goes_on_where_the_backup_was_taken() {
 impl Cluster {
     /// Every counter has got at least as far as that.
     pub(crate) async fn check_reached(&self, counters: Vec<(String, u64)>) {
-        let client = self.client(PATIENCE).await;
+        let client = self.client(WAIT_TIMEOUT).await;
         for (cid, acknowledged) in counters {
             let counter = client.entity(&cid, ReadFrom::default()).await.expect("an answer");
             let found = seq_of(&counter.expect("the counter").properties).expect("its number");
@@ -93,7 +93,7 @@ impl Cluster {
 
     /// Waits until each of three nodes has a copy of every partition.
     pub(crate) async fn until_copied(&self, partitions: u32) {
-        eventually("copies on all nodes", PATIENCE, async || {
+        eventually("copies on all nodes", WAIT_TIMEOUT, async || {
             let nodes = self.status().await?.nodes;
             let copies: Vec<_> = nodes.iter().map(|node| node.partitions.len()).collect();
             if copies == [partitions as usize; 3] { Ok(()) } else { Err(format!("{copies:?}")) }

@@ -7,7 +7,7 @@ use kotoba_db_cluster_proto::v1;
 
 use crate::{
     command::{run, run_within},
-    harness::{Cluster, PATIENCE, eventually, free_address, peer_service, service, touch},
+    harness::{Cluster, WAIT_TIMEOUT, eventually, free_address, peer_service, service, touch},
     load::Load,
     refused_values::code_in,
 };
@@ -146,7 +146,7 @@ async fn neither_the_last_node_nor_a_stranger_can_leave() {
 
 /// The node says that it waits, and its reasons hold this text.
 async fn until_it_waits(cluster: &Cluster, node: usize, reason: &str) {
-    eventually(&format!("waiting for {reason}"), PATIENCE, async || {
+    eventually(&format!("waiting for {reason}"), WAIT_TIMEOUT, async || {
         let status = cluster.status_of(node).await?;
         assert!(!status.serving, "it cannot serve alone");
         let told = status.waiting_for.iter().any(|told| told.contains(reason));
@@ -189,12 +189,12 @@ async fn a_directory_of_another_cluster_neither_joins_nor_harms() {
     fs::rename(&own, &kept).expect("directories of ours");
     // Under the same name and address, a cluster of its own.
     cluster.launch_alone(last);
-    eventually("lone cluster", PATIENCE, async || {
+    eventually("lone cluster", WAIT_TIMEOUT, async || {
         let status = cluster.status_of(last).await?;
         if status.serving { Ok(()) } else { Err(format!("{:?}", status.waiting_for)) }
     })
     .await;
-    eventually("log line about another cluster", PATIENCE, async || {
+    eventually("log line about another cluster", WAIT_TIMEOUT, async || {
         let told = |line: &str| line.contains("in cluster") && line.contains(&id);
         let said = |node| cluster.log_of(node).lines().any(|line| line.contains("no stream") && told(line));
         if said(0) && said(1) { Ok(()) } else { Err("the others say nothing".to_owned()) }

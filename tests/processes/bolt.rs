@@ -8,7 +8,7 @@ use std::{
 
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::harness::{Cluster, PATIENCE};
+use crate::harness::{Cluster, WAIT_TIMEOUT};
 
 pub(crate) const GREETING: [[u8; 4]; 5] = [[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5], [0; 4], [0; 4], [0; 4]];
 pub(crate) const RESET: u8 = 0x0F;
@@ -43,7 +43,7 @@ impl Driver {
 
     fn greet(address: &str, hello: Vec<u8>) -> Result<Self, String> {
         let mut stream = TcpStream::connect(address).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         stream.write_all(&GREETING.concat()).expect("it reads");
         stream.read_exact(&mut [0; 4]).expect("a version");
         let mut driver = Self(stream);

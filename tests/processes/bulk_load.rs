@@ -6,7 +6,7 @@ use kotoba_db_cluster::ErrorCode;
 
 use crate::{
     command::{Finished, run},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     load::{count_to, counter_named},
 };
 
@@ -31,7 +31,7 @@ impl Cluster {
         let before = ready(self);
         self.launch(0);
         // Its status may need a password.
-        eventually("ready node", PATIENCE, async || {
+        eventually("ready node", WAIT_TIMEOUT, async || {
             (ready(self) > before).then_some(()).ok_or_else(String::new)
         })
         .await;
@@ -96,7 +96,7 @@ async fn history_constraints_users_and_outcomes_survive_repartitioning() {
     ] {
         cluster.command(&["query", statement]).await.success();
     }
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let counter = client.execute(counter_named("counter"), None).await.unwrap().cid.to_string();
     let session = client.session(Some("repeats".to_owned())).unwrap();
     let first = session.execute_as(5, count_to(&counter, 1), None).await.unwrap();
@@ -126,7 +126,7 @@ async fn history_constraints_users_and_outcomes_survive_repartitioning() {
 
         cluster.command(&["export"]).await.refused(1, "KDB-0048");
         cluster.command(&[&["user", "remove", "ann", "--last"][..], &as_ann].concat()).await.success();
-        let client = cluster.client(PATIENCE).await;
+        let client = cluster.client(WAIT_TIMEOUT).await;
         assert_eq!(client.partitions().await.unwrap().to_string(), partitions);
         let session = client.session(Some("repeats".to_owned())).unwrap();
         let repeated = session.execute_as(5, count_to(&counter, 1), None).await.unwrap();

@@ -14,7 +14,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
     command::{Finished, run},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
 };
 
 /// Runs `cert`, and returns the flags that it prints.
@@ -88,19 +88,21 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
         let is_well = status.stdout.matches(" up ").count() == 2 && status.stdout.contains(&level);
         if status.code == 0 && is_well { Ok(status.stdout) } else { Err(format!("{status:?}")) }
     };
-    assert!(!eventually("cluster", PATIENCE, all_up).await.contains("warning"));
+    assert!(!eventually("cluster", WAIT_TIMEOUT, all_up).await.contains("warning"));
     let files = TlsConfig {
         cert: dir.join("client-app.pem"),
         key: dir.join("client-app.key"),
         ca: dir.join("ca.pem"),
     };
-    let options = ClientOptions { tls: Some(files), deadline: PATIENCE, ..ClientOptions::default() };
+    let options = ClientOptions { tls: Some(files), deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     let unused = Client::connect(cluster.addresses(), options).await.unwrap();
 
     cert(&dir, "node any localhost").await;
     cluster.until_said(0, "does not name 127.0.0.1").await;
     assert!(
-        eventually("cluster", PATIENCE, all_up).await.contains("n1: the earlier certificate stays in use")
+        eventually("cluster", WAIT_TIMEOUT, all_up)
+            .await
+            .contains("n1: the earlier certificate stays in use")
     );
 
     // Another authority. The first node, never restarted, has to accept and to call a node that knows only that one.
@@ -109,7 +111,7 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
     cluster.until_said(0, "renewed files").await;
     cluster.kill(1);
     cluster.launch_with(1, &lines[1]);
-    assert!(!eventually("renewed cluster", PATIENCE, all_up).await.contains("warning"));
+    assert!(!eventually("renewed cluster", WAIT_TIMEOUT, all_up).await.contains("warning"));
     unused.partitions().await.expect("a client takes them up too");
     ask("user list", &[&cert(&old, "client app").await[..2], &app[2..]].concat())
         .await
@@ -146,7 +148,7 @@ async fn only_the_certificate_of_a_node_speaks_as_one() {
         let endpoint = Endpoint::from_shared(format!("https://{}", cluster.nodes[0].address)).unwrap();
         let channel = endpoint.tls_config(tls).unwrap().connect_lazy();
         let mut service = ClusterServiceClient::new(channel.clone());
-        eventually("answer to a client's call", PATIENCE, async || {
+        eventually("answer to a client's call", WAIT_TIMEOUT, async || {
             service.list_members(v1::ListMembersRequest {}).await.map_err(|status| status.to_string())
         })
         .await;

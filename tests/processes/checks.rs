@@ -6,7 +6,7 @@ use kotoba_db_cluster::client::v1;
 use tokio::time::timeout;
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually, service},
+    harness::{Cluster, WAIT_TIMEOUT, eventually, service},
     load::{Ledger, seq_of},
 };
 
@@ -77,7 +77,7 @@ pub(crate) async fn history_at(address: &str, ledger: &Ledger) -> Vec<u64> {
         ..v1::ReadOptions::default()
     };
     let (cid, options) = (ledger.counter.cid.clone(), Some(options));
-    eventually(&format!("history from {address}"), PATIENCE, async || {
+    eventually(&format!("history from {address}"), WAIT_TIMEOUT, async || {
         let mut service = service(address);
         let seq = |version: &v1::Version| seq_of(&version.properties).expect("every version counts");
         let mut numbers = Vec::new();

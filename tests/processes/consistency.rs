@@ -10,7 +10,7 @@ use kotoba_db_cluster::{
 
 use crate::{
     command::run,
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
 };
 
@@ -39,7 +39,7 @@ fn after(moves: i64) -> [[Value; 3]; 1] {
 }
 
 async fn until_eventual(client: &Client, moves: i64) -> Records {
-    eventually("snapshot with all transfers", PATIENCE, async || {
+    eventually("snapshot with all transfers", WAIT_TIMEOUT, async || {
         let read = client.cypher_with(TOTALS, &Parameters::new(), QueryOptions::eventual(None)).await;
         match read.map_err(|error| error.to_string())? {
             records if records.rows == after(moves) => Ok(records),
@@ -60,13 +60,13 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
         cluster.launch_with(node, &[cluster.command_line(node), vec![mode]].concat());
     }
     cluster.until_serving().await;
-    let writer = connect(&cluster, 0, PATIENCE).await;
+    let writer = connect(&cluster, 0, WAIT_TIMEOUT).await;
     writer.cypher(ACCOUNTS, &Parameters::new()).await.unwrap();
     let mut written = Instant::now();
     for moves in 1..=20 {
         let options = QueryOptions::session(transfer(&writer, moves).await);
         written = Instant::now();
-        let reader = connect(&cluster, moves as usize % 5, PATIENCE).await;
+        let reader = connect(&cluster, moves as usize % 5, WAIT_TIMEOUT).await;
         let records = reader.cypher_with(TOTALS, &Parameters::new(), options).await.unwrap();
         assert_eq!(records.rows, after(moves));
         assert!(records.freshness.level == ReadLevel::Session && records.freshness.bookmark >= options.after);
@@ -76,8 +76,8 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
         |name: &str| cluster.addresses().iter().map(|address| series(&scrape(address).1)[name]).sum::<f64>();
     assert!(sum("kotoba_weak_reads_total") > 0.0 && sum("kotoba_row_cache_bytes") > 0.0);
     // Bounded reads of a quiet graph renew its age without log entries.
-    let (reader, bound) = (connect(&cluster, 1, PATIENCE).await, Duration::from_millis(500));
-    eventually("quiet cluster", PATIENCE, async || {
+    let (reader, bound) = (connect(&cluster, 1, WAIT_TIMEOUT).await, Duration::from_millis(500));
+    eventually("quiet cluster", WAIT_TIMEOUT, async || {
         let rounds = sum("kotoba_closing_rounds_total");
         for _ in 0..12 {
             let since_write = written.elapsed();
@@ -112,7 +112,7 @@ async fn a_learner_that_nobody_has_read_answers_without_voters_and_after_a_resta
     cluster.member(&["add", "far", &near, "--learner", "--no-wait"]).await.success();
     cluster.launch(learner);
     cluster.member(&["add", "far", &near, "--learner"]).await.success();
-    let writer = connect(&cluster, 0, PATIENCE).await;
+    let writer = connect(&cluster, 0, WAIT_TIMEOUT).await;
     writer.cypher(ACCOUNTS, &Parameters::new()).await.unwrap();
     for i in 0..5 {
         transfer(&writer, i).await;

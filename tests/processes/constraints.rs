@@ -12,7 +12,7 @@ use kotoba_db_cluster::{
 };
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     transfers::rows,
 };
 
@@ -89,14 +89,16 @@ async fn a_constraint_whose_client_is_gone_is_completed() {
     let mut cluster = Cluster::prepare(1, 16);
     cluster.launch(0);
     cluster.until_serving().await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     run(&client, "UNWIND range(1, 1000) AS v CREATE (:U {v: v})").await.unwrap();
     let mut statements = client.statements().await.unwrap();
     statements.run("CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS NODE KEY", &Parameters::new()).await.unwrap();
     let states = async || run(&client, "SHOW INDEXES YIELD state").await.unwrap();
-    tokio::time::timeout(PATIENCE, async { while states().await.is_empty() {} }).await.expect("it is begun");
+    tokio::time::timeout(WAIT_TIMEOUT, async { while states().await.is_empty() {} })
+        .await
+        .expect("it is begun");
     drop(statements);
-    eventually("the constraint", PATIENCE, async || match states().await {
+    eventually("the constraint", WAIT_TIMEOUT, async || match states().await {
         states if states == [[Value::String("ONLINE".into())]] => Ok(()),
         states => Err(format!("{states:?}")),
     })
@@ -172,7 +174,7 @@ async fn constraints_on_relationships_hold_with_and_without_a_projection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_are_unique_without_an_index() {
     let cluster = Cluster::start(4).await;
-    let client = &cluster.client(PATIENCE).await;
+    let client = &cluster.client(WAIT_TIMEOUT).await;
     run(client, "CREATE CONSTRAINT FOR (u:U) REQUIRE u.v IS UNIQUE").await.unwrap();
     run(client, "UNWIND range(1, 50) AS i CREATE (:U {v: [i]})").await.unwrap();
     run(client, "MATCH (u:U) SET u.v = [51 - u.v[0]]").await.expect("nodes may swap their values");

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::{
     command::run,
-    harness::{Cluster, Group, PATIENCE, eventually, rows, service},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually, rows, service},
     load::{Load, count_to, counter_named, seq_of},
     metrics::{scrape, series},
 };
@@ -126,7 +126,7 @@ async fn a_replica_that_lost_its_state_is_replaced() {
     fs::remove_dir_all(cluster.nodes[victim].data_dir.join("tables")).expect("a directory of ours");
     cluster.launch(victim);
     cluster.until_caught_up(victim).await;
-    eventually("a new replica of every group", PATIENCE, async || {
+    eventually("a new replica of every group", WAIT_TIMEOUT, async || {
         let count = replaced(&cluster, victim);
         (count == 5).then_some(()).ok_or(format!("{count} of 5"))
     })
@@ -209,7 +209,7 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     flip_a_byte_of(MARK, &cluster.nodes[1].data_dir.join("wal"));
     (0..2).for_each(|node| cluster.launch(node));
     load.until_more(None, 20).await;
-    eventually("a replaced replica", PATIENCE, async || {
+    eventually("a replaced replica", WAIT_TIMEOUT, async || {
         // Damage is met by whoever reads.
         run(&["export", "--endpoints", &cluster.nodes[0].address]).await;
         (replaced(&cluster, 0) > 0).then_some(()).ok_or("none".to_owned())
@@ -236,7 +236,7 @@ async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
     flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"), 1..6);
     cluster.launch(0);
     cluster.until_serving().await;
-    eventually("a replaced replica", PATIENCE, async || {
+    eventually("a replaced replica", WAIT_TIMEOUT, async || {
         // What it has not met by then is met by whoever reads.
         run(&["export", "--endpoints", &cluster.nodes[0].address]).await;
         (replaced(&cluster, 0) > 1).then_some(()).ok_or("too few".to_owned())
@@ -261,7 +261,7 @@ async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
     }
     for node in 0..2 {
         let lacks = "its log has lost what is in these entries, and asks the other members for it: ";
-        eventually("what is missing", PATIENCE, async || {
+        eventually("what is missing", WAIT_TIMEOUT, async || {
             let status = cluster.status_of(node).await?;
             let own = status.nodes.iter().find(|row| row.id == cluster.nodes[node].id).ok_or("no member")?;
             let row = rows(own).find(|(group, _)| *group == Some(counter.partition.0)).ok_or("no replica")?.1;
@@ -337,7 +337,7 @@ async fn mark_on_all(cluster: &Cluster) -> Receipt {
 /// Waits until a node says of just these replicas that they are out of service, and why they still are: the reasons.
 async fn until_faulted(cluster: &Cluster, node: usize, expected: &[Option<u32>]) -> Vec<String> {
     let id = &cluster.nodes[node].id;
-    eventually(&format!("damaged replicas of {id}"), PATIENCE, async || {
+    eventually(&format!("damaged replicas of {id}"), WAIT_TIMEOUT, async || {
         let status = cluster.status_of(node).await?;
         let own = status.nodes.iter().find(|node| node.id == *id).ok_or("it is no member")?;
         let faulted: Vec<_> = rows(own).filter(|(_, row)| !row.fault.is_empty()).collect();

@@ -7,7 +7,7 @@ use kotoba_db_cluster::{Parameters, client::Client, error::ErrorCode, query::Val
 
 use crate::{
     bolt::{BEGIN, COMMIT, Driver, map, text},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
 };
 
 const ROUTE: u8 = 0x66;
@@ -25,7 +25,7 @@ pub(crate) async fn bolt_address(cluster: &Cluster, node: usize) -> String {
 
 /// Clients write at node 0 before, during and after `event`. No write may fail, be lost or be repeated.
 async fn write_through(cluster: &mut Cluster, event: impl AsyncFnOnce(&mut Cluster)) {
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let (written, goal) = (Cell::new(0), Cell::new(i64::MAX));
     let writers = join_all((0..4).map(|_| async {
         while written.get() < goal.get() {
@@ -34,7 +34,7 @@ async fn write_through(cluster: &mut Cluster, event: impl AsyncFnOnce(&mut Clust
         }
     }));
     let operator = async {
-        eventually("load", PATIENCE, async || (written.get() > 10).then_some(()).ok_or_else(String::new))
+        eventually("load", WAIT_TIMEOUT, async || (written.get() > 10).then_some(()).ok_or_else(String::new))
             .await;
         event(cluster).await;
         goal.set(written.get() + 10);
@@ -64,7 +64,7 @@ async fn a_removal_under_load_fails_no_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_that_comes_after_the_stop_fails_as_retryable() {
     let mut cluster = Cluster::start(4).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let mut grpc = client.statements().await.unwrap();
     grpc.begin().await.unwrap();
     grpc.query(WRITE, &Parameters::new()).await.unwrap();
@@ -96,7 +96,7 @@ async fn a_stop_waits_until_the_result_of_a_committed_write_is_fetched() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routing_tables_lose_a_paused_node_until_it_resumes() {
     let mut cluster = Cluster::start(4).await;
-    let (client, victim) = (cluster.client(PATIENCE).await, bolt_address(&cluster, 0).await);
+    let (client, victim) = (cluster.client(WAIT_TIMEOUT).await, bolt_address(&cluster, 0).await);
     let mut bolt = Driver::log_on(&bolt_address(&cluster, 1).await, "", "").unwrap();
     let mut table = |extra: &[_]| bolt.ask(ROUTE, &[map(&[]), vec![0x90], map(extra)]).unwrap();
     assert!(table(&[("db", text("neo4j"))]).contains("neo4j"));
@@ -113,7 +113,7 @@ async fn routing_tables_lose_a_paused_node_until_it_resumes() {
         } else {
             cluster.pause(0);
         }
-        eventually("new table", PATIENCE, async || {
+        eventually("new table", WAIT_TIMEOUT, async || {
             let table = table(&[]);
             (table.contains(&victim) == is_listed).then_some(()).ok_or(table)
         })

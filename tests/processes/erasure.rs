@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     history::{integer, rows, start, text, until_ok},
 };
 
@@ -71,7 +71,7 @@ async fn erased_data_leaves_all_files_and_a_node_that_was_away_follows() {
         assert_ne!(files_with(KEPT, &directory.join("tables")), [] as [PathBuf; 0]);
     }
     cluster.launch(2);
-    eventually("erasure", PATIENCE, async || match &files_with(ERASED, &directories[2])[..] {
+    eventually("erasure", WAIT_TIMEOUT, async || match &files_with(ERASED, &directories[2])[..] {
         [] => Ok(()),
         files => Err(format!("{files:?}")),
     })

@@ -9,7 +9,7 @@ use kotoba_db_cluster::{
 
 use crate::{
     command::{Finished, run},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     load::{count_to, counter_named, seq_of},
 };
 
@@ -18,7 +18,7 @@ const PARTITIONS: u32 = 4;
 impl Cluster {
     /// Waits until every node has delivered what it took, but for what was refused.
     async fn until_delivered(&self, refused: u64) {
-        eventually("delivery of what is queued", PATIENCE, async || {
+        eventually("delivery of what is queued", WAIT_TIMEOUT, async || {
             let nodes = self.status().await?.nodes;
             // Whoever is still reading its queue does not know what is in it.
             let up = nodes.iter().all(|node| node.state == "up" && node.queue_fault.is_empty());
@@ -49,7 +49,7 @@ async fn counted(client: &Client, cid: &str) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_alone_takes_writes_and_delivers_them_when_the_others_are_back() {
     let mut cluster = Cluster::start(PARTITIONS).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let counter = client.execute(counter_named("counter"), None).await.expect("a serving cluster").cid;
     cluster.kill(1);
     cluster.kill(2);
@@ -85,7 +85,7 @@ async fn what_is_taken_while_nodes_are_killed_takes_effect_once() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
-        let client = cluster.client(PATIENCE).await;
+        let client = cluster.client(WAIT_TIMEOUT).await;
         let counter = client.execute(counter_named(&format!("{number}")), None).await.expect("it serves").cid;
         clients.push(tokio::spawn(async move {
             let mut unknown = BTreeSet::new();
@@ -107,7 +107,7 @@ async fn what_is_taken_while_nodes_are_killed_takes_effect_once() {
         }
     }
     cluster.until_delivered(0).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     for taken in clients {
         let (counter, unknown) = taken.await.expect("no client panicked");
         let mut found = counted(&client, &counter).await;

@@ -1,6 +1,6 @@
 //! Members find out which of them are alive, with the settings of `[membership]`.
 
-use crate::harness::{Cluster, PATIENCE, eventually};
+use crate::harness::{Cluster, WAIT_TIMEOUT, eventually};
 
 /// Streams to a paused node stand for longer than the test waits: only its heartbeats are missed.
 const SETTINGS: &str = r#"
@@ -15,7 +15,7 @@ failure_timeout = "600ms"
 "#;
 
 async fn until_listed(cluster: &Cluster, expected: [&str; 3]) {
-    eventually("such members", PATIENCE, async || {
+    eventually("such members", WAIT_TIMEOUT, async || {
         let listed = cluster.member(&["list"]).await;
         let health = |node: usize| listed.json()["members"][node]["health"].clone();
         if listed.code == 0 && (0..3).map(health).eq(expected) { Ok(()) } else { Err(format!("{listed:?}")) }
@@ -29,7 +29,7 @@ async fn a_silent_node_fails_and_stays_a_member() {
     for node in 0..3 {
         cluster.launch_with_settings(node, SETTINGS);
     }
-    eventually("feature level with gossip", PATIENCE, async || {
+    eventually("feature level with gossip", WAIT_TIMEOUT, async || {
         let level = cluster.status().await?.feature_level;
         if level >= 4 { Ok(()) } else { Err(format!("it is {level}")) }
     })

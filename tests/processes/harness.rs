@@ -31,7 +31,7 @@ use crate::{
 /// The pause between two looks at what is waited for.
 pub(crate) const POLL: Duration = Duration::from_millis(25);
 /// How long a cluster may take to come up, elect and catch up; far more than it needs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(45);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long one question to one node may take.
 const ASK: Duration = Duration::from_secs(3);
 /// Lines of each process' log that a failed test shows.
@@ -292,7 +292,7 @@ impl Cluster {
     pub(crate) async fn ended(&mut self, node: usize) -> i32 {
         let node = &mut self.nodes[node];
         let process = &mut node.process.as_mut().expect("it was started").0;
-        let status = eventually("end of the process", PATIENCE, async || {
+        let status = eventually("end of the process", WAIT_TIMEOUT, async || {
             process.try_wait().expect("a child of ours").ok_or_else(|| "it still runs".to_owned())
         })
         .await;
@@ -355,7 +355,7 @@ impl Cluster {
     pub(crate) async fn until_serving(&self) {
         for node in self.running() {
             let who = format!("serving cluster, seen from {}", self.nodes[node].id);
-            eventually(&who, PATIENCE, async || {
+            eventually(&who, WAIT_TIMEOUT, async || {
                 let status = self.status_of(node).await?;
                 if status.serving { Ok(()) } else { Err(format!("waiting for {:?}", status.waiting_for)) }
             })
@@ -371,7 +371,7 @@ impl Cluster {
 
     /// The node that leads a group, as soon as there is one.
     pub(crate) async fn leader_of(&self, group: Group) -> usize {
-        eventually(&format!("leader of {group:?}"), PATIENCE, async || {
+        eventually(&format!("leader of {group:?}"), WAIT_TIMEOUT, async || {
             let status = self.status().await?;
             let id = leader_in(&status, group).ok_or_else(|| format!("{:?}", status.waiting_for))?;
             self.number_of(&id).filter(|node| self.running().contains(node)).ok_or(format!("{id} is gone"))
@@ -387,12 +387,12 @@ impl Cluster {
     /// cluster had committed when the wait began.
     pub(crate) async fn until_caught_up(&self, node: usize) {
         let id = self.nodes[node].id.clone();
-        let goal = eventually("status with all leaders", PATIENCE, async || {
+        let goal = eventually("status with all leaders", WAIT_TIMEOUT, async || {
             let status = self.status().await?;
             if status.serving { Ok(commits(&status)) } else { Err(format!("{:?}", status.waiting_for)) }
         })
         .await;
-        eventually(&format!("{id} that has caught up"), PATIENCE, async || {
+        eventually(&format!("{id} that has caught up"), WAIT_TIMEOUT, async || {
             let status = self.status().await?;
             let own = status.nodes.iter().find(|node| node.id == id).ok_or("it is no member")?;
             if own.state != "up" {
@@ -430,7 +430,7 @@ impl Cluster {
     /// Waits until a node's log has these words.
     pub(crate) async fn until_said(&self, node: usize, words: &str) {
         let said = async || self.log_of(node).contains(words).then_some(()).ok_or_else(String::new);
-        eventually(&format!("{words:?} in the log"), PATIENCE, said).await;
+        eventually(&format!("{words:?} in the log"), WAIT_TIMEOUT, said).await;
     }
 
     /// Asserts that no process of the cluster ever panicked, and ends them all.

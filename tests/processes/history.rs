@@ -11,7 +11,7 @@ use kotoba_db_cluster::{
 
 use crate::{
     command::run,
-    harness::{Cluster, Group, PATIENCE, eventually},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
 };
 
@@ -21,7 +21,7 @@ const CONTENTS: &str = "MATCH (n) RETURN labels(n), properties(n),
 
 pub(crate) async fn start(partitions: u32) -> (Cluster, Client) {
     let cluster = Cluster::start(partitions).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     until_ok(&client, "CALL db.timestamp()").await;
     (cluster, client)
 }
@@ -35,7 +35,7 @@ pub(crate) async fn rows(client: &Client, statement: &str) -> Vec<Vec<Value>> {
 }
 
 pub(crate) async fn until_ok(client: &Client, statement: &str) -> Vec<Vec<Value>> {
-    eventually(statement, PATIENCE, async || {
+    eventually(statement, WAIT_TIMEOUT, async || {
         attempt(client, statement).await.map_err(|error| error.to_string())
     })
     .await
@@ -199,7 +199,7 @@ async fn the_past_is_read_only_restorable_and_expires_with_a_clear_error() {
     rows(&client, &format!("CALL db.retention.hold('audit', duration('PT1H'), {middle})")).await;
     cluster.command(&["retention", "1s"]).await.success();
     let until_expired = async |timestamp: i64| {
-        eventually("expiry", PATIENCE, async || {
+        eventually("expiry", WAIT_TIMEOUT, async || {
             match attempt(&client, &format!("AS OF {timestamp} {CONTENTS}")).await {
                 Err(error) if error.code() == ErrorCode::Expired => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -211,7 +211,7 @@ async fn the_past_is_read_only_restorable_and_expires_with_a_clear_error() {
     assert_eq!(integer(&client, &format!("AS OF {middle} MATCH (n) RETURN count(n)")).await, 20);
     rows(&client, "CALL db.retention.release('audit')").await;
     until_expired(middle).await;
-    eventually("collection", PATIENCE, async || {
+    eventually("collection", WAIT_TIMEOUT, async || {
         let versions = series(&scrape(&cluster.addresses()[0]).1).get("kotoba_history_versions").copied();
         (versions == Some(0.0)).then_some(()).ok_or(format!("{versions:?}"))
     })
@@ -240,7 +240,7 @@ async fn the_past_is_read_only_restorable_and_expires_with_a_clear_error() {
         ];
         run(&[&["restore"], line, &own].concat()).await.success();
         cluster.launch_alone(0);
-        assert_eq!(&until_ok(&cluster.client(PATIENCE).await, CONTENTS).await, expected, "{line:?}");
+        assert_eq!(&until_ok(&cluster.client(WAIT_TIMEOUT).await, CONTENTS).await, expected, "{line:?}");
     }
     cluster.finish();
 }
@@ -280,7 +280,7 @@ async fn a_revert_is_neither_repeated_nor_partial_and_no_restore_has_later_data(
 async fn a_counter_does_not_copy_its_nodes_embedding() {
     let mut cluster = Cluster::prepare(1, 1);
     cluster.launch(0);
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     until_ok(&client, "CALL db.timestamp()").await;
     rows(&client, "CREATE (:Page {views: 0, embedding: [i IN range(1, 1536) | rand()]})").await;
     rows(

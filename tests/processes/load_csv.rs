@@ -15,7 +15,7 @@ use kotoba_db_cluster::{Parameters, client::Client, query::Value};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
 
 use crate::{
-    harness::{Cluster, PATIENCE},
+    harness::{Cluster, WAIT_TIMEOUT},
     program,
 };
 
@@ -32,7 +32,7 @@ async fn start(command: Command, flags: &[String]) -> (Cluster, Client, PathBuf)
     let line = [&cluster.command_line(0), flags, &[format!("--load-csv-dir={}", files.display())]].concat();
     cluster.launch_by(0, command, &line);
     cluster.until_serving().await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     (cluster, client, files)
 }
 
@@ -150,7 +150,7 @@ async fn load_csv_stays_in_its_directory_and_has_none_by_default() {
     cluster.launch(0);
     cluster.until_serving().await;
     assert_refused(
-        load(&cluster.client(PATIENCE).await, "file:///wares.csv").await,
+        load(&cluster.client(WAIT_TIMEOUT).await, "file:///wares.csv").await,
         "start it with --load-csv-dir",
     );
     cluster.finish();

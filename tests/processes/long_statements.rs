@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::{
     bolt::{BEGIN, COMMIT, Driver, RESET, map, text},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     http, program,
 };
 
@@ -39,7 +39,7 @@ fn driver(address: &str) -> Driver {
 
 /// Waits until the transactions of others add up to this.
 async fn until_listed(observer: &mut Driver, aggregate: &str, expected: usize) {
-    eventually(&format!("{aggregate} of {expected}"), PATIENCE, async || {
+    eventually(&format!("{aggregate} of {expected}"), WAIT_TIMEOUT, async || {
         let told =
             observer.run(&format!("{OTHERS} RETURN '<' + toString({aggregate}) + '>' AS x"), &[]).unwrap();
         if told.contains(&format!("<{expected}>")) { Ok(()) } else { Err(told) }
@@ -59,7 +59,7 @@ async fn endless_expressions_of_every_entry_are_listed_and_ended() {
     let (endless, mut observer) = (format!("RETURN {ENDLESS}"), driver(&bolt[0]));
     let mut drivers: Vec<_> = (0..24).map(|_| driver(&bolt[0])).collect();
     drivers.iter_mut().for_each(|driver| driver.start(&endless));
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let (mut stream, mut leaving) = (client.statements().await.unwrap(), client.statements().await.unwrap());
     for stream in [&mut stream, &mut leaving] {
         stream.run(&format!("CREATE ({{x: {ENDLESS}}})"), &Parameters::new()).await.unwrap();
@@ -121,8 +121,8 @@ async fn transactions_are_ended_from_other_nodes_and_without_a_quorum() {
 async fn removing_a_user_ends_that_users_statements_on_all_nodes() {
     const PASSWORD: &str = "open sesame";
     let (cluster, bolt) = start(3, &[]).await;
-    cluster.client(PATIENCE).await.add_user(Credentials::new("ann", PASSWORD)).await.unwrap();
-    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    cluster.client(WAIT_TIMEOUT).await.add_user(Credentials::new("ann", PASSWORD)).await.unwrap();
+    let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     let ann =
         Client::connect_as(cluster.addresses(), options, Credentials::new("ann", PASSWORD)).await.unwrap();
     ann.add_user(Credentials::new("bob", PASSWORD)).await.unwrap();
@@ -167,7 +167,7 @@ async fn the_default_timeout_ends_expressions_and_idle_transactions() {
 async fn what_the_node_allocates_for_a_statement_is_limited_and_scans_adapt() {
     let (cluster, _) = start(1, &["--query-memory=8MiB"]).await;
     assert!(cluster.log_of(0).contains("statement_mib=4"));
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let parameters = Parameters::from([("text".into(), Value::String("x".repeat(50_000).into()))]);
     let run = async |statement: &str| client.cypher(statement, &parameters).await.map(|records| records.rows);
     for _ in 0..20 {

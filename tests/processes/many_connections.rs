@@ -9,7 +9,7 @@ use std::{
 use kotoba_db_cluster::client::v1;
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually, service},
+    harness::{Cluster, WAIT_TIMEOUT, eventually, service},
     metrics::scrape,
 };
 
@@ -59,7 +59,7 @@ async fn idle_connections_leave_files_for_everything_else() {
     // Another member is no client: one that restarts finds its way to nodes that have no place for clients.
     assert_eq!(cluster.terminate(2).await, 0);
     cluster.launch_with_files(2, FILES, SETTINGS);
-    eventually("connections between all members", PATIENCE, async || {
+    eventually("connections between all members", WAIT_TIMEOUT, async || {
         let status = cluster.status_of(2).await?;
         let all_up = status.nodes.len() == 3 && status.nodes.iter().all(|node| node.state == "up");
         if all_up { Ok(()) } else { Err(format!("{:?}", status.nodes)) }
@@ -72,7 +72,7 @@ async fn idle_connections_leave_files_for_everything_else() {
     assert_eq!(cluster.log_of(0).matches("others are refused").count(), 1, "one line for all of them");
 
     drop(idle);
-    eventually("place for new clients", PATIENCE, async || {
+    eventually("place for new clients", WAIT_TIMEOUT, async || {
         let created = cluster.command(&["node", "create", "a=1"]).await;
         if created.code == 0 { Ok(()) } else { Err(created.stderr) }
     })
@@ -93,7 +93,7 @@ async fn silent_connections_end() {
     cluster.until_serving().await;
     let say = |words: &str| {
         let mut stream = TcpStream::connect(&cluster.nodes[0].address).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         stream.write_all(words.as_bytes()).expect("it reads");
         stream
     };
@@ -128,7 +128,7 @@ async fn a_node_that_can_open_no_file_goes_on_when_it_can_again() {
         &[cluster.command_line(0), vec![format!("--config={}", settings.display())]].concat(),
     );
     cluster.until_serving().await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     client.execute(large_write(0), None).await.expect("it serves");
 
     let limit = |limit| prlimit(Some(cluster.pid(0)), Resource::Nofile, limit).expect("a child of ours");

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 
 use crate::{
     bolt::Driver,
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     transfers::rows,
 };
 
@@ -59,7 +59,7 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     let mut cluster = Cluster::prepare(3, 4);
     cluster.launch(0);
     let address = cluster.nodes[0].address.clone();
-    eventually("answer of a node that waits for others", PATIENCE, async || {
+    eventually("answer of a node that waits for others", WAIT_TIMEOUT, async || {
         match TcpStream::connect(&address) {
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
@@ -87,7 +87,7 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     for group in ["meta", "0", "1", "2", "3"] {
         assert_eq!(sum(&format!("kotoba_raft_leader{{group=\"{group}\"}}")), 1.0, "leaders of {group}");
     }
-    eventually("figure of every kind", PATIENCE, async || {
+    eventually("figure of every kind", WAIT_TIMEOUT, async || {
         // Only leaders have followers, and who has just started has heard of nobody: what the nodes say together counts.
         let scraped = cluster.addresses().into_iter().map(|address| scrape(&address));
         let texts: Vec<String> = scraped
@@ -120,7 +120,7 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     let connections = |port: &str| sum(&format!("kotoba_connections{{port=\"{port}\"}}"));
     assert!(connections("bolt") == 1.0 && connections("grpc") > 3.0);
     drop(driver);
-    eventually("end of the connections of driver and commands", PATIENCE, async || {
+    eventually("end of the connections of driver and commands", WAIT_TIMEOUT, async || {
         let open = (connections("bolt"), connections("grpc"));
         if open.0 == 0.0 && open.1 < 40.0 { Ok(()) } else { Err(format!("{open:?}")) }
     })
@@ -130,16 +130,16 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
     assert!(sum("kotoba_process_cpu_seconds_total") > 0.0);
     assert!(sum("kotoba_process_start_time_seconds") / 3.0 >= began);
     assert_eq!(sum("kotoba_transaction_conflicts_total"), 0.0);
-    let (client, parameters) = (cluster.client(PATIENCE).await, Default::default());
+    let (client, parameters) = (cluster.client(WAIT_TIMEOUT).await, Default::default());
     let increment = "MATCH (n {number: 1}) SET n.x = coalesce(n.x, 0) + 1";
-    eventually("conflict", PATIENCE, async || {
+    eventually("conflict", WAIT_TIMEOUT, async || {
         join_all((0..8).map(|_| rows(&client, increment, &parameters))).await;
         if sum("kotoba_transaction_conflicts_total") > 0.0 { Ok(()) } else { Err("none".to_owned()) }
     })
     .await;
 
     cluster.kill(2);
-    eventually("node less", PATIENCE, async || {
+    eventually("node less", WAIT_TIMEOUT, async || {
         let (_, text) = scrape(&address);
         let series = series(&text);
         assert_eq!([series["kotoba_cluster_nodes"], series["kotoba_cluster_nodes_total"]], [3.0; 2]);

@@ -6,7 +6,7 @@ use kotoba_db_cluster::client::v1;
 
 use crate::{
     command::run,
-    harness::{Cluster, Node, PATIENCE, eventually, free_address},
+    harness::{Cluster, Node, WAIT_TIMEOUT, eventually, free_address},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,7 +46,7 @@ async fn a_node_may_be_started_at_another_address() {
 async fn until_known(cluster: &Cluster) {
     cluster.until_serving().await;
     for asked in 0..cluster.nodes.len() {
-        eventually("the nodes' addresses", PATIENCE, async || {
+        eventually("the nodes' addresses", WAIT_TIMEOUT, async || {
             let status = cluster.status_of(asked).await?;
             let known = |node: &Node| {
                 let is_it = |row: &v1::NodeStatus| row.id == node.id && row.address == node.address;
@@ -94,7 +94,7 @@ async fn a_directory_that_was_replaced_stops_and_starts_no_more() {
         let newer = cluster.add_second(replaced);
         cluster.launch(newer);
         let (id, address) = (cluster.nodes[newer].id.clone(), cluster.nodes[newer].address.clone());
-        eventually("newer directory in the cluster", PATIENCE, async || {
+        eventually("newer directory in the cluster", WAIT_TIMEOUT, async || {
             let status = cluster.status().await?;
             let there = status.nodes.iter().any(|node| node.id == id && node.address == address);
             if there && status.serving { Ok(()) } else { Err(format!("{:?}", status.nodes)) }

@@ -15,7 +15,7 @@ use crate::{
     backup::restore,
     bolt::{BEGIN, COMMIT, Driver, RESET, map},
     draining::bolt_address,
-    harness::{Cluster, PATIENCE, service},
+    harness::{Cluster, WAIT_TIMEOUT, service},
 };
 
 /// Half of the entities get a second version, whose block has no key.
@@ -60,7 +60,7 @@ async fn numeric_ids_are_small_and_unique_and_outlive_a_restart_and_a_restore() 
             cluster.until_serving().await;
         }
     }
-    let before = ids(&cluster.client(PATIENCE).await).await;
+    let before = ids(&cluster.client(WAIT_TIMEOUT).await).await;
     let distinct = BTreeSet::from_iter(before.iter().flatten());
     assert_eq!(distinct.len(), 4 * 20 * 3);
     assert!(distinct.iter().all(|id| (0..1 << 53).contains(*id)), "{distinct:?}");
@@ -75,7 +75,7 @@ async fn numeric_ids_are_small_and_unique_and_outlive_a_restart_and_a_restore() 
     restore(&backup, &cluster, 0).await.success();
     cluster.launch(0);
     cluster.until_serving().await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     assert_eq!(ids(&client).await, before);
     assert_found(&bolt_address(&cluster, 0).await, &before[15..25]);
     client.cypher(CREATE, &Parameters::new()).await.unwrap();
@@ -88,7 +88,7 @@ async fn numeric_ids_of_single_writes_are_derived_and_seeks_conflict_like_other_
     let mut cluster = Cluster::prepare(1, 4);
     cluster.launch(0);
     cluster.until_serving().await;
-    let (client, none) = (cluster.client(PATIENCE).await, Parameters::new());
+    let (client, none) = (cluster.client(WAIT_TIMEOUT).await, Parameters::new());
     let id = async |statement| match client.cypher(statement, &none).await.unwrap().rows[0][0] {
         Value::Integer(id) => id,
         ref other => panic!("{other:?} is no id"),
@@ -121,7 +121,7 @@ async fn numeric_ids_below_their_feature_level_are_those_of_older_members() {
     let mut cluster = Cluster::prepare(1, 2);
     cluster.launch_with_settings(0, "max_feature_level = 6");
     cluster.until_serving().await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     client.cypher(CREATE, &Parameters::new()).await.unwrap();
     let before = ids(&client).await;
     assert!(before.iter().flatten().any(|id| *id >= 1 << 53), "{before:?}");
@@ -131,7 +131,7 @@ async fn numeric_ids_below_their_feature_level_are_those_of_older_members() {
     cluster.launch(0);
     cluster.until_serving().await;
     cluster.until_raised().await;
-    assert_eq!(ids(&cluster.client(PATIENCE).await).await, before);
+    assert_eq!(ids(&cluster.client(WAIT_TIMEOUT).await).await, before);
     assert_found(&bolt_address(&cluster, 0).await, &before[..3]);
     cluster.finish();
 }

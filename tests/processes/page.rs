@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     bolt::Driver,
-    harness::{Cluster, PATIENCE},
+    harness::{Cluster, WAIT_TIMEOUT},
     http::{get, send},
 };
 
@@ -86,7 +86,7 @@ async fn the_page_is_no_way_around_the_guards() {
     );
     assert_eq!(page.slow(REMOTE), "[]");
 
-    cluster.client(PATIENCE).await.add_user(Credentials::new("ann", "open sesame")).await.unwrap();
+    cluster.client(WAIT_TIMEOUT).await.add_user(Credentials::new("ann", "open sesame")).await.unwrap();
     for (headers, statuses) in [
         (&[JSON, LOCAL, ANN][..], [200, 200]),
         (&[JSON, LOCAL], [401, 401]),

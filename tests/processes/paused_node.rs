@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use crate::{
-    harness::{Cluster, Group, PATIENCE, eventually, leader_in, rows, service},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually, leader_in, rows, service},
     load::{Counter, Load, seq_of},
 };
 
@@ -56,7 +56,7 @@ async fn a_pause_of_the_whole_machine_leaves_leaders_in_office() {
     let load = Load::start(&cluster, 8, 4).await;
     load.until_more(None, 50).await;
     let terms = async |cluster: &Cluster| -> u64 {
-        let status = eventually("status", PATIENCE, async || cluster.status().await).await;
+        let status = eventually("status", WAIT_TIMEOUT, async || cluster.status().await).await;
         let of_node = |node| rows(node).map(|(_, row)| row.term).sum();
         status.nodes.iter().map(of_node).max().expect("there are nodes")
     };
@@ -76,7 +76,7 @@ async fn a_pause_of_the_whole_machine_leaves_leaders_in_office() {
 /// The paused node knows another leader of the group, and does not claim to lead it.
 async fn until_it_follows(cluster: &Cluster, paused: usize, group: Group) {
     let id = &cluster.nodes[paused].id;
-    eventually("end of a paused leader's office", PATIENCE, async || {
+    eventually("end of a paused leader's office", WAIT_TIMEOUT, async || {
         let status = cluster.status_of(paused).await?;
         let leader = leader_in(&status, group).ok_or("nobody leads")?;
         let Group::Partition(partition) = group else { return Ok(()) };

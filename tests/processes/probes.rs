@@ -5,7 +5,7 @@ use tonic_health::pb::{
 };
 
 use crate::{
-    harness::{Cluster, PATIENCE, channel, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, channel, eventually},
     http::{get, send},
     texts,
 };
@@ -18,7 +18,7 @@ async fn grpc_health(address: &str, service: &str) -> Result<bool, String> {
 
 /// Waits until the node is live, `/readyz` answers so, and gRPC health agrees with both.
 async fn until_readiness(address: &str, status: u16, words: &str) {
-    eventually(words, PATIENCE, async || {
+    eventually(words, WAIT_TIMEOUT, async || {
         let (ready, live) = (get(address, "/readyz"), get(address, "/livez"));
         let grpc = (grpc_health(address, "").await?, grpc_health(address, "liveness").await?);
         let holds =
@@ -75,7 +75,7 @@ async fn a_node_is_not_ready_until_it_has_its_replicas_back() {
     cluster.until_serving().await;
     cluster.kill(2);
     cluster.wipe(2);
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     for nth in 0..8 {
         client.execute(texts::create(nth), None).await.expect("a majority");
     }

@@ -6,7 +6,7 @@ use parquet::file::reader::{FileReader as _, SerializedFileReader};
 
 use crate::{
     bolt::{BEGIN, Driver, map},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
     program,
 };
@@ -117,7 +117,7 @@ async fn a_reader_of_a_fenced_graph_sees_the_next_write_of_any_kind() {
     ];
     for (before, write) in (300..).zip(writes) {
         let fenced = metric(&cluster, 0, "fenced_reads_total");
-        eventually("fence", PATIENCE, async || {
+        eventually("fence", WAIT_TIMEOUT, async || {
             assert_eq!(value(&mut reader, COUNT), Ok(before.to_string()));
             (metric(&cluster, 0, "fenced_reads_total") > fenced).then_some(()).ok_or_else(String::new)
         })
@@ -141,7 +141,7 @@ async fn without_a_full_copy_a_node_loses_its_projection_with_its_first_partitio
     let before = value(&mut drivers[0], READS[2]).unwrap();
     let fourth = cluster.add_node("n4");
     cluster.launch(fourth);
-    eventually("freed projection", PATIENCE, async || {
+    eventually("freed projection", WAIT_TIMEOUT, async || {
         (metric(&cluster, 0, "topology_bytes") < 1.0).then_some(()).ok_or_else(String::new)
     })
     .await;

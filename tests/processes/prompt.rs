@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::{
     command::{Killed, without_settings},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     imports::{rows, start},
     program,
 };
@@ -49,7 +49,7 @@ impl Terminal {
 
     /// Returns what was printed up to this text.
     async fn until(&mut self, text: &str) -> String {
-        let end = eventually(text, PATIENCE, async || {
+        let end = eventually(text, WAIT_TIMEOUT, async || {
             let read = self.device.read_to_end(&mut self.unread);
             let found = self.unread.windows(text.len()).position(|window| window == text.as_bytes());
             let is_open = read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);

@@ -10,7 +10,7 @@ use crate::{
     refused_values::{Asker, named},
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn ask(address: &str, cid: &str, options: v1::ReadOptions) -> v1::GetEntityResponse {
     let request = v1::GetEntityRequest { cid: cid.to_owned(), options: Some(options), id: 0 };
@@ -59,7 +59,7 @@ async fn every_node_reads_as_freshly_as_it_is_asked_to() {
     // Whoever goes on asking is told an age: the node asks its leader for it.
     let receipt = asker.done(named("the last")).await;
     for address in &addresses {
-        eventually("an answer that knows its age", PATIENCE, async || {
+        eventually("an answer that knows its age", WAIT_TIMEOUT, async || {
             let eventual =
                 v1::ReadOptions { consistency: v1::Consistency::Eventual.into(), ..Default::default() };
             let answer = ask(address, &receipt.result_cid, eventual).await;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    harness::{Cluster, Group, PATIENCE, eventually},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually},
     load::Load,
     metrics::{scrape, series},
 };
@@ -17,7 +17,7 @@ failure_timeout = "2s"
 
 /// Waits until nothing is left to move and only the last node may be absent. Returns each node's replicas.
 async fn until_settled(cluster: &Cluster, is_absent: bool) -> Vec<Value> {
-    eventually("settled members", PATIENCE, async || {
+    eventually("settled members", WAIT_TIMEOUT, async || {
         let listed = cluster.member(&["list"]).await.success().json();
         let column =
             |name: &str| (0..4).map(|node| listed["members"][node][name].clone()).collect::<Vec<_>>();
@@ -32,7 +32,7 @@ async fn until_settled(cluster: &Cluster, is_absent: bool) -> Vec<Value> {
 }
 
 async fn until_warned(cluster: &Cluster, warning: &str) {
-    eventually("warning", PATIENCE, async || {
+    eventually("warning", WAIT_TIMEOUT, async || {
         let text = cluster.command(&["status"]).await.stdout;
         if text.contains(warning) { Ok(()) } else { Err(text) }
     })

@@ -8,7 +8,7 @@ use crate::{
     backup::restore,
     command::run,
     damaged_log::{flip_a_byte_of, start_keeping},
-    harness::{Cluster, PATIENCE},
+    harness::{Cluster, WAIT_TIMEOUT},
     load::{Load, count_to, counter_named},
 };
 
@@ -62,7 +62,7 @@ async fn what_two_of_three_nodes_hold_is_everything_that_was_acknowledged() {
 async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     const MARK: &str = "an-entry-that-nobody-else-has";
     let mut cluster = start_keeping(1, 2).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let lost = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let mut kept = Vec::new();
     for number in 0..20 {
@@ -90,7 +90,7 @@ async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     cluster.launch(0);
     cluster.until_serving().await;
     cluster.check_reached(kept).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     assert!(client.entity(&lost.cid, ReadFrom::default()).await.expect("an answer").is_none());
     client.execute(counter_named(MARK), None).await.expect("the partition takes writes");
     cluster.finish();

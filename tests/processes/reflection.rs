@@ -10,7 +10,7 @@ use tonic_reflection::pb::v1::{
     server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
 };
 
-use crate::harness::{Cluster, PATIENCE, channel, eventually};
+use crate::harness::{Cluster, WAIT_TIMEOUT, channel, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_describes_its_services_and_its_health() {
@@ -55,7 +55,7 @@ async fn health_says_whether_the_node_serves() {
     let health = || HealthClient::new(channel(&address));
     for service in ["", "kotoba.cluster.v1.ClusterService"] {
         let request = || HealthCheckRequest { service: service.into() };
-        let first = eventually("answer of a node that waits for another", PATIENCE, async || {
+        let first = eventually("answer of a node that waits for another", WAIT_TIMEOUT, async || {
             health().check(request()).await.map_err(|status| status.to_string())
         })
         .await;

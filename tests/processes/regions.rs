@@ -15,7 +15,7 @@ use kotoba_db_cluster::{
 use crate::{
     backup::restore,
     command::run,
-    harness::{Cluster, Group, PATIENCE, eventually, service},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually, service},
     load::{count_to, counter_named, seq_of},
     transfers::rows,
 };
@@ -33,23 +33,25 @@ async fn read_near(address: &str, counter: &Receipt) -> Result<(Option<u64>, Opt
 }
 
 async fn connect(cluster: &Cluster, node: usize) -> Client {
-    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     Client::connect(vec![cluster.nodes[node].address.clone()], options).await.expect("an address of ours")
 }
 
 /// Counts all counters up in one transaction.
 async fn count_all_to(client: &Client, seq: u64) {
     let statement = format!("MATCH (n) SET n.seq = {seq}");
-    eventually("commit", PATIENCE, async || {
+    eventually("commit", WAIT_TIMEOUT, async || {
         rows(client, &statement, &Parameters::new()).await.map_err(|error| error.to_string())
     })
     .await;
 }
 
 async fn until_counted(address: &str, counter: &Receipt, seq: u64) {
-    eventually("replica that has followed", PATIENCE, async || match read_near(address, counter).await? {
-        (Some(found), Some(_)) if found == seq => Ok(()),
-        other => Err(format!("{other:?}")),
+    eventually("replica that has followed", WAIT_TIMEOUT, async || {
+        match read_near(address, counter).await? {
+            (Some(found), Some(_)) if found == seq => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
     })
     .await;
 }
@@ -57,7 +59,7 @@ async fn until_counted(address: &str, counter: &Receipt, seq: u64) {
 /// Until a node has applied everything, and nothing more for longer than the delay of a closing round.
 pub(crate) async fn until_idle(cluster: &Cluster, node: usize) {
     let mut last = (Vec::new(), Instant::now());
-    eventually("idle cluster", PATIENCE, async || {
+    eventually("idle cluster", WAIT_TIMEOUT, async || {
         let status = cluster.status_of(node).await?;
         let replicas = status.nodes.iter().flat_map(|node| &node.partitions);
         let now: Vec<_> = replicas.map(|replica| (replica.applied, replica.lag)).collect();
@@ -95,7 +97,7 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
     cluster.member(&["add", "far", &near, "--learner"]).await.success();
     count_all_to(&client, 1).await;
     // Nothing tells from outside that the learner has levelled the clocks but a recovery from it.
-    eventually("learner with one state", 3 * PATIENCE, async || {
+    eventually("learner with one state", 3 * WAIT_TIMEOUT, async || {
         for counter in &counters {
             until_counted(&near, counter, 1).await;
         }
@@ -183,7 +185,7 @@ async fn a_crashed_learner_keeps_what_was_committed() {
     }
     count_all_to(&client, 1).await;
     // Only a recovery shows that the commit indexes are stored. The learner never stops gracefully, which would flush its store.
-    eventually("recovery that leaves nothing out", PATIENCE, async || {
+    eventually("recovery that leaves nothing out", WAIT_TIMEOUT, async || {
         for counter in &counters {
             until_counted(&near, counter, 1).await;
         }
@@ -239,7 +241,7 @@ async fn a_crashed_voter_replays_committed_entries_but_not_the_tail() {
 
 /// Until a node without a leader shows this count.
 async fn until_replayed(address: &str, counter: &Receipt, seq: u64) {
-    eventually("replay", PATIENCE, async || match read_near(address, counter).await? {
+    eventually("replay", WAIT_TIMEOUT, async || match read_near(address, counter).await? {
         (Some(found), _) if found == seq => Ok(()),
         other => Err(format!("{other:?}")),
     })

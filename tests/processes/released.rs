@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::{
     backup::restore,
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
 };
 
@@ -49,7 +49,7 @@ async fn check(cluster: &Cluster, left: &Path) {
     let told = cluster.command(&["node", "history", identity, "--output", "json"]).await.success();
     assert_eq!(told.json(), history);
     // The node's address is another one now: it takes a moment until that is known.
-    eventually("equal states", PATIENCE, async || {
+    eventually("equal states", WAIT_TIMEOUT, async || {
         let compared = cluster.command(&["verify"]).await;
         if compared.code == 0 { Ok(()) } else { Err(compared.stderr) }
     })
@@ -75,7 +75,7 @@ async fn a_directory_of_release_0_1_goes_on_after_kills_at_any_moment() {
     // Versions from before the upgrade are collected too.
     let graph = exported(&cluster).await;
     cluster.command(&["retention", "1s"]).await.success();
-    eventually("collection", PATIENCE, async || {
+    eventually("collection", WAIT_TIMEOUT, async || {
         let versions = series(&scrape(&cluster.addresses()[0]).1).get("kotoba_history_versions").copied();
         (versions == Some(0.0)).then_some(()).ok_or(format!("{versions:?}"))
     })

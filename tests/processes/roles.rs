@@ -17,7 +17,7 @@ use crate::{
     backup::restore,
     bolt::{BEGIN, COMMIT, Driver, GREETING, RESET, basic_hello, map, message, text},
     command::{Finished, run},
-    harness::{Cluster, PATIENCE, channel, eventually, service},
+    harness::{Cluster, WAIT_TIMEOUT, channel, eventually, service},
     http::send,
     load::counter_named,
 };
@@ -59,7 +59,7 @@ impl Secured {
     }
 
     async fn client(&self, user: &str) -> Client {
-        let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+        let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
         Client::connect_as(self.cluster.addresses(), options, Credentials::new(user, PASSWORD)).await.unwrap()
     }
 
@@ -130,7 +130,7 @@ async fn a_statement_needs_the_same_role_over_bolt_grpc_and_http() {
 async fn a_reader_cannot_write_over_websocket() {
     let secured = Secured::start(1).await;
     let stream = TcpStream::connect(&secured.bolt[0]).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let (mut socket, _) = tungstenite::client(format!("ws://{}", secured.bolt[0]), stream).unwrap();
     let mut ask = |bytes: Vec<u8>| {
         socket.send(Message::binary(bytes)).unwrap();
@@ -185,7 +185,7 @@ async fn commands_need_their_roles() {
     secured.cluster.begin_anew();
     restore(&secured.cluster.path("password.backup"), &secured.cluster, 0).await.success();
     secured.cluster.launch(0);
-    eventually("restored node", PATIENCE, async || {
+    eventually("restored node", WAIT_TIMEOUT, async || {
         let status = secured.command("reader", "status").await;
         if status.code == 0 { Ok(()) } else { Err(status.stderr) }
     })
@@ -299,7 +299,7 @@ async fn below_their_feature_level_there_are_only_admins() {
     cluster.until_serving().await;
     let bolt = cluster.status().await.unwrap().nodes[0].bolt.clone();
     let first = Credentials::new("admin", PASSWORD);
-    let nobody = cluster.client(PATIENCE).await;
+    let nobody = cluster.client(WAIT_TIMEOUT).await;
     let refusal = nobody.add_user_with_role(first.clone(), Role::Reader).await.unwrap_err();
     assert_eq!(refusal.code(), ErrorCode::UsersRefused);
     nobody.add_user(first).await.unwrap();

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use kotoba_db_cluster::{Parameters, client::Client, error::ClusterError, query::Value};
 
 use crate::{
-    harness::{Cluster, Group, PATIENCE, eventually},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
 };
 
@@ -27,7 +27,7 @@ fn version(number: i64) -> Parameters {
 
 async fn start() -> (Cluster, Client) {
     let cluster = Cluster::start(4).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     for statement in [
         "CREATE FULLTEXT INDEX words IF NOT EXISTS FOR (n:Note) ON EACH [n.text]",
         "CREATE VECTOR INDEX near IF NOT EXISTS FOR (n:Note) ON n.v
@@ -36,7 +36,7 @@ async fn start() -> (Cluster, Client) {
     ] {
         // A new cluster reaches its feature level a moment after it serves.
         let run = async || client.cypher(statement, &version(0)).await.map_err(|error| error.to_string());
-        eventually("index", PATIENCE, run).await;
+        eventually("index", WAIT_TIMEOUT, run).await;
     }
     let clash =
         client.cypher("CREATE INDEX near FOR (n:Note) ON (n.text)", &Parameters::new()).await.unwrap_err();
@@ -97,7 +97,7 @@ async fn searches_equal_scans_and_find_each_acknowledged_write_while_leaders_die
                 (10 * number + i64::from(is_back), format!("MATCH (n:Note {{i: 0}}) {SET}"));
             let write =
                 async || client.cypher(&write, &version(number)).await.map_err(|error| error.to_string());
-            eventually("write", PATIENCE, write).await;
+            eventually("write", WAIT_TIMEOUT, write).await;
             for node in cluster.running() {
                 let reader = client_of(&cluster, node).await;
                 let search = async || {
@@ -106,8 +106,10 @@ async fn searches_equal_scans_and_find_each_acknowledged_write_while_leaders_die
                     assert_eq!(reader.cypher(find, &version(number)).await?.rows, [[Value::Integer(0)]]);
                     compare(&reader, 500 + number).await
                 };
-                eventually("search", PATIENCE, async || search().await.map_err(|error| error.to_string()))
-                    .await;
+                eventually("search", WAIT_TIMEOUT, async || {
+                    search().await.map_err(|error| error.to_string())
+                })
+                .await;
             }
         }
     }
@@ -127,7 +129,7 @@ async fn index_files_outlive_a_restart_are_rebuilt_when_damaged_and_go_with_thei
             let files = index_files(&cluster, 0);
             files.iter().any(|file| file.ends_with("vectors")).then_some(()).ok_or(format!("{files:?}"))
         };
-        eventually("save", PATIENCE, is_saved).await;
+        eventually("save", WAIT_TIMEOUT, is_saved).await;
         cluster.kill(0);
         for file in index_files(&cluster, 0).into_iter().filter(|_| builds > 0.0) {
             let mut bytes = std::fs::read(&file).unwrap();
@@ -137,7 +139,7 @@ async fn index_files_outlive_a_restart_are_rebuilt_when_damaged_and_go_with_thei
         }
         let write = format!("MATCH (n:Note) WHERE n.i % 2 = 0 {SET}");
         let write = async || client.cypher(&write, &version(number)).await.map_err(|error| error.to_string());
-        eventually("write", PATIENCE, write).await;
+        eventually("write", WAIT_TIMEOUT, write).await;
         cluster.launch(0);
         cluster.until_serving().await;
         let reader = client_of(&cluster, 0).await;
@@ -146,19 +148,19 @@ async fn index_files_outlive_a_restart_are_rebuilt_when_damaged_and_go_with_thei
             compare(&reader, 3).await.map_err(|error| error.to_string())?;
             (metric(&cluster, 0, "hits") == hits + 4.0).then_some(()).ok_or("a search has scanned".to_owned())
         };
-        eventually("search", PATIENCE, is_served).await;
+        eventually("search", WAIT_TIMEOUT, is_served).await;
         assert_eq!(metric(&cluster, 0, "builds"), builds);
     }
     cluster.kill(2);
     for statement in ["DROP INDEX words IF EXISTS", "DROP INDEX near IF EXISTS"] {
         let run = async || client.cypher(statement, &none).await.map_err(|error| error.to_string());
-        eventually("drop", PATIENCE, run).await;
+        eventually("drop", WAIT_TIMEOUT, run).await;
     }
     cluster.launch(2);
     let are_gone = async || {
         let files = Vec::from_iter((0..3).flat_map(|node| index_files(&cluster, node)));
         files.is_empty().then_some(()).ok_or(format!("{files:?}"))
     };
-    eventually("deletion", PATIENCE, are_gone).await;
+    eventually("deletion", WAIT_TIMEOUT, are_gone).await;
     cluster.finish();
 }

@@ -12,7 +12,7 @@ use rustix::process::{Signal, kill_process};
 use tokio::time::sleep;
 
 use crate::{
-    harness::{Cluster, Group, PATIENCE, eventually, rows},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually, rows},
     http::get,
 };
 
@@ -35,7 +35,7 @@ async fn a_starved_node_is_named_everywhere_leads_nothing_and_recovers() {
     });
     let (node, other) = (&cluster.nodes[sick], (sick + 1) % 3);
     let scrape = || get(&cluster.nodes[other].address, "/metrics").1;
-    eventually("verdict", PATIENCE, async || {
+    eventually("verdict", WAIT_TIMEOUT, async || {
         let status = cluster.status_of(other).await?;
         let (shown, ready) = (&status.nodes[sick], get(&node.address, "/readyz"));
         let holds = shown.state == "up"
@@ -50,7 +50,7 @@ async fn a_starved_node_is_named_everywhere_leads_nothing_and_recovers() {
 
     is_over.store(true, Relaxed);
     starving.await.unwrap();
-    eventually("recovery", PATIENCE, async || {
+    eventually("recovery", WAIT_TIMEOUT, async || {
         let ready = get(&node.address, "/readyz");
         if ready.0 == 200 && !scrape().contains("kotoba_node_sick") { Ok(()) } else { Err(ready.1) }
     })

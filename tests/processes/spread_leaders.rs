@@ -8,14 +8,14 @@ const PARTITIONS: u32 = 6;
 /// All must be quiet for fifty times as long.
 const SETTINGS: &str = "[raft]\nelection_timeout = \"300ms\"\n";
 /// Far more than that takes, also where a busy machine causes elections.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Leaders = BTreeMap<u32, String>;
 
 impl Cluster {
     /// Who should lead each partition: the first of those that hold it.
     async fn rightful_leaders(&self) -> Leaders {
-        let client = self.client(PATIENCE).await;
+        let client = self.client(WAIT_TIMEOUT).await;
         let map = client.refresh().await.expect("a cluster that serves");
         map.partitions
             .into_iter()
@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     async fn until_leaders(&self, what: &str, fit: impl Fn(&Leaders) -> bool) {
-        eventually(what, PATIENCE, async || {
+        eventually(what, WAIT_TIMEOUT, async || {
             let status = self.status().await?;
             let leader = |partition| Some((partition, leader_in(&status, Group::Partition(partition))?));
             let leaders: Leaders = (0..PARTITIONS).filter_map(leader).collect();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
 };
 
@@ -38,7 +38,7 @@ async fn a_node_is_known_by_its_advertised_address_and_stays_down_when_removed()
 
     let warning = format!("other machines can reach {listen} without TLS");
     cluster.until_said(1, &warning).await;
-    let table = eventually("warning in the status", PATIENCE, async || {
+    let table = eventually("warning in the status", WAIT_TIMEOUT, async || {
         let table = cluster.command(&["status"]).await.stdout;
         if table.contains(&format!("warning: n2: {warning}")) { Ok(table) } else { Err(table) }
     })
@@ -50,7 +50,7 @@ async fn a_node_is_known_by_its_advertised_address_and_stays_down_when_removed()
     cluster.command(&["member", "remove", "n2", "--replicas=1"]).await.success();
     cluster.until_said(1, "waiting to be stopped").await;
     let alive = async || probe(&named, "/livez").map_err(|error| error.to_string());
-    assert_eq!(eventually("answer to a probe", PATIENCE, alive).await, "200");
+    assert_eq!(eventually("answer to a probe", WAIT_TIMEOUT, alive).await, "200");
     assert_eq!(probe(&named, "/readyz").unwrap(), "503");
     let endpoints = format!("--endpoints={named},{}", cluster.nodes[0].address);
     crate::command::run(&["node", "create", "a=1", &endpoints]).await.success();

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use crate::{
     checks::history_at,
     command::run,
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     load::Load,
 };
 
@@ -30,8 +30,8 @@ async fn start() -> Cluster {
 
 /// Until all three vote in every group.
 async fn until_whole(cluster: &Cluster) {
-    let client = cluster.client(PATIENCE).await;
-    eventually("three voters", PATIENCE, async || {
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    eventually("three voters", WAIT_TIMEOUT, async || {
         let members = client.members().await.map_err(|error| error.to_string())?.members;
         let votes: Vec<_> = members.iter().map(|member| member.votes).collect();
         if votes == [2; 3] { Ok(()) } else { Err(format!("{members:?}")) }

@@ -14,7 +14,7 @@ use tokio::sync::Barrier;
 
 use crate::{
     backup::restore,
-    harness::{Cluster, Draws, Group, PATIENCE, eventually},
+    harness::{Cluster, Draws, Group, WAIT_TIMEOUT, eventually},
 };
 
 const PARTITIONS: u32 = 8;
@@ -49,7 +49,7 @@ impl Counts {
     async fn until_more(&self) {
         let count = || (self.transfers.load(Ordering::Relaxed), self.totals.load(Ordering::Relaxed));
         let before = count();
-        eventually("transfers and totals", PATIENCE, async || {
+        eventually("transfers and totals", WAIT_TIMEOUT, async || {
             let now = count();
             if now.0 > before.0 + 2 && now.1 > before.1 {
                 Ok(())
@@ -132,7 +132,7 @@ async fn the_total_is_right_in_every_snapshot_while_nodes_are_killed() {
     restore(&backup, &cluster, 0).await.success();
     cluster.launch(0);
     cluster.until_serving().await;
-    assert_eq!(total(&cluster.client(PATIENCE).await).await, Ok(rows));
+    assert_eq!(total(&cluster.client(WAIT_TIMEOUT).await).await, Ok(rows));
     cluster.command(&["query", "CREATE (:Account {id: 0})"]).await.refused(1, "KDB-0046");
     cluster.command(&["query", "CREATE (:Account {id: -1})"]).await.success();
     cluster.check_digests().await;
@@ -142,7 +142,7 @@ async fn the_total_is_right_in_every_snapshot_while_nodes_are_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clients_transactions_are_repeated_and_take_effect_once() {
     let mut cluster = Cluster::start(PARTITIONS).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     rows(&client, "CREATE (:Count {c: 0})", &Parameters::new()).await.expect("a serving cluster");
     let (runs, killing) = (AtomicU64::new(0), Arc::new(Barrier::new(2)));
     let count = "MATCH (n:Count) SET n.c = n.c + 1";
@@ -188,7 +188,7 @@ async fn a_clients_transactions_are_repeated_and_take_effect_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_of_all_partitions_ends_under_full_load_and_sees_one_state() {
     let cluster = Cluster::start(PARTITIONS).await;
-    let client = cluster.client(PATIENCE).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
     let mut counts = BTreeSet::new();
     let reading = async {
         while counts.len() < 5 {
@@ -218,7 +218,7 @@ async fn no_ticket_is_drawn_twice_while_one_node_becomes_three() {
     let mut cluster = Cluster::prepare(1, PARTITIONS);
     cluster.launch(0);
     cluster.until_serving().await;
-    let (client, none) = (cluster.client(PATIENCE).await, Parameters::new());
+    let (client, none) = (cluster.client(WAIT_TIMEOUT).await, Parameters::new());
     rows(&client, "UNWIND range(0, 7) AS id CREATE (:Desk {id: id, ticket: 0})", &none)
         .await
         .expect("it serves");
@@ -239,7 +239,7 @@ async fn no_ticket_is_drawn_twice_while_one_node_becomes_three() {
     let until_more = async || {
         let drawn = || tickets.lock().unwrap().len();
         let wanted = drawn() + 20;
-        eventually("more tickets", PATIENCE, async || {
+        eventually("more tickets", WAIT_TIMEOUT, async || {
             (drawn() >= wanted).then_some(()).ok_or(drawn().to_string())
         })
         .await;

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     command::{Killed, without_settings},
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     program,
 };
 
@@ -64,7 +64,7 @@ async fn the_tutorial_works_as_written() {
             let started = async || {
                 fs::read_to_string(&log).ok().filter(|log| log.contains("Ctrl-c")).ok_or_else(String::new)
             };
-            eventually("next step in the log", PATIENCE, started).await.replace(address, "127.0.0.1:8080")
+            eventually("next step in the log", WAIT_TIMEOUT, started).await.replace(address, "127.0.0.1:8080")
         } else {
             let output = shell(&format!("exec 2>&1\n{command}")).output().unwrap();
             assert!(output.status.success(), "{command}{output:?}");

@@ -6,7 +6,7 @@ use kotoba_db_cluster_proto::v1;
 use tokio::time::timeout;
 
 use crate::{
-    harness::{Cluster, Group, PATIENCE, eventually, service},
+    harness::{Cluster, Group, WAIT_TIMEOUT, eventually, service},
     load::{count_to, counter_named},
 };
 
@@ -40,7 +40,7 @@ async fn a_repeated_request_learns_the_first_outcome() {
 
     let mut receipts = Vec::new();
     for node in [leader, others[0], others[1]] {
-        let receipt = eventually("outcome", PATIENCE, async || {
+        let receipt = eventually("outcome", WAIT_TIMEOUT, async || {
             ask(&cluster.nodes[node].address, request.clone()).await
         });
         receipts.push(receipt.await);

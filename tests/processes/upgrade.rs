@@ -15,7 +15,7 @@ use kotoba_db_cluster_proto::v1::transaction_service_client::TransactionServiceC
 
 use crate::{
     command::run,
-    harness::{Cluster, PATIENCE, channel, eventually, rows},
+    harness::{Cluster, WAIT_TIMEOUT, channel, eventually, rows},
     load::Load,
     program,
 };
@@ -70,7 +70,7 @@ impl Cluster {
 
     /// Waits until all nodes and replicas have the highest level, which a new cluster gets only after it has begun to serve.
     pub(crate) async fn until_raised(&self) {
-        eventually("raised feature level", PATIENCE, async || match self.levels().await? {
+        eventually("raised feature level", WAIT_TIMEOUT, async || match self.levels().await? {
             levels if levels == [HIGHEST_LEVEL] => Ok(()),
             levels => Err(format!("there are {levels:?}")),
         })
@@ -121,7 +121,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     // Who comes now must be able to do the level.
     let late = cluster.add_node("late");
     cluster.launch_old(late);
-    eventually("refusal", PATIENCE, async || {
+    eventually("refusal", WAIT_TIMEOUT, async || {
         let log = cluster.log_of(late);
         if log.contains("KDB-0030") { Ok(()) } else { Err(log) }
     })
@@ -154,14 +154,14 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
     assert!(refusal.contains("whether the cluster has transactions"), "{refusal}");
     cluster.kill(2);
     cluster.launch_with(0, &held);
-    assert_eq!(eventually("answer", PATIENCE, async || number_of_backup(&cluster, 0).await).await, 0);
+    assert_eq!(eventually("answer", WAIT_TIMEOUT, async || number_of_backup(&cluster, 0).await).await, 0);
 
     cluster.kill(0);
     (0..3).for_each(|node| cluster.launch(node));
     cluster.until_raised().await;
     (0..3).for_each(|node| cluster.kill(node));
     cluster.launch(0);
-    let level = eventually("start", PATIENCE, async || match cluster.status_of(0).await?.feature_level {
+    let level = eventually("start", WAIT_TIMEOUT, async || match cluster.status_of(0).await?.feature_level {
         0 => Err("it has not read its state yet".to_owned()),
         level => Ok(level),
     });
@@ -173,7 +173,7 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
 async fn a_new_cluster_runs_statements_without_a_node_as_soon_as_it_serves() {
     let mut cluster = Cluster::prepare(3, 1);
     (0..3).for_each(|node| cluster.launch(node));
-    let first = eventually("serving cluster", PATIENCE, async || {
+    let first = eventually("serving cluster", WAIT_TIMEOUT, async || {
         cluster.status_of(1).await.and_then(|status| status.serving.then_some(status).ok_or_else(String::new))
     })
     .await;

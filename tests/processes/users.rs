@@ -9,13 +9,13 @@ use kotoba_db_cluster::{
 
 use crate::{
     bolt::Driver,
-    harness::{Cluster, PATIENCE, eventually, service},
+    harness::{Cluster, WAIT_TIMEOUT, eventually, service},
 };
 
 const PASSWORD: &str = "open: sésame";
 
 async fn client(cluster: &Cluster, user: &str, password: &str) -> Client {
-    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     Client::connect_as(cluster.addresses(), options, Credentials::new(user, password))
         .await
         .expect("addresses")
@@ -25,7 +25,7 @@ async fn client(cluster: &Cluster, user: &str, password: &str) -> Client {
 async fn once_there_are_users_only_they_are_served() {
     let mut cluster = Cluster::start(2).await;
     let bolt = cluster.status().await.expect("it serves").nodes[1].bolt.clone();
-    let nobody = cluster.client(PATIENCE).await;
+    let nobody = cluster.client(WAIT_TIMEOUT).await;
     let (mut stream, mut driver) =
         (nobody.statements().await.unwrap(), Driver::log_on(&bolt, "", "").unwrap());
     let file = cluster.path("password").display().to_string();
@@ -49,7 +49,7 @@ async fn once_there_are_users_only_they_are_served() {
     cluster.kill(2);
     cluster.wipe(2);
     cluster.launch(2);
-    eventually("the node asks for a password", PATIENCE, async || {
+    eventually("the node asks for a password", WAIT_TIMEOUT, async || {
         let asked =
             service(&cluster.nodes[2].address).get_cluster_config(v1::GetClusterConfigRequest {}).await;
         let refused = asked.expect_err("nobody is served");

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use crate::{
-    harness::{Cluster, Group, PATIENCE, POLL, eventually, peer_service, rows, service},
+    harness::{Cluster, Group, POLL, WAIT_TIMEOUT, eventually, peer_service, rows, service},
     load::{Load, count_to, counter_named, seq_of},
 };
 
@@ -82,7 +82,7 @@ async fn a_wiped_node_neither_votes_nor_counts_before_it_has_caught_up() {
 /// On every node the map forgets the replicas that were replaced, once their groups let go of them.
 async fn until_nothing_is_retired(cluster: &Cluster) {
     for node in &cluster.nodes {
-        eventually(&format!("map without retired replicas on {}", node.id), PATIENCE, async || {
+        eventually(&format!("map without retired replicas on {}", node.id), WAIT_TIMEOUT, async || {
             let map = map_of(&node.address).await.map_err(|status| status.to_string())?;
             let retired: usize = map.groups.iter().map(|group| group.retired.len()).sum();
             if retired == 0 { Ok(()) } else { Err(format!("{retired} are remembered")) }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    harness::{Cluster, PATIENCE, eventually},
+    harness::{Cluster, WAIT_TIMEOUT, eventually},
     load::counter_named,
 };
 
@@ -19,8 +19,8 @@ async fn a_whole_zone_may_fail() {
         cluster.launch_with(node, &line);
     }
     cluster.until_serving().await;
-    let client = cluster.client(PATIENCE).await;
-    eventually("copy of each partition in every zone", PATIENCE, async || {
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    eventually("copy of each partition in every zone", WAIT_TIMEOUT, async || {
         let members = client.members().await.map_err(|error| error.to_string())?.members;
         let known = members.iter().map(|member| member.zone.as_str());
         let on_its_way: u32 = members.iter().map(|member| member.to_receive + member.to_give).sum();

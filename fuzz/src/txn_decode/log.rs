@@ -3,7 +3,7 @@
 use kotoba_db_cluster::{
     graph::{
         Cid, Generation, Marks, Properties, VersionBlock,
-        guard::{Guard, Terms},
+        guard::{CommitHeader, ConstraintSet},
         mvcc::{Found, ReadOp, ReadRequest},
         transaction::{Entry, Seen, Write},
     },
@@ -34,13 +34,14 @@ pub(super) fn run(choices: &mut Choices<'_>, situations: &mut Situations) {
                 bytes[at] ^= 1 << choices.below(8);
             }
             3 => {
-                bytes = Guard { version: choices.below(3), watched: vec![("A".into(), "x".into())] }
+                bytes = ConstraintSet { version: choices.below(3), watched: vec![("A".into(), "x".into())] }
                     .entry()
                     .into()
             }
             4 => {
-                bytes =
-                    Terms { version: choices.below(3), operations: Vec::new() }.before(bytes.into()).into()
+                bytes = CommitHeader { version: choices.below(3), operations: Vec::new() }
+                    .before(bytes.into())
+                    .into()
             }
             5..8 => {
                 let mut questions = samples::questions();

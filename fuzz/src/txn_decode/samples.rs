@@ -6,10 +6,10 @@ use kotoba_db_cluster::{
     fuzzing::encode_values,
     graph::{
         self, Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties,
-        guard::Terms,
+        guard::CommitHeader,
         mvcc::{Ends, Filter, ReadOp, ReadRequest, brief},
         read_set::ReadSet,
-        transaction::{Entry, Place, Write, answer_bytes},
+        transaction::{Entry, RowKey, Write, answer_bytes},
         validation::ConflictQuery,
     },
     query::{Context, Map, Node, NodeId, Point, Value, temporal},
@@ -27,7 +27,7 @@ pub(super) static ENTITIES: LazyLock<Vec<Write>> = LazyLock::new(|| {
     let nodes = [0, 1, 2].map(|number: u64| {
         let node = NodeBlock { key: Some(number.to_string()), properties: properties(number % 2) };
         let block = node.encode_with(&label()).expect("the block is valid");
-        Write { place: Place::node(Cid::of(&block)), block: block.into(), then: None }
+        Write { place: RowKey::node(Cid::of(&block)), block: block.into(), then: None }
     });
     let edges = [(0, "R", 1), (0, "S", 1), (1, "R", 1), (2, "R", 0)].map(|(source, label, target)| {
         let [source, target] = [source, target].map(|node: usize| Cid::of(&nodes[node].block));
@@ -42,7 +42,7 @@ pub(super) static ENTITIES: LazyLock<Vec<Write>> = LazyLock::new(|| {
             properties,
         };
         let block = edge.encode().expect("the block is valid");
-        Write { place: Place::edge(source, label, Cid::of(&block)), block: block.into(), then: None }
+        Write { place: RowKey::edge(source, label, Cid::of(&block)), block: block.into(), then: None }
     });
     nodes.into_iter().chain(edges).collect()
 });
@@ -139,7 +139,7 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     add(Kind::Call, &[2, 9, 4, 1, 3, 9, 2, 0, 1]);
     let commit =
         partition.encode(&Entry::Commit { attempt: attempt(0), at: Timestamp(6), others: Vec::new() });
-    add(Kind::Entry, &Terms { version: 1, operations: Vec::new() }.before(commit.into()));
+    add(Kind::Entry, &CommitHeader { version: 1, operations: Vec::new() }.before(commit.into()));
     add(Kind::Entry, &partition.encode(&Entry::Write { write: ENTITIES[6].clone(), after: Timestamp(5) }));
     add(Kind::EntryResponse, &answer_bytes(&Ok(Outcome::Committed(Timestamp(6)))));
     add(Kind::Log, &Vec::from_iter(0..80));

@@ -12,7 +12,9 @@ use super::{Check, Verdict, Violation};
 use crate::history::TrueTime;
 
 /// A read is answered within this time where everything works.
-pub const PATIENCE: TrueTime = 10_000_000_000;
+pub const WAIT_TIMEOUT: TrueTime = 10_000_000_000;
+/// The released name of [`WAIT_TIMEOUT`].
+pub const PATIENCE: TrueTime = WAIT_TIMEOUT;
 
 /// What one replica owes.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,9 @@ use super::{Check, Verdict, Violation};
 use crate::history::TrueTime;
 
 /// A core has this long to elect, write and read.
-pub const PATIENCE: Duration = Duration::from_secs(40);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
+/// The released name of [`WAIT_TIMEOUT`].
+pub const PATIENCE: Duration = WAIT_TIMEOUT;
 /// So many writes, and so many reads, must each group answer.
 const ANSWERS_MIN: u64 = 2;
 

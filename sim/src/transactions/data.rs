@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use kotoba_db_cluster::graph::{
     Block, Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties, Value, VersionBlock,
-    mvcc::{Brief, brief},
+    mvcc::{ValueHash, brief},
     read::EdgeEnds,
 };
 
@@ -35,14 +35,14 @@ impl Scalar {
         if let Self::Float(number) = self { Self::Int(number) } else { self }
     }
 
-    pub(crate) fn hash(self) -> Brief {
+    pub(crate) fn hash(self) -> ValueHash {
         let (value, kind) = self.stored();
         brief(&value, kind).expect("numbers are indexed")
     }
 
     /// The normalized value with this hash.
-    pub(crate) fn of_hash(hash: &Brief) -> Option<Self> {
-        static VALUES: LazyLock<BTreeMap<Brief, Scalar>> = LazyLock::new(|| {
+    pub(crate) fn of_hash(hash: &ValueHash) -> Option<Self> {
+        static VALUES: LazyLock<BTreeMap<ValueHash, Scalar>> = LazyLock::new(|| {
             let all = (0..=u8::MAX).flat_map(|number| [Scalar::Int(number), Scalar::Date(number)]);
             all.map(|value| (value.hash(), value)).collect()
         });

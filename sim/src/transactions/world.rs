@@ -1,7 +1,7 @@
 //! The state that all tasks of a run share.
 
 use kotoba_db_cluster::{
-    graph::{feed::Feed, guard::Deferred, history::Retention},
+    graph::{feed::ProjectionRefresher, guard::Deferred, history::Retention},
     raft::Index,
     txn::{AppendCounts, Attempt},
 };
@@ -36,7 +36,7 @@ pub(crate) struct World {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) oracle: OracleGroup,
     pub(crate) catalogue: Catalogue,
-    pub(crate) feed: Feed<GraphCopy>,
+    pub(crate) feed: ProjectionRefresher<GraphCopy>,
     /// The meta group's register.
     pub(crate) retention: Retention,
     /// Single writes that partitions handed back for a constraint check, with their partitions.
@@ -70,7 +70,7 @@ impl World {
             partitions: Vec::new(),
             oracle: OracleGroup::new(profile.reservation),
             catalogue: Catalogue::default(),
-            feed: Feed::new(GraphCopy::default()),
+            feed: ProjectionRefresher::new(GraphCopy::default()),
             retention: Retention::default(),
             deferred: Vec::new(),
             in_flight: 0,

@@ -86,7 +86,7 @@ impl<M: StateMachine> World<M> {
         self.operators = false;
         self.profile.think = self.profile.think.min(BRISK);
         self.insist = Some(Chooser::new(Seeded::new(0)));
-        let longest = super::network::nanos(liveness::PATIENCE);
+        let longest = super::network::nanos(liveness::WAIT_TIMEOUT);
         let is_idle =
             |world: &Self| world.clients.liveness.first_idle(world.genesis.keys().copied()).is_some();
         if !self.run_while(longest, is_idle) && self.violation.is_none() {
@@ -169,7 +169,7 @@ impl<M: StateMachine> World<M> {
         if self.violation.is_some() {
             return;
         }
-        let (before, hosts) = (self.now.saturating_sub(answers::PATIENCE), &self.hosts);
+        let (before, hosts) = (self.now.saturating_sub(answers::WAIT_TIMEOUT), &self.hosts);
         let verdict = hosts.iter().filter_map(|host| host.process.as_ref()).try_for_each(|process| {
             let mut replicas = process.node().groups();
             replicas.try_for_each(|(group, replica)| {

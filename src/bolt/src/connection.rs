@@ -8,7 +8,7 @@ use kotoba_query::{Failure, Map, NumericIds, Value};
 use super::{
     answer::Success,
     chunks::{Chunker, Dechunker, Received},
-    greeting::{Greeting, ProtocolError},
+    handshake::{Handshake, ProtocolError},
     limits::Limits,
     message::{Hello, Message},
     metadata::{Entries, entries},
@@ -64,7 +64,7 @@ impl Connection {
         Self {
             routed_silence_max: settings.silence_max,
             settings,
-            state: State::Greeting(Greeting::default()),
+            state: State::Greeting(Handshake::default()),
             dialect: None,
             client: Client::default(),
             routing_context: Arc::default(),
@@ -85,8 +85,8 @@ impl Connection {
 
     /// Takes what the client has sent. After an error the connection [is closed](Self::is_closed).
     pub fn receive(&mut self, mut bytes: &[u8]) -> Result<(), ProtocolError> {
-        if let State::Greeting(greeting) = &mut self.state {
-            match greeting.next(&mut bytes) {
+        if let State::Greeting(handshake) = &mut self.state {
+            match handshake.next(&mut bytes) {
                 Ok(None) => return Ok(()),
                 Ok(Some(version)) => {
                     self.output.put_raw(&[0, 0, version.minor, version.major]);

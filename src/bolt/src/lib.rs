@@ -33,7 +33,7 @@
 //! |---|---|
 //! | `connection` | what goes in and out |
 //! | `state` | what may be asked when |
-//! | `greeting`, `version` | the first bytes |
+//! | `handshake`, `version` | the first bytes |
 //! | `chunks`, `waiting` | messages on the wire, and those that wait |
 //! | `message`, `request` | what clients send, and what of it is asked |
 //! | `answer`, `metadata` | what they are told |
@@ -44,7 +44,7 @@
 mod answer;
 mod chunks;
 mod connection;
-mod greeting;
+mod handshake;
 mod limits;
 mod message;
 mod metadata;
@@ -61,7 +61,7 @@ pub use kotoba_query::{Notification, Severity};
 pub use self::{
     answer::{RoutingTable, Success},
     connection::{Connection, Settings},
-    greeting::ProtocolError,
+    handshake::ProtocolError,
     limits::Limits,
     request::{
         Access, Client, Credentials, Fetch, NotificationFilter, Request, ResultId, Route, Run,

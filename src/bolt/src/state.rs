@@ -6,7 +6,7 @@ use kotoba_query::Failure;
 
 use super::{
     answer::Success,
-    greeting::Greeting,
+    handshake::Handshake,
     message::{Hello, Message, Rows},
     request::{Fetch, Request, ResultId, Run},
     unpack::invalid,
@@ -16,7 +16,7 @@ use super::{
 #[derive(Debug)]
 pub(super) enum State {
     /// The version is being agreed on.
-    Greeting(Greeting),
+    Greeting(Handshake),
     /// The client has to introduce itself.
     New,
     /// The client has to log on.

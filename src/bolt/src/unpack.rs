@@ -1,4 +1,4 @@
-//! Values as they arrive. They come from strangers: nothing is believed, and nothing allocated, before it is here.
+//! Values as they arrive. They are untrusted: no memory is allocated for a length until its bytes have arrived.
 
 use std::{collections::BTreeSet, sync::Arc};
 

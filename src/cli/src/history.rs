@@ -81,7 +81,7 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
             let page = match changes.next().await {
                 Ok(Some(page)) => page,
                 Ok(None) => return Ok(ExitCode::SUCCESS),
-                Err(error) if args.follow && errors::is_passing(&error) => {
+                Err(error) if args.follow && errors::is_transient(&error) => {
                     output::message(&format!("the feed waits: {}", error.what()));
                     continue;
                 }

@@ -22,7 +22,7 @@ use super::{args::VerifyArgs, connect::connect, output, progress::Progress};
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long a member may take to apply the log up to the marker.
-const PATIENCE: Duration = Duration::from_secs(30);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// When a marker is sent again, because a member had no state there; each time twice as late.
 const AGAIN: Duration = Duration::from_millis(250);
 /// How long a member that does not answer may be on its way back, where the cluster cannot reach it either.
@@ -219,7 +219,7 @@ impl Comparison<'_> {
     async fn run(mut self, cluster: &v1::ClusterConfig) -> Result<Option<Difference>, ClusterError> {
         let (client, partition) = (self.client, self.partition);
         let mut members = members_of(partition, cluster)?;
-        let (until, mut pause) = (Instant::now() + PATIENCE, AGAIN);
+        let (until, mut pause) = (Instant::now() + APPLY_TIMEOUT, AGAIN);
         let (log_index, told) = loop {
             let log_index = client.start_verify(partition).await?;
             let told = self.ask(log_index, &members).await;
@@ -262,7 +262,7 @@ impl Comparison<'_> {
             let digest = match self.absent.unreachable.get(id) {
                 Some(reason) => Err(ClusterError::new(ErrorCode::Unavailable, reason.clone())),
                 None => {
-                    let patience = if self.absent.slow.contains(id) { Duration::ZERO } else { PATIENCE };
+                    let patience = if self.absent.slow.contains(id) { Duration::ZERO } else { APPLY_TIMEOUT };
                     match digest(self.client, address, self.partition, log_index, patience).await {
                         Err(Silence::Unreachable(error)) => {
                             self.absent.unreachable.insert(id.clone(), error.what());

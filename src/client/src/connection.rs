@@ -18,7 +18,7 @@ use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode},
     net::{
         credentials::{Caller, Credentials, Signature},
-        failure::{Reach, how_far},
+        failure::{DeliveryState, how_far},
     },
     wire::{
         convert,
@@ -525,12 +525,12 @@ impl Client {
     async fn failed(&self, purpose: Purpose, status: &Status, address: &str) -> ClusterError {
         let error = purpose.failure(status, address);
         let never_taken = match how_far(status) {
-            Reach::ClosedBeforeSending => true,
-            Reach::PerhapsSent => {
+            DeliveryState::ClosedBeforeSending => true,
+            DeliveryState::PerhapsSent => {
                 let channels = &self.shared.channels;
                 status.source().is_some() && (!channels.is_secure() || channels.may_be_refused(address))
             }
-            Reach::NoConnection | Reach::NoSecureConnection => false,
+            DeliveryState::NoConnection | DeliveryState::NoSecureConnection => false,
         };
         if never_taken && let Some(reason) = self.shared.channels.why_closed(address).await {
             return ClusterError::new(ErrorCode::Tls, format!("node {address} {reason}"));

@@ -2,7 +2,7 @@
 
 use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode, Retry, perhaps_done},
-    net::failure::{Reach, from_status, how_far},
+    net::failure::{DeliveryState, from_status, how_far},
     wire::errors::CODE_KEY,
 };
 use tonic::Status;
@@ -20,7 +20,7 @@ impl Purpose {
     /// The error behind a failed call of this kind.
     pub(super) fn failure(self, status: &Status, address: &str) -> ClusterError {
         let error = from_status(status, address);
-        let is_sent = how_far(status) == Reach::PerhapsSent;
+        let is_sent = how_far(status) == DeliveryState::PerhapsSent;
         if self == Self::Write && is_sent && !status.metadata().contains_key(CODE_KEY) {
             return perhaps_done(error);
         }
@@ -169,11 +169,11 @@ mod tests {
     fn a_refused_connection_has_carried_nothing() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let status = Status::from_error(Box::new(ConnectError(refused.into())));
-        assert_eq!(how_far(&status), Reach::NoConnection);
+        assert_eq!(how_far(&status), DeliveryState::NoConnection);
         assert_eq!(from_status(&status, "h:1").code(), ErrorCode::Unavailable);
         let broken = io::Error::new(io::ErrorKind::InvalidData, "invalid peer certificate");
         let status = Status::from_error(Box::new(ConnectError(broken.into())));
-        assert_eq!(how_far(&status), Reach::NoSecureConnection);
+        assert_eq!(how_far(&status), DeliveryState::NoSecureConnection);
         assert_eq!(from_status(&status, "h:1").code(), ErrorCode::Tls);
         // What a node says itself tells nothing of the connection.
         assert_eq!(from_status(&Status::cancelled("gone"), "h:1").code(), ErrorCode::UnknownOutcome);

@@ -90,7 +90,7 @@ impl Changes {
                 Err(error) => {
                     self.stream = None;
                     let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
-                    if !errors::is_passing(&error) || failing >= self.client.shared.options.deadline {
+                    if !errors::is_transient(&error) || failing >= self.client.shared.options.deadline {
                         return Err(error);
                     }
                     sleep(PAUSE).await;

@@ -72,32 +72,32 @@ pub struct Execute {
 
 /// A [`Command`] that still lies in its entry.
 pub(super) enum Decoded<'e> {
-    Execute(Asked<'e>),
+    Execute(ExecuteRef<'e>),
     Verify(VerifyId),
 }
 
-/// An [`Execute`], likewise.
-pub(super) struct Asked<'e> {
+/// An [`Execute`] that borrows from its log entry.
+pub(super) struct ExecuteRef<'e> {
     pub(super) client_id: &'e str,
     pub(super) request_id: RequestId,
     pub(super) acked_below: RequestId,
-    pub(super) operation: Wanted<'e>,
+    pub(super) operation: OperationRef<'e>,
     encoded: &'e [u8],
 }
 
-impl Asked<'_> {
+impl ExecuteRef<'_> {
     pub(super) fn fingerprint(&self) -> Fingerprint {
         fingerprint(self.encoded)
     }
 }
 
 /// An operation. The block of a new node is stored as it came, so it is not copied out of its entry first.
-pub(super) enum Wanted<'e> {
+pub(super) enum OperationRef<'e> {
     Node(&'e [u8]),
     Other(GraphOperation),
 }
 
-impl<'e> Wanted<'e> {
+impl<'e> OperationRef<'e> {
     fn decode_from(input: &mut Input<'e>) -> Result<Self, CommandError> {
         match input.byte()? {
             CREATE_NODE => {
@@ -189,7 +189,7 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         Ok(match Decoded::of(bytes)? {
             Decoded::Verify(id) => Self::Verify(id),
-            Decoded::Execute(Asked { client_id, request_id, acked_below, operation, .. }) => {
+            Decoded::Execute(ExecuteRef { client_id, request_id, acked_below, operation, .. }) => {
                 let (client_id, operation) = (client_id.to_owned(), operation.into_owned());
                 Self::Execute(Execute { client_id, request_id, acked_below, operation })
             }
@@ -218,9 +218,9 @@ impl<'e> Decoded<'e> {
                     return Err(CommandError::Limit);
                 }
                 let encoded = input.rest;
-                let operation = Wanted::decode_from(&mut input)?;
+                let operation = OperationRef::decode_from(&mut input)?;
                 input.end()?;
-                Ok(Self::Execute(Asked { client_id, request_id, acked_below, operation, encoded }))
+                Ok(Self::Execute(ExecuteRef { client_id, request_id, acked_below, operation, encoded }))
             }
             other => Err(CommandError::Kind(other)),
         }

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::{
     Block, Marks, Properties, Value,
-    mvcc::{Brief, Ends, Filter, Identity, ReadOp, brief},
+    mvcc::{Ends, Filter, Identity, ReadOp, ValueHash, brief},
     rows,
     stored::Stored,
 };
@@ -43,7 +43,7 @@ pub fn property(name: &str) -> ConflictKey {
 
 /// The key of a property with a value. Values that Cypher finds equal have one key.
 #[must_use]
-pub fn value(name: &str, value: &Brief) -> ConflictKey {
+pub fn value(name: &str, value: &ValueHash) -> ConflictKey {
     narrow(b'v', &[value, name.as_bytes()])
 }
 

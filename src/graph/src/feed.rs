@@ -26,7 +26,7 @@ const BATCH_ROWS: u32 = 8 * PAGE_ROWS;
 const PARKED_BYTES: usize = 400;
 const GENERATION_BYTES: usize = 64;
 
-/// The copy that a [`Feed`] maintains.
+/// The copy that a [`ProjectionRefresher`] maintains.
 pub trait Sink {
     /// Whether it has the node.
     fn has_node(&self, node: &Identity) -> bool;
@@ -53,13 +53,13 @@ pub struct Request {
     pub limit: u32,
 }
 
-/// A partition's change rows do not reach back to the copy. A new [`Feed`] has to build another.
+/// A partition's change rows do not reach back to the copy. A new [`ProjectionRefresher`] has to build another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired;
 
 /// Brings a [`Sink`] from one timestamp to the next, in rounds.
 #[derive(Debug)]
-pub struct Feed<S> {
+pub struct ProjectionRefresher<S> {
     /// The copy. It equals a snapshot only between rounds.
     pub sink: S,
     /// The timestamp of the last complete round.
@@ -81,7 +81,7 @@ pub struct Feed<S> {
     reads_edges: bool,
 }
 
-impl<S: Sink> Feed<S> {
+impl<S: Sink> ProjectionRefresher<S> {
     /// A feed whose first round fills an empty sink.
     pub fn new(sink: S) -> Self {
         Self {
@@ -281,3 +281,6 @@ impl Request {
 fn target_generation(edge: &Found) -> u64 {
     edge.edge.as_ref().map_or(0, |ends| ends.target_generation)
 }
+
+/// The name in release 4e3137c6.
+pub use self::ProjectionRefresher as Feed;

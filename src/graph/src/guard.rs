@@ -20,26 +20,26 @@ use crate::{
     transaction::{Entry, HELD_AT_ONCE, Intent},
 };
 
-/// What a partition knows of constraints.
+/// The constraints that a partition enforces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Guard {
+pub struct ConstraintSet {
     /// Rises whenever the constraints change.
     pub version: u64,
-    /// The constrained pairs of label and property. An edge's type stands as [`Guard::edge_label`].
+    /// The constrained pairs of label and property. An edge's type stands as [`ConstraintSet::edge_label`].
     pub watched: Vec<(String, String)>,
 }
 
 /// A row of [`GUARD`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Defined {
-    pub(super) guard: Guard,
+    pub(super) guard: ConstraintSet,
     /// The log index of the entry that defined this version.
     since: u64,
 }
 
 /// The prefix of a transaction's log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
+pub struct CommitHeader {
     /// The version of the constraints that the writes were checked against.
     pub version: u64,
     /// On the committing entry: the single operations that the transaction executes.
@@ -104,7 +104,7 @@ impl Operation {
     }
 }
 
-impl Terms {
+impl CommitHeader {
     /// Prefixes an entry with these terms. Without constraints the bytes are those of feature level 3.
     #[must_use]
     pub fn before(&self, entry: Bytes) -> Bytes {
@@ -112,7 +112,7 @@ impl Terms {
     }
 }
 
-impl Guard {
+impl ConstraintSet {
     /// The idempotent entry that defines the constraints in a partition. Its outcome is [`Outcome::Done`] once all earlier intents are
     /// resolved.
     #[must_use]
@@ -169,7 +169,7 @@ impl Defined {
 }
 
 impl<S: ReadView> Applying<'_, S> {
-    pub(super) fn define(&mut self, guard: Guard) -> Result<Outcome, StoreError> {
+    pub(super) fn define(&mut self, guard: ConstraintSet) -> Result<Outcome, StoreError> {
         if guard.version > self.defined.guard.version {
             *self.defined = Defined { guard, since: self.index.0 };
             let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
@@ -197,7 +197,7 @@ impl<S: ReadView> Applying<'_, S> {
     pub(super) fn on_terms(
         &mut self,
         sessions: &mut Sessions,
-        terms: &Terms,
+        terms: &CommitHeader,
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
         let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
@@ -231,3 +231,9 @@ impl<S: ReadView> Applying<'_, S> {
         Ok(outcome)
     }
 }
+
+/// The name in release 4e3137c6.
+pub use self::CommitHeader as Terms;
+
+/// The name in release 4e3137c6.
+pub use self::ConstraintSet as Guard;

@@ -51,7 +51,7 @@ pub(super) fn labelled(group: GroupId, label: &str) -> Vec<u8> {
 }
 
 /// Where the nodes are that have this value. Nothing where no row is made for it.
-pub(super) fn valued(group: GroupId, name: &str, value: &Brief) -> Option<Vec<u8>> {
+pub(super) fn valued(group: GroupId, name: &str, value: &ValueHash) -> Option<Vec<u8>> {
     (name.len() <= LABEL_BYTES_MAX).then(|| rows::key(group, VALUED, &[&label_part(name), value]))
 }
 
@@ -78,12 +78,12 @@ pub(super) fn retired_since(prefix: &[u8], timestamp: Timestamp) -> KeyRange {
     KeyRange { start: [&prefix[..], &timestamp.0.to_be_bytes()].concat(), ..KeyRange::prefix(&prefix) }
 }
 
-/// Stands for a value: that of another one is different.
-pub type Brief = [u8; 16];
+/// The hash of a property value, which indexes store in its place.
+pub type ValueHash = [u8; 16];
 
 /// What stands for a text, number or truth, and for its kind where that is another one. `1` and `1.0` are equal.
 #[must_use]
-pub fn brief(value: &Value, kind: Option<&str>) -> Option<Brief> {
+pub fn brief(value: &Value, kind: Option<&str>) -> Option<ValueHash> {
     let mut hasher = blake3::Hasher::new();
     match value {
         Value::String(text) => hasher.update(b"s").update(text.as_bytes()),

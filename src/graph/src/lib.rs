@@ -12,7 +12,6 @@ extern crate kotoba_base;
 mod block;
 mod block_contents;
 #[cfg(feature = "node")]
-#[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
 #[doc(hidden)]
 pub mod bulk;
 mod changes;
@@ -38,7 +37,7 @@ pub mod json;
 mod keys;
 mod layout;
 mod level;
-mod living;
+mod live_nodes;
 mod machine;
 #[doc(hidden)]
 pub mod mvcc;
@@ -97,8 +96,8 @@ pub use self::{
 pub use self::{
     block_contents::BlockContents,
     layout::is_of_old_release,
-    living::LivingNodes,
-    machine::Told,
+    live_nodes::SharedLiveNodes,
+    machine::ApplyResult,
     released::downgrade::{Downgrade, DowngradeError},
     transaction::clock_of,
 };

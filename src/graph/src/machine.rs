@@ -19,12 +19,12 @@ use crate::{
     changes::{Activation, ChangeRow},
     command::{Decoded, KIND_ADVANCE, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
     digest::{counts, row_sum},
-    guard::{Defined, Terms},
+    guard::{CommitHeader, Defined},
     history::{HistoryEntry, Horizon, Sweep},
     keys,
     layout::{self, State},
     level,
-    living::Living,
+    live_nodes::LiveNodeCache,
     outcome::{GraphError, Outcome},
     overlay::Overlay,
     released,
@@ -53,10 +53,10 @@ const ROWS_PER_ENTRY: usize = 6;
 /// Entries for whose rows a batch makes room at its beginning.
 const ENTRIES_EXPECTED_MAX: usize = 256;
 
-/// An [`Effect`] with all that its proposer is told.
+/// An [`Effect`], with the details for its proposer.
 #[derive(Debug)]
 #[doc(hidden)]
-pub enum Told {
+pub enum ApplyResult {
     Operation(Outcome, Report),
     Transaction(Answer),
     Verify(VerifyId),
@@ -82,7 +82,7 @@ pub struct GraphMachine {
     /// A copy of the rows of table `held`, complete if it has `locked` of them.
     held: BTreeMap<Vec<u8>, Bytes>,
     sessions: Sessions,
-    living: Living,
+    living: LiveNodeCache,
     defined: Defined,
     reports: Vec<Report>,
     answers: Vec<(Index, Answer)>,
@@ -146,7 +146,7 @@ impl GraphMachine {
             super::numeric_id::backfill(store, group)?;
         }
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
-        let (living, answers) = (Living::default(), Vec::new());
+        let (living, answers) = (LiveNodeCache::default(), Vec::new());
         let locked = transaction::count_locked(store, group)?;
         Ok(Self {
             group,
@@ -170,8 +170,8 @@ impl GraphMachine {
     /// Remembers living nodes together with other machines.
     #[cfg(feature = "node")]
     #[doc(hidden)]
-    pub fn remember_in(&mut self, nodes: std::sync::Arc<super::LivingNodes>) {
-        self.living = Living::new(nodes);
+    pub fn remember_in(&mut self, nodes: std::sync::Arc<super::SharedLiveNodes>) {
+        self.living = LiveNodeCache::new(nodes);
     }
 
     /// The group.
@@ -237,16 +237,16 @@ impl GraphMachine {
         self.reports.clear();
         self.apply_each(store, entries.iter().copied(), usize::MAX, |index, told| {
             let effect = match told {
-                Told::Operation(outcome, report) => {
+                ApplyResult::Operation(outcome, report) => {
                     reports.push(report);
                     Effect::Operation(outcome)
                 }
-                Told::Transaction(answer) => {
+                ApplyResult::Transaction(answer) => {
                     answers.push((index, answer));
                     Effect::Nothing
                 }
-                Told::Verify(id) => Effect::Verify(id),
-                Told::Nothing => Effect::Nothing,
+                ApplyResult::Verify(id) => Effect::Verify(id),
+                ApplyResult::Nothing => Effect::Nothing,
             };
             effects.push((index, effect));
         })?;
@@ -263,7 +263,7 @@ impl GraphMachine {
         store: &S,
         entries: impl ExactSizeIterator<Item = (Index, Term, &'e [u8])>,
         rows_max: usize,
-        mut tell: impl FnMut(Index, Told),
+        mut tell: impl FnMut(Index, ApplyResult),
     ) -> Result<(), StoreError> {
         if entries.len() == 0 {
             return Ok(());
@@ -290,7 +290,7 @@ impl GraphMachine {
             assert!(index > position.index, "entry {index} is not behind the applied {position}");
             position = Position::new(index, term);
             let told = applying.entry(&mut self.sessions, index, payload)?;
-            let verify = matches!(told, Told::Verify(_));
+            let verify = matches!(told, ApplyResult::Verify(_));
             tell(index, told);
             if verify || applying.overlay.touched_rows() >= rows_max {
                 break;
@@ -351,16 +351,21 @@ pub(super) struct Applying<'s, S> {
     pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
-    pub(super) living: &'s Living,
+    pub(super) living: &'s LiveNodeCache,
     pub(super) overlay: Overlay<'s, S>,
     /// What the entities that changed add to the digests.
     pub(super) sums: Sums,
 }
 
 impl<S: ReadView> Applying<'_, S> {
-    fn entry(&mut self, sessions: &mut Sessions, index: Index, payload: &[u8]) -> Result<Told, StoreError> {
+    fn entry(
+        &mut self,
+        sessions: &mut Sessions,
+        index: Index,
+        payload: &[u8],
+    ) -> Result<ApplyResult, StoreError> {
         if payload.is_empty() {
-            return Ok(Told::Nothing);
+            return Ok(ApplyResult::Nothing);
         }
         self.index = index;
         let advance = split_prefix(KIND_ADVANCE, payload).filter(|_| self.activation.is_some());
@@ -373,13 +378,13 @@ impl<S: ReadView> Applying<'_, S> {
         Ok(told)
     }
 
-    fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<Told, StoreError> {
+    fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<ApplyResult, StoreError> {
         let (extras, command): (Extras, _) = self.prefix(KIND_EXTRAS, payload);
         match Decoded::of(command) {
-            Ok(Decoded::Verify(id)) => return Ok(Told::Verify(id)),
+            Ok(Decoded::Verify(id)) => return Ok(ApplyResult::Verify(id)),
             Ok(Decoded::Execute(asked)) => {
                 let (outcome, report) = self.operate(sessions, asked, &extras)?;
-                return Ok(Told::Operation(outcome, report));
+                return Ok(ApplyResult::Operation(outcome, report));
             }
             Err(_) => {}
         }
@@ -387,7 +392,7 @@ impl<S: ReadView> Applying<'_, S> {
             return self.raise(level);
         }
         if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
-            return Ok(Told::Transaction(Ok(self.define(guard)?)));
+            return Ok(ApplyResult::Transaction(Ok(self.define(guard)?)));
         }
         if let Some((request, entry)) =
             HistoryEntry::decode(self.group, payload).filter(|_| self.activation.is_some())
@@ -398,7 +403,7 @@ impl<S: ReadView> Applying<'_, S> {
         let (terms, entry) = self.prefix(KIND_TERMS, payload);
         match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {
             Some((request, entry)) => self.transaction(sessions, request.as_ref(), &terms, entry),
-            None => Ok(Told::Operation(Err(GraphError::Malformed), Report::default())),
+            None => Ok(ApplyResult::Operation(Err(GraphError::Malformed), Report::default())),
         }
     }
 
@@ -409,7 +414,7 @@ impl<S: ReadView> Applying<'_, S> {
     }
 
     /// Levels never go down, and leaders may enter the same one twice.
-    fn raise(&mut self, level: FeatureLevel) -> Result<Told, StoreError> {
+    fn raise(&mut self, level: FeatureLevel) -> Result<ApplyResult, StoreError> {
         if level > self.level {
             self.level = level;
             if level >= FeatureLevel::CHANGE_ROWS && self.activation.is_none() {
@@ -421,7 +426,7 @@ impl<S: ReadView> Applying<'_, S> {
             }
             self.overlay.replace(&level::key(self.group), &level::row_with(level, self.activation))?;
         }
-        Ok(Told::Nothing)
+        Ok(ApplyResult::Nothing)
     }
 
     /// The place in history of a version that this entry writes at a timestamp. Before the activation, one at the clock has
@@ -446,11 +451,11 @@ impl<S: ReadView> Applying<'_, S> {
         &mut self,
         sessions: &mut Sessions,
         request: Option<&Request<'_>>,
-        terms: &Terms,
+        terms: &CommitHeader,
         entry: transaction::Entry,
-    ) -> Result<Told, StoreError> {
+    ) -> Result<ApplyResult, StoreError> {
         let Some(request) = request else {
-            return txn::apply(self, self.group, entry).map(|_| Told::Nothing);
+            return txn::apply(self, self.group, entry).map(|_| ApplyResult::Nothing);
         };
         self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
             this.on_terms(sessions, terms, entry)
@@ -464,7 +469,7 @@ impl<S: ReadView> Applying<'_, S> {
         request: &Request<'_>,
         is_final: fn(&txn::Outcome) -> bool,
         execute: impl FnOnce(&mut Self, &mut Sessions) -> Result<txn::Outcome, StoreError>,
-    ) -> Result<Told, StoreError> {
+    ) -> Result<ApplyResult, StoreError> {
         let index = self.index;
         let answer = match sessions.admit(&mut self.overlay, request, index)? {
             Admission::Answer(Ok(outcome)) => {
@@ -480,6 +485,6 @@ impl<S: ReadView> Applying<'_, S> {
                 Ok(outcome)
             }
         };
-        Ok(Told::Transaction(answer))
+        Ok(ApplyResult::Transaction(answer))
     }
 }

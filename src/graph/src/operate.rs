@@ -12,7 +12,7 @@ use kotoba_txn::Rows as _;
 use crate::{
     Change, Cid, Generation, Kind, Properties,
     block::{Block, EdgeBlock, Marks, VersionBlock},
-    command::{Asked, Wanted},
+    command::{ExecuteRef, OperationRef},
     guard::{self, Deferred, DeferredEdge},
     machine::Applying,
     operation::{Changes, GraphOperation},
@@ -81,17 +81,17 @@ impl<S: ReadView> Applying<'_, S> {
     pub(super) fn operate(
         &mut self,
         sessions: &mut Sessions,
-        asked: Asked<'_>,
+        asked: ExecuteRef<'_>,
         extras: &Extras,
     ) -> Result<(Outcome, Report), StoreError> {
         let (index, print) = (self.index, extras.fingerprint(asked.fingerprint()));
-        let Asked { client_id, request_id, acked_below, mut operation, .. } = asked;
+        let ExecuteRef { client_id, request_id, acked_below, mut operation, .. } = asked;
         if !extras.marks.is_empty() {
             let marked = operation.into_owned();
             if extras.check(&marked).is_err() {
                 return Ok((Err(GraphError::Malformed), Report::default()));
             }
-            operation = Wanted::Other(marked);
+            operation = OperationRef::Other(marked);
         }
         let request = sessions.request(client_id, request_id, acked_below, print);
         match sessions.admit(&mut self.overlay, &request, index)? {
@@ -106,8 +106,8 @@ impl<S: ReadView> Applying<'_, S> {
         }
         let mut report = Report { number: self.clock, ..Report::default() };
         let done = match operation {
-            Wanted::Node(block) => self.create_node(block),
-            Wanted::Other(operation) => self.operation(operation, extras),
+            OperationRef::Node(block) => self.create_node(block),
+            OperationRef::Other(operation) => self.operation(operation, extras),
         };
         let outcome = match done? {
             Ok(Done { cid, version, change, guarded: None }) => {

@@ -244,7 +244,8 @@ pub fn which_live(
     }
     let (all, page) = (KeyRange::prefix(&rows::key(group, rows::ENDED, &[])), Page::first(wanted.len()));
     let life = |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
-    let PageOf { items: ended, resume: None } = scan(view, &all, None, &mut Room::of(&page), |_| 0, life)?
+    let PageOf { items: ended, resume: None } =
+        scan(view, &all, None, &mut PageBudget::of(&page), |_| 0, life)?
     else {
         return one_by_one();
     };
@@ -400,7 +401,7 @@ fn edges(
         key
     };
     let after = page.after.clone().map(|key| within(key, table));
-    let found = scan(view, &range, after.as_deref(), &mut Room::of(page), size_of_edge, edge)?;
+    let found = scan(view, &range, after.as_deref(), &mut PageBudget::of(page), size_of_edge, edge)?;
     Ok(PageOf { resume: found.resume.map(|key| within(key, old)), ..found })
 }
 
@@ -456,7 +457,7 @@ pub fn by_keys(
         // A replica that does not know the question may go on, or has begun.
         return living_where(view, group, page, Some(Kind::Node), &[], is_wanted, &mut BTreeMap::new());
     }
-    let (mut room, mut items) = (Room::of(page), Vec::new());
+    let (mut room, mut items) = (PageBudget::of(page), Vec::new());
     for prefix in wanted.iter().map(|key| keys::prefix(group, key)).collect::<BTreeSet<_>>() {
         if room.is_used_up() {
             return Ok(PageOf { items, resume: Some(prefix) });
@@ -504,7 +505,7 @@ pub(super) fn by_index(
         view,
         &KeyRange::prefix(prefix),
         after.as_deref(),
-        &mut Room::of(page),
+        &mut PageBudget::of(page),
         size_of_entity,
         |key, _| {
             let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
@@ -591,7 +592,7 @@ fn living_where(
     };
     let nodes = KeyRange::prefix(&rows::key(group, NODE, &[]));
     let edges = KeyRange::prefix(&rows::key(group, OUT, &[]));
-    let (after, mut room) = (page.after.as_deref(), Room::of(page));
+    let (after, mut room) = (page.after.as_deref(), PageBudget::of(page));
     let is_among_edges = after.is_some_and(|after| after >= &edges.start[..]);
     if kind == Some(Kind::Edge) || is_among_edges {
         return scan(view, &edges, after, &mut room, size_of_entity, visible);
@@ -619,7 +620,7 @@ fn living_by_identity(
 ) -> Result<PageOf<Entity>, StoreError> {
     let after = page.after.as_deref().map(|after| after.get(KEY_PREFIX..).unwrap_or_default());
     let mut entities = Entities::new(view, group, after);
-    let mut room = Room::of(page);
+    let mut room = PageBudget::of(page);
     let (mut items, mut last): (Vec<Entity>, Option<Cid>) = (Vec::new(), None);
     while let Some(Stored { identity, key, head, block }) = entities.next()? {
         if room.is_used_up() {
@@ -682,7 +683,7 @@ fn scan<T>(
     view: &impl ReadView,
     range: &KeyRange,
     after: Option<&[u8]>,
-    room: &mut Room<'_>,
+    room: &mut PageBudget<'_>,
     size: impl Fn(&T) -> usize,
     mut item: impl FnMut(&[u8], &[u8]) -> Result<Option<T>, StoreError>,
 ) -> Result<PageOf<T>, StoreError> {
@@ -722,15 +723,15 @@ fn scan<T>(
     }
 }
 
-/// What a page has done of what it may do.
-struct Room<'p> {
+/// The work and the bytes that a page has used, and its limits.
+struct PageBudget<'p> {
     page: &'p Page,
     items: usize,
     examined: usize,
     bytes: usize,
 }
 
-impl<'p> Room<'p> {
+impl<'p> PageBudget<'p> {
     fn of(page: &'p Page) -> Self {
         Self { page, items: 0, examined: 0, bytes: 0 }
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_txn::{ConflictKey, Predicate, Predicates, PropertySet, Reach, ReadKeys, Timestamp};
+use kotoba_txn::{ConflictKey, Predicate, Predicates, PropertySet, ReadKeys, Timestamp, WriteScope};
 
 use super::{
     conflict,
@@ -133,8 +133,8 @@ impl ReadSet {
 
     /// Which kinds of entities the reads depend on.
     #[must_use]
-    pub fn reach(&self) -> Reach {
-        if self.has_edges { Reach::All } else { Reach::Nodes }
+    pub fn reach(&self) -> WriteScope {
+        if self.has_edges { WriteScope::All } else { WriteScope::Nodes }
     }
 
     /// The keys for a one-phase commit, if there are few and no other partition was read. `properties` are those that the

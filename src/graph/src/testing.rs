@@ -4,7 +4,7 @@
     clippy::disallowed_types,
     reason = "the public API gives properties as a HashMap; they are sorted at once"
 )]
-#![allow(dead_code, missing_debug_implementations, reason = "each crate's tests use a part")]
+#![allow(missing_debug_implementations, clippy::new_without_default, reason = "test code")]
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -21,9 +21,9 @@ use super::{
 };
 
 pub const GROUP: GroupId = GroupId(7);
-pub(crate) const START: Position = Position::new(Index(1), Term(1));
+pub const START: Position = Position::new(Index(1), Term(1));
 
-pub(crate) fn properties<const N: usize>(entries: [(&str, Value); N]) -> HashMap<String, Value> {
+pub fn properties<const N: usize>(entries: [(&str, Value); N]) -> HashMap<String, Value> {
     entries.into_iter().map(|(name, value)| (name.to_string(), value)).collect()
 }
 
@@ -60,34 +60,34 @@ pub fn update_edge(cid: Cid, name: &str, value: i64, generation: u64) -> GraphOp
     GraphOperation::new(operation, details).expect("a valid operation")
 }
 
-pub(crate) fn delete_edge(cid: Cid, generation: u64) -> GraphOperation {
+pub fn delete_edge(cid: Cid, generation: u64) -> GraphOperation {
     GraphOperation::DeleteEdge { cid, target_generation: Generation(generation) }
 }
 
 /// A machine with its store, fed one entry after the other.
 pub struct Bench {
-    pub(crate) store: MemoryStore,
-    pub(crate) machine: GraphMachine,
-    pub(crate) request: u64,
+    pub store: MemoryStore,
+    pub machine: GraphMachine,
+    pub request: u64,
 }
 
 impl Bench {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::at_level(FeatureLevel::FIRST)
     }
 
-    pub(crate) fn at_level(level: FeatureLevel) -> Self {
+    pub fn at_level(level: FeatureLevel) -> Self {
         let store = MemoryStore::new();
         let machine =
             GraphMachine::create_at_level(&store, GROUP, START, level).expect("memory does not fail");
         Self { store, machine, request: 0 }
     }
 
-    pub(crate) fn apply(&mut self, entries: &[(Index, Term, &[u8])]) -> Vec<(Index, Effect)> {
+    pub fn apply(&mut self, entries: &[(Index, Term, &[u8])]) -> Vec<(Index, Effect)> {
         self.machine.apply_batch(&self.store, entries).expect("memory does not fail")
     }
 
-    pub(crate) fn command_at(&mut self, index: Index, command: &Command) -> Outcome {
+    pub fn command_at(&mut self, index: Index, command: &Command) -> Outcome {
         let effects = self.apply(&[(index, Term(1), &command.encode())]);
         match effects.as_slice() {
             [(at, Effect::Operation(outcome))] if *at == index => *outcome,
@@ -95,21 +95,21 @@ impl Bench {
         }
     }
 
-    pub(crate) fn command(&mut self, command: &Command) -> Outcome {
+    pub fn command(&mut self, command: &Command) -> Outcome {
         self.command_at(self.machine.applied().index.next(), command)
     }
 
-    pub(crate) fn run(&mut self, operation: GraphOperation) -> Outcome {
+    pub fn run(&mut self, operation: GraphOperation) -> Outcome {
         self.request += 1;
         self.command(&request("test", self.request, operation))
     }
 
-    pub(crate) fn ok(&mut self, operation: GraphOperation) -> Receipt {
+    pub fn ok(&mut self, operation: GraphOperation) -> Receipt {
         self.run(operation).expect("the operation is allowed")
     }
 
     /// Whatever happened, the running digest is that of the rows.
-    pub(crate) fn check_digest(&self) {
+    pub fn check_digest(&self) {
         let (digest, _) = digest::full_digest(&self.store, GROUP).expect("memory does not fail");
         assert_eq!(self.machine.digest(), digest);
     }
@@ -138,7 +138,7 @@ pub struct Failing {
 }
 
 impl Failing {
-    pub(crate) fn after(store: &MemoryStore, commits: u32) -> Self {
+    pub fn after(store: &MemoryStore, commits: u32) -> Self {
         let commits_left = std::sync::Arc::new(std::sync::atomic::AtomicU32::new(commits));
         Self { store: store.clone(), commits_left }
     }

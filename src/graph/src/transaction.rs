@@ -38,9 +38,9 @@ use crate::{
 
 /// The key of an entity's row within its partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Place(Vec<u8>);
+pub struct RowKey(Vec<u8>);
 
-impl Place {
+impl RowKey {
     /// The key of a node.
     #[must_use]
     pub fn node(node: Cid) -> Self {
@@ -88,7 +88,7 @@ impl Place {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Write {
     /// The entity's row.
-    pub place: Place,
+    pub place: RowKey,
     /// The block.
     pub block: Vec<u8>,
     /// After a first block: the version that the same transaction has made of it. The first block's CID names the entity from its
@@ -154,7 +154,7 @@ impl Intent {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Seen {
     /// The entity's row.
-    pub place: Place,
+    pub place: RowKey,
     /// The version's digest.
     pub version: Option<[u8; 32]>,
 }
@@ -257,8 +257,8 @@ pub(super) fn fingerprint(body: &[u8]) -> Fingerprint {
 fn is_of(Write { place, block, then }: &Write) -> bool {
     let cid = Cid::of(block);
     let (decoded, is_first) = match decode_storable(block) {
-        Ok(Block::Node(_)) => (*place == Place::node(cid), true),
-        Ok(Block::Edge(edge)) => (*place == Place::edge(edge.source, &edge.label, cid), true),
+        Ok(Block::Node(_)) => (*place == RowKey::node(cid), true),
+        Ok(Block::Edge(edge)) => (*place == RowKey::edge(edge.source, &edge.label, cid), true),
         Ok(Block::Version(version)) => (is_version_of(place, &version), false),
         Err(_) => (false, false),
     };
@@ -274,7 +274,7 @@ fn is_of(Write { place, block, then }: &Write) -> bool {
     decoded && is_small(block) && then.as_ref().is_none_or(|then| is_small(then) && follows(then))
 }
 
-fn is_version_of(place: &Place, version: &VersionBlock) -> bool {
+fn is_version_of(place: &RowKey, version: &VersionBlock) -> bool {
     (!version.deleted || version.properties.is_empty()) && place.identity() == Some(version.identity)
 }
 
@@ -422,7 +422,7 @@ pub(super) fn first_locks(
 
 /// What a read without a timestamp depends on. Other intents hide nothing from it.
 #[derive(Clone, Copy, Debug)]
-pub enum Concern<'a> {
+pub enum ReadScope<'a> {
     /// The whole partition.
     Everything,
     /// One node or edge.
@@ -435,7 +435,7 @@ pub enum Concern<'a> {
 pub(super) fn holders_of(
     view: &impl ReadView,
     group: GroupId,
-    concern: Concern<'_>,
+    concern: ReadScope<'_>,
     first: Option<&FirstLocks>,
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
     let Some(mut holders) = lock_holders(view, group, concern, first)? else { return Ok(None) };
@@ -452,25 +452,25 @@ pub(super) fn holders_of(
 fn lock_holders(
     view: &impl ReadView,
     group: GroupId,
-    concern: Concern<'_>,
+    concern: ReadScope<'_>,
     first: Option<&FirstLocks>,
 ) -> Result<Option<BTreeSet<Holder>>, StoreError> {
     let all = all_holders(view, group, first)?;
     if all.is_empty() {
         return Ok(None);
     }
-    let intent_at = |place: &Place| {
+    let intent_at = |place: &RowKey| {
         view.get(&rows::key(group, INTENT, &[&place.0]))?.map(|row| Intent::parse(&row)).transpose()
     };
     let mut holders = BTreeSet::new();
     let lives = match concern {
-        Concern::Everything => return Ok(Some(all)),
-        Concern::Lives(nodes) => nodes.to_vec(),
-        Concern::Entity(cid) => {
+        ReadScope::Everything => return Ok(Some(all)),
+        ReadScope::Lives(nodes) => nodes.to_vec(),
+        ReadScope::Entity(cid) => {
             let edge = view.get(&rows::edge_key(group, cid))?;
             let edge = edge.map(|row| rows::out_key_of(group, cid, &row)).transpose()?;
             let intent =
-                intent_at(&edge.as_ref().map_or_else(|| Place::node(cid), |key| Place::of_row(key)))?;
+                intent_at(&edge.as_ref().map_or_else(|| RowKey::node(cid), |key| RowKey::of_row(key)))?;
             if intent.is_none() && edge.is_none() && view.get(&rows::node_key(group, cid))?.is_none() {
                 holders.extend(creator_of_edge(view, group, cid)?);
             }
@@ -481,7 +481,7 @@ fn lock_holders(
     };
     for node in lives {
         holders.extend(
-            intent_at(&Place::node(node))?.filter(Intent::may_change_life).map(|intent| intent.holder),
+            intent_at(&RowKey::node(node))?.filter(Intent::may_change_life).map(|intent| intent.holder),
         );
     }
     Ok(Some(holders))
@@ -580,7 +580,7 @@ impl<S: ReadView> Applying<'_, S> {
         }
     }
 
-    pub(super) fn current(&mut self, place: &Place) -> Result<Option<Stored>, StoreError> {
+    pub(super) fn current(&mut self, place: &RowKey) -> Result<Option<Stored>, StoreError> {
         let identity = damaged(place.identity())?;
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
     }
@@ -738,11 +738,11 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
                     .preload(&Vec::from_iter(places().map(|place| rows::key(group, INTENT, &[place]))))?;
                 if decision.is_some() {
                     self.overlay
-                        .preload(&Vec::from_iter(places().map(|place| Place(place.to_vec()).row(group))))?;
+                        .preload(&Vec::from_iter(places().map(|place| RowKey(place.to_vec()).row(group))))?;
                 }
             }
             for (key, row) in &held {
-                let place = Place(key[prefix.len()..].to_vec());
+                let place = RowKey(key[prefix.len()..].to_vec());
                 let intent_key = rows::key(self.group, INTENT, &[&place.0]);
                 let Intent { block, then, .. } = Intent::parse(&damaged(self.overlay.get(&intent_key)?)?)?;
                 let write = Write { place, block, then };
@@ -783,3 +783,9 @@ impl<S: ReadView> txn::Rows for Applying<'_, S> {
         }
     }
 }
+
+/// The name in release 4e3137c6.
+pub use self::RowKey as Place;
+
+/// The name in release 4e3137c6.
+pub use self::ReadScope as Concern;

@@ -13,7 +13,7 @@ use kotoba_consensus::{
     placement::{Incarnation, MetaGroup, MetaState, TimeAnchors, health::Detector},
     raft::{GroupId, PeerId, Term},
 };
-use kotoba_graph::watch::Watched;
+use kotoba_graph::watch::CachingStore;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{channels::Channels, credentials::Signature, secret::ClusterSecret, tls::Tls},
@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use crate::{
-    data_dir::{identity::Membership, room::Room, unwritable},
+    data_dir::{disk_space::DiskSpaceMonitor, identity::Membership, unwritable},
     driver::{
         Clock, CommitRecorder, Driver, DriverSettings, Parts, ReplicaSettings,
         held::Held,
@@ -39,7 +39,7 @@ use crate::{
     handle::{COMMANDS_WAITING_MAX, NodeHandle, Shared, metrics::Metrics},
     monitor::Monitor,
     peers::{LocalHello, PeerServer, Peers, PeersConfig},
-    routing::{Coordinator, Routing},
+    routing::{Router, Routing},
     state::{
         StoredReads, finish_installs, first_state, graph_dir, machine,
         snapshots::{SnapshotBuilder, SnapshotWorker},
@@ -110,7 +110,7 @@ pub struct LaunchContext<'a> {
 
 /// A node's running replicas.
 pub struct Replicas {
-    pub coordinator: Arc<Coordinator>,
+    pub router: Arc<Router>,
     pub views: Arc<dyn VerifyViews>,
     /// New leaders of partitions, each of which needs a timestamp.
     pub timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
@@ -120,7 +120,7 @@ pub struct Replicas {
 
 /// What a node's disk holds, opened.
 struct DiskState<S> {
-    store: Watched<S>,
+    store: CachingStore<S>,
     writer: WalWriter<OsDisk>,
     recovery: Recovery,
     held: Held,
@@ -133,7 +133,7 @@ impl<S: GraphStore> DiskState<S> {
         Directory { data_dir, tuning, membership, log_id, first }: Directory<'_>,
         open_store: impl FnOnce(&Path, &StoreTuning) -> Result<S, StoreError>,
     ) -> Result<Self, ClusterError> {
-        let store = Watched::new(open_store(data_dir, &tuning.store)?);
+        let store = CachingStore::new(open_store(data_dir, &tuning.store)?);
         let (defaults, segment_bytes) = (WalOptions::new(log_id), tuning.log.segment_bytes);
         let rewrite_bytes_max = bound!(defaults.rewrite_bytes_max, 2048).min(segment_bytes / 2);
         let options = WalOptions { segment_bytes, rewrite_bytes_max, ..defaults };
@@ -227,7 +227,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             metrics: metrics.clone(),
             events: broadcast::channel(1024).0,
             changes: watch::channel(0).0,
-            stirred: 0.into(),
+            append_epoch: 0.into(),
             append_counts: std::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
             flushes: Default::default(),
@@ -248,7 +248,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         });
 
         let views = Arc::new(KeptViews::default());
-        let room = Arc::new(Room::new(
+        let room = Arc::new(DiskSpaceMonitor::new(
             node.data_dir.to_owned(),
             tuning.log.disk_reserve_bytes,
             tuning.log.disk_full_poll_interval,
@@ -320,14 +320,14 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
         let reads = Arc::new(StoredReads::new(store));
         let deadline = tuning.network.request_timeout;
-        let coordinator =
-            Coordinator::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
+        let router =
+            Router::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
         peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
         peers.set_members_of(&meta, level);
         // One task, so that an idle node wakes once for both.
         kotoba_runtime::spawn(join(peers.clone().gossip(node.gossip.clone()), monitor.run()));
         node.server.attach(peers.clone());
         let driving = kotoba_runtime::spawn(driver.run(arriving, events));
-        Ok(Replicas { coordinator, views, timestamps_wanted: wanted, driving })
+        Ok(Replicas { router, views, timestamps_wanted: wanted, driving })
     }
 }

@@ -59,7 +59,6 @@ impl Step {
 
     /// Puts a failpoint before and after `work`.
     #[cfg(not(madsim))]
-    #[expect(clippy::unused_self, reason = "the simulator's side uses it")]
     pub const fn run<F: Future>(self, _: GroupId, work: F) -> F {
         work
     }

@@ -22,7 +22,7 @@ pub(super) struct Latest(Arc<Mutex<Plans>>);
 type Plans = [Option<Arc<Planned>>; 2];
 
 /// What a planner can ask of a [`Graph`](super::Graph).
-pub(super) struct Known<'a> {
+pub(super) struct PlannerContext<'a> {
     pub(super) schema: &'a Schema,
     pub(super) estimate: &'a dyn Fn(Counted<'_>) -> Option<u64>,
     pub(super) is_spread: &'a dyn Fn() -> bool,
@@ -52,7 +52,7 @@ struct Estimate {
 
 impl Latest {
     /// The plan for a statement's operators in a graph.
-    pub(super) fn plan(&self, bound: &BoundStatement, graph: &Known<'_>) -> Arc<Planned> {
+    pub(super) fn plan(&self, bound: &BoundStatement, graph: &PlannerContext<'_>) -> Arc<Planned> {
         let source = usize::from(graph.projection.is_some());
         let latest = self.lock()[source].clone();
         latest.filter(|latest| latest.fits(graph)).unwrap_or_else(|| {
@@ -86,7 +86,7 @@ impl Planned {
         }
     }
 
-    fn for_store(mut plan: Plan, graph: &Known<'_>) -> Self {
+    fn for_store(mut plan: Plan, graph: &PlannerContext<'_>) -> Self {
         let (estimates, mut is_spread) = (RefCell::new(Vec::new()), None);
         let estimate = &|counted: Counted<'_>| {
             let (Counted::Nodes(name) | Counted::Relationships(name)) = counted;
@@ -122,7 +122,7 @@ impl Planned {
         }
     }
 
-    fn fits(&self, graph: &Known<'_>) -> bool {
+    fn fits(&self, graph: &PlannerContext<'_>) -> bool {
         let holds = |Estimate { name, is_of_nodes, count }: &Estimate| {
             (graph.estimate)(if *is_of_nodes { Counted::Nodes(name) } else { Counted::Relationships(name) })
                 == *count
@@ -150,7 +150,12 @@ mod tests {
                 |counted: Counted<'_>| Some(if counted == Counted::Nodes("B") { count } else { 100 });
             latest.plan(
                 &bound,
-                &Known { schema: &schema, estimate: &estimate, is_spread: &|| is_spread, projection: None },
+                &PlannerContext {
+                    schema: &schema,
+                    estimate: &estimate,
+                    is_spread: &|| is_spread,
+                    projection: None,
+                },
             )
         };
         let mut before = plan(false, 10, false);

@@ -9,13 +9,13 @@ use super::{
     context::Context,
     error::Error,
     eval::evaluate,
-    executor::{Pipeline, Row, Run, Session, rows_bytes},
+    executor::{ExecutionContext, Pipeline, Row, Run, rows_bytes},
     graph::{Counted, Graph},
-    meter::{Holding, Meter},
+    meter::{MemoryReservation, Meter},
     notification::{Checks, Notification},
     parser::{self, ast::Mode},
     plan::{Benefit, Operator, Statistics, describe, estimate_rows},
-    planned::{Known, Latest, Planned},
+    planned::{Latest, Planned, PlannerContext},
     procedures::Procedures,
     stack,
     summary::{Kind, Summary},
@@ -152,7 +152,7 @@ impl Statement {
                 (&|| may_push_down && graph.is_spread(), &|counted: Counted<'_>| graph.estimate(counted));
             let planned = self.latest.plan(
                 &self.bound,
-                &Known { schema: &schema, estimate, is_spread, projection: projection.as_deref() },
+                &PlannerContext { schema: &schema, estimate, is_spread, projection: projection.as_deref() },
             );
             let statistics = match projection.as_deref() {
                 _ if self.mode == Mode::Run => None,
@@ -168,7 +168,7 @@ impl Statement {
         if !self.is_read_only() {
             graph.expect_changes();
         }
-        let mut session = Session { run: Run::new(context, parameters, *width, meter)?, graph };
+        let mut session = ExecutionContext { run: Run::new(context, parameters, *width, meter)?, graph };
         if let Some(moment) = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain) {
             let moment =
                 stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))?;
@@ -189,7 +189,7 @@ impl Statement {
             session,
             bound: Arc::clone(&self.bound),
             ready_bytes: 0,
-            ready_memory: Holding::default(),
+            ready_memory: MemoryReservation::default(),
             ready: VecDeque::new(),
             is_complete: self.mode == Mode::Explain,
             mode: self.mode,
@@ -236,12 +236,12 @@ pub struct Cursor<G> {
     /// The estimated rows of each operator, for EXPLAIN and PROFILE.
     estimates: Vec<f64>,
     pipeline: Pipeline,
-    session: Session<G>,
+    session: ExecutionContext<G>,
     bound: Arc<BoundStatement>,
     /// Rows that wait, each with its encoded bytes, and the sum of those.
     ready: VecDeque<(Vec<Value>, usize)>,
     ready_bytes: usize,
-    ready_memory: Holding,
+    ready_memory: MemoryReservation,
     is_complete: bool,
     mode: Mode,
     kind: Kind,

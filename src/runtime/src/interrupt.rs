@@ -2,7 +2,6 @@
 
 /// The error of a [`checkpoint`](super::scheduler::checkpoint).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(madsim, expect(dead_code, reason = "simulated computations take no time"))]
 pub enum Interrupt {
     /// Nobody waits for the result any more, or the node stops.
     Cancelled,

@@ -9,8 +9,15 @@ const CRATE_PREFIX: &str = "kotoba_db_cluster_";
 const TARGET_PREFIX: &str = "kotoba_db_cluster::";
 
 /// Prefixes of module paths, and their replacements. The first match counts; without one, the crate's short name stays.
-const MOVED: &[(&str, &str)] =
-    &[("rpc::", ""), ("server::api", "api"), ("server", "node"), ("session", "node::txn")];
+const MOVED: &[(&str, &str)] = &[
+    ("rpc::", ""),
+    ("server::api", "api"),
+    ("server::service::bolt::connection_task", "node::service::bolt::talk"),
+    ("server::service::consistency_checker", "node::service::comparing"),
+    ("server::service::replica_repair", "node::service::healing"),
+    ("server", "node"),
+    ("session", "node::txn"),
+];
 
 /// The target of a module's events, built at compile time.
 #[derive(Debug)]

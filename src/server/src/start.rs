@@ -31,7 +31,7 @@ use kotoba_rpc::{
     types::{ClusterConfig, MembershipConfig, ReplicationConfig, ResourceLimits, TlsConfig, Tuning},
 };
 use kotoba_runtime::{fs, scheduler::Scheduler, tasks};
-use kotoba_session::{Transactions, supervision::budget::Budget};
+use kotoba_session::{TransactionManager, supervision::budget::Budget};
 use kotoba_storage::wal::{DataDirLock, LogId};
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::service::RoutesBuilder;
@@ -40,11 +40,11 @@ use tonic::service::RoutesBuilder;
 use super::service::bolt::{BoltConfig, BoltListener};
 use super::service::{
     Access, Services, Serving,
-    comparing::Comparing,
-    healing::Healing,
+    consistency_checker::ConsistencyChecker,
     health::{Condition, Health},
     http::Http,
     membership::Introduction,
+    replica_repair::ReplicaRepair,
     upgrade::Upgrade,
 };
 
@@ -350,15 +350,16 @@ impl BringUp {
         self.config.warn_of_ignored(&membership.genesis);
         let introduction =
             Introduction::new(&self.services, &self.identity, &membership, self.config.zone.clone());
-        let healing = Healing::new(&self.services, &self.identity, &membership);
+        let replica_repair = ReplicaRepair::new(&self.services, &self.identity, &membership);
         let node = self.assemble(membership, outcome, loader).await?;
         let health = kotoba_runtime::spawn(self.health.clone().watch(self.services.clone()));
         let upgrade =
             Upgrade::new(&self.services, &node.handle, &node.peers, &self.hello, &self.config.data_dir);
         let upgrading = kotoba_runtime::spawn(upgrade.run());
         let absences = kotoba_runtime::spawn(self.services.clone().watch_absences(self.config.rebuild_after));
-        let comparing = Comparing::new(&self.services, self.config.replication.full_sync_interval);
-        let comparing = kotoba_runtime::spawn(comparing.run());
+        let consistency_checker =
+            ConsistencyChecker::new(&self.services, self.config.replication.full_sync_interval);
+        let consistency_checker = kotoba_runtime::spawn(consistency_checker.run());
         let drain_limit = self.config.tuning.network.shutdown_timeout;
         let ended = tokio::select! {
             biased;
@@ -366,12 +367,12 @@ impl BringUp {
             error = node.peers.ousted() => Err(error),
             error = introduction.keep_known(&node.handle) => Err(error),
             never = node.drain_before_removal(drain_limit) => match never {},
-            never = healing.run(&mut self.identity) => never,
+            never = replica_repair.run(&mut self.identity) => never,
         };
         health.abort();
         upgrading.abort();
         absences.abort();
-        comparing.abort();
+        consistency_checker.abort();
         // Aborted as asked; what it was about to say would come too late.
         let _ = health.await;
         self.health.tell(Condition::Stopping).await;
@@ -443,16 +444,15 @@ impl BringUp {
 
     /// Starts the write queue and the transactions on the replicas, and lets clients in.
     fn open_services(&self, replicas: Replicas) -> Result<Assembled, ClusterError> {
-        let Replicas { coordinator, views, timestamps_wanted, driving } = replicas;
-        let (handle, peers, tuning) =
-            (coordinator.handle.clone(), coordinator.peers.clone(), &self.config.tuning);
+        let Replicas { router, views, timestamps_wanted, driving } = replicas;
+        let (handle, peers, tuning) = (router.handle.clone(), router.peers.clone(), &self.config.tuning);
         let settings = QueueSettings {
             data_dir: self.config.data_dir.clone(),
             disk_reserve_bytes: tuning.log.disk_reserve_bytes,
             pace: pace(&self.config.replication),
         };
         let own_session = Arc::new(OwnSession::default());
-        let queue = Queue::start(settings, Arc::clone(&coordinator), Arc::clone(&own_session));
+        let queue = Queue::start(settings, Arc::clone(&router), Arc::clone(&own_session));
         let budget = Budget::of_process(&self.config.limits);
         // In a cluster one CPU is left to replication.
         let scheduler = Scheduler::new(budget.threads, usize::from(!self.config.peers.is_empty()));
@@ -471,8 +471,8 @@ impl BringUp {
             path: self.config.data_dir.join("search"),
             reserve_bytes: tuning.log.disk_reserve_bytes,
         });
-        let transactions = Transactions::start(
-            Arc::clone(&coordinator),
+        let transactions = TransactionManager::start(
+            Arc::clone(&router),
             timestamps_wanted,
             budget,
             scheduler,
@@ -480,14 +480,14 @@ impl BringUp {
             index_directory,
         )?;
         let scrubber = super::service::Scrubber {
-            coordinator: Arc::clone(&coordinator),
+            router: Arc::clone(&router),
             transactions: Arc::downgrade(&transactions),
             queue: queue.clone(),
             data_dir: self.config.data_dir.clone(),
         };
         kotoba_runtime::spawn(scrubber.run());
         self.services.open(Serving::new(
-            coordinator,
+            router,
             own_session,
             views,
             queue.clone(),
@@ -511,7 +511,7 @@ struct Assembled {
     queue: Queue,
     peers: Peers,
     driving: JoinHandle<()>,
-    transactions: Arc<Transactions>,
+    transactions: Arc<TransactionManager>,
 }
 
 /// How often queued writes are tried.

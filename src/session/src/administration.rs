@@ -9,9 +9,9 @@ use kotoba_query::{IfExists, UserCommand, UserInfo};
 use kotoba_rpc::{error::ClusterError, types::Role};
 use tokio::time::timeout;
 
-use super::{Transactions, supervision::registry::PEER_TIMEOUT};
+use super::{TransactionManager, supervision::registry::PEER_TIMEOUT};
 
-impl Transactions {
+impl TransactionManager {
     /// All users, with every change that was acknowledged before.
     pub fn list_users<'a>(&'a self, login: &'a Login) -> BoxFuture<'a, Result<Vec<UserInfo>, ClusterError>> {
         Box::pin(async move {
@@ -99,9 +99,7 @@ impl Transactions {
                 self.users.authorize_change(login, &change)?;
                 let before = Accounts::decode(stored)?;
                 let after = before.with(&change)?;
-                if needs_level(&before, &after)
-                    && self.coordinator.handle.shared.level() < FeatureLevel::ROLES
-                {
+                if needs_level(&before, &after) && self.router.handle.shared.level() < FeatureLevel::ROLES {
                     return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
                 }
                 let value = (after != before).then(|| after.encode());
@@ -120,8 +118,8 @@ impl Transactions {
     /// Has every member fetch the latest users, which it does to list them.
     async fn propagate_users(&self) {
         let mut calls = Vec::new();
-        for (_, member) in self.coordinator.routing.meta().active() {
-            if let Ok(mut client) = self.coordinator.channels.users(&member.address) {
+        for (_, member) in self.router.routing.meta().active() {
+            if let Ok(mut client) = self.router.channels.users(&member.address) {
                 calls.push(async move { client.list_users(v1::ListUsersRequest {}).await });
             }
         }

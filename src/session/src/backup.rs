@@ -12,13 +12,13 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use super::{PAUSE, Transactions, commit::proposal::ANSWER, read::requests::PartitionRead};
+use super::{PAUSE, TransactionManager, commit::proposal::ANSWER, read::requests::PartitionRead};
 
-impl Transactions {
+impl TransactionManager {
     /// Returns when everything below a fresh timestamp is written, and nothing more will be.
     pub fn begin_backup(self: &Arc<Self>) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
         Box::pin(async move {
-            let shared = &self.coordinator.handle.shared;
+            let shared = &self.router.handle.shared;
             let is_latest = self.hears_meta_group().await?;
             // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
             let is_unused = shared.reserved.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
@@ -44,9 +44,9 @@ impl Transactions {
     async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
         let until = self.deadline();
         loop {
-            let latest = self.coordinator.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
+            let latest = self.router.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
             let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));
-            if is_latest || !self.coordinator.may_have_missed_transactions() {
+            if is_latest || !self.router.may_have_missed_transactions() {
                 return Ok(is_latest);
             }
             if timeout(left(until), sleep(PAUSE)).await.is_err() {

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
-    Transactions,
+    TransactionManager,
     projection::admission::{AdmissionRequest, Position},
     read::{
         fan_out::{FanOut, FanOutAnswer},
@@ -80,13 +80,13 @@ pub(super) enum Reply {
 }
 
 /// Serves other nodes' calls for as long as this node coordinates transactions.
-pub(super) struct Server(pub(super) Weak<Transactions>);
+pub(super) struct Server(pub(super) Weak<TransactionManager>);
 
 impl CallHandler for Server {
     fn handle(&self, request: Bytes, reply: CallReplier) {
         let Some(transactions) = self.0.upgrade() else { return reply.reply(Bytes::new()) };
         kotoba_runtime::spawn(async move {
-            let within = transactions.coordinator.deadline;
+            let within = transactions.router.deadline;
             let served = timeout(within, transactions.serve_call(&request))
                 .await
                 .unwrap_or(Err(ClusterError::NoLeader));
@@ -99,7 +99,7 @@ impl CallHandler for Server {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// `None`: the request has to be made through gRPC.
     pub(super) async fn call(
         &self,
@@ -107,18 +107,18 @@ impl Transactions {
         call: impl FnOnce() -> Call,
         within: Duration,
     ) -> Result<Option<Reply>, ClusterError> {
-        if self.coordinator.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
+        if self.router.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
             return Ok(None);
         }
         let request = postcard::to_allocvec(&call()).expect("plain data always encodes");
         if request.len() > REQUEST_BYTES_MAX {
             return Ok(None);
         }
-        let response = match timeout(within, self.coordinator.peers.call(peer, request.into())).await {
+        let response = match timeout(within, self.router.peers.call(peer, request.into())).await {
             Ok(Ok(response)) => response,
             Ok(Err(ForwardError::Unavailable | ForwardError::Busy)) => return Ok(None),
             Ok(Err(ForwardError::Unknown)) | Err(_) => {
-                let address = self.coordinator.routing.address(peer).unwrap_or_default();
+                let address = self.router.routing.address(peer).unwrap_or_default();
                 return Err(ClusterError::new(
                     ErrorCode::Unavailable,
                     format!("the node at {address} did not answer"),
@@ -140,7 +140,7 @@ impl Transactions {
                 self.grant(is_for_leader, registers_version).await.map(Reply::Timestamp)
             }
             Call::Admission(request) => Ok(Reply::Admission(self.serve_admission(request).await)),
-            Call::LogEnd => Ok(Reply::LogEnd(self.coordinator.handle.ask_fence(FenceCommand::LogEnd).await)),
+            Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.ask_fence(FenceCommand::LogEnd).await)),
             Call::Barrier(fence) => Ok(Reply::Barrier(self.serve_barrier(fence).await)),
             Call::Closed(partitions) => Ok(Reply::Closed(self.serve_closed(&partitions))),
             Call::Scrubbed => Ok(Reply::Scrubbed(self.scrubbed())),

@@ -42,7 +42,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, GroupMap, Index, Term};
 use kotoba_node::{
     probe::{self, Event},
-    routing::Coordinator,
+    routing::Router,
     users::{Login, Users},
     writes::OwnSession,
 };
@@ -87,10 +87,10 @@ pub struct StatementFiles {
     pub csv: Option<Arc<dyn CsvFiles>>,
 }
 
-/// A node's transactions.
+/// Begins, supervises and commits the transactions that a node coordinates.
 #[derive(Debug)]
-pub struct Transactions {
-    coordinator: Arc<Coordinator>,
+pub struct TransactionManager {
+    router: Arc<Router>,
     /// The session for the entries of all transactions that this node coordinates.
     session: OwnSession,
     /// Requests a timestamp from the local oracle, which issues them while this node leads the meta group.
@@ -123,13 +123,13 @@ pub struct Transactions {
     long_statements: LongStatements,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Starts the coordinator, and the background tasks for the partitions that this node leads.
     ///
     /// # Errors
     /// If the system provides no random bytes.
     pub fn start(
-        coordinator: Arc<Coordinator>,
+        router: Arc<Router>,
         timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
         budget: Budget,
         scheduler: Arc<Scheduler>,
@@ -137,16 +137,14 @@ impl Transactions {
         index_directory: Option<IndexDirectory>,
     ) -> Result<Arc<Self>, ClusterError> {
         let (oracle, asked) = mpsc::unbounded_channel();
-        kotoba_runtime::spawn(timestamp::oracle::serve(coordinator.handle.clone(), asked));
-        let own = locks::resolver::coordinator_id(
-            coordinator.handle.shared.peer,
-            u64::from_le_bytes(random_bytes()?),
-        );
+        kotoba_runtime::spawn(timestamp::oracle::serve(router.handle.clone(), asked));
+        let own =
+            locks::resolver::coordinator_id(router.handle.shared.peer, u64::from_le_bytes(random_bytes()?));
         let pool = Pool::new(budget.query_bytes);
         let transactions = Arc::new(Self {
-            registry: Registry::new(coordinator.handle.shared.peer, own),
-            users: Arc::new(Users::new(Arc::clone(&coordinator.handle.shared))),
-            coordinator,
+            registry: Registry::new(router.handle.shared.peer, own),
+            users: Arc::new(Users::new(Arc::clone(&router.handle.shared))),
+            router,
             session: OwnSession::default(),
             oracle,
             own,
@@ -172,12 +170,9 @@ impl Transactions {
             long_statements: LongStatements::default(),
         });
         kotoba_runtime::spawn(timestamp::oracle::provide(Arc::downgrade(&transactions), timestamps_wanted));
-        transactions
-            .coordinator
-            .peers
-            .set_call_handler(Arc::new(calls::Server(Arc::downgrade(&transactions))));
+        transactions.router.peers.set_call_handler(Arc::new(calls::Server(Arc::downgrade(&transactions))));
         let (hooks, asked) = mpsc::unbounded_channel();
-        transactions.coordinator.hooks.get_or_init(|| hooks);
+        transactions.router.hooks.get_or_init(|| hooks);
         kotoba_runtime::spawn(commit::single_writes::run(Arc::downgrade(&transactions), asked));
         kotoba_runtime::spawn(schema::catalogue::keep(Arc::downgrade(&transactions)));
         kotoba_runtime::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
@@ -204,7 +199,7 @@ impl Transactions {
     /// wins in the end.
     ///
     /// # Errors
-    /// Like [`Transactions::begin`].
+    /// Like [`TransactionManager::begin`].
     async fn begin_again(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
@@ -221,9 +216,9 @@ impl Transactions {
         } else {
             activity.conflicts.store(0, Ordering::Relaxed);
         }
-        let until = Instant::now() + self.coordinator.deadline;
+        let until = Instant::now() + self.router.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
-        let since = Some(*self.coordinator.handle.shared.append_counts());
+        let since = Some(*self.router.handle.shared.append_counts());
         Ok(Transaction { since, ..self.at(activity, self.allocate_timestamp(until).await?, age) })
     }
 
@@ -236,7 +231,7 @@ impl Transactions {
         let (age, coordinator) = (age.unwrap_or(timestamp), self.own);
         let attempt = Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) };
         Transaction {
-            shell: Arc::clone(self),
+            manager: Arc::clone(self),
             activity: Arc::clone(activity),
             page_shift: 0,
             attempt,
@@ -249,7 +244,7 @@ impl Transactions {
             reads: Reads::new(
                 &activity.pool,
                 bound!(self.budget.transaction_bytes, 3 << 10),
-                self.coordinator.handle.shared.level(),
+                self.router.handle.shared.level(),
             ),
             recent_ids: RecentIds::default(),
             input: None,
@@ -284,18 +279,18 @@ impl Transactions {
 
     /// Whether the cluster has no other node.
     pub fn is_alone(&self) -> bool {
-        self.coordinator.handle.meta().active().count() == 1
+        self.router.handle.meta().active().count() == 1
     }
 
     fn can_stage(&self) -> bool {
-        self.coordinator.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
+        self.router.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
     }
 
     /// Waits for a feature level, which a new or upgraded cluster reaches by itself.
     async fn await_level(&self, needed: FeatureLevel, until: Instant) -> Result<(), ClusterError> {
-        while self.coordinator.handle.shared.level() < needed {
+        while self.router.handle.shared.level() < needed {
             if Instant::now() >= until {
-                let level = self.coordinator.handle.shared.level();
+                let level = self.router.handle.shared.level();
                 let what = format!(
                     "the cluster has feature level {level}, and this needs {needed}: a member runs an earlier version, is \
                      away, or holds the level down"
@@ -311,7 +306,7 @@ impl Transactions {
 /// An open transaction. Dropping it rolls it back.
 #[derive(Debug)]
 pub struct Transaction {
-    shell: Arc<Transactions>,
+    manager: Arc<TransactionManager>,
     activity: Arc<Activity>,
     /// How often the size of its pages was halved because one did not fit in memory.
     page_shift: u32,
@@ -382,7 +377,7 @@ enum Locality {
 impl Transaction {
     /// Moves the transaction out, and leaves an empty one with the same snapshot and activity.
     fn take(&mut self) -> Self {
-        let empty = self.shell.at(&self.activity, self.timestamp, None);
+        let empty = self.manager.at(&self.activity, self.timestamp, None);
         std::mem::replace(self, empty)
     }
 

@@ -58,7 +58,7 @@ pub use self::{
     oracle::{ClockReading, LeaderWindow, Oracle},
     participant::{Entry, Outcome, Rows, Validity, apply},
     read_tracker::ReadTracker,
-    single_node::{AppendCounts, Reach, SingleNodeCommit},
+    single_node::{AppendCounts, SingleNodeCommit, WriteScope},
 };
 
 /// A logical timestamp, issued by the oracle.
@@ -134,6 +134,9 @@ impl Record {
 
 /// A transaction's commit timestamp, or `None` if it aborted.
 pub type Decision = Option<Timestamp>;
+
+/// The name in release 4e3137c6.
+pub use self::WriteScope as Reach;
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use super::{ReadTracker, Timestamp};
 
 /// What entries change, or what reads depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reach {
+pub enum WriteScope {
     /// Nodes, and no edges.
     Nodes,
     /// Edges, and no nodes.
@@ -25,17 +25,17 @@ pub struct AppendCounts {
 }
 
 impl AppendCounts {
-    /// Counts an append. An entry that only advances a clock for the read tracker does not count. To report less than [`Reach::All`],
+    /// Counts an append. An entry that only advances a clock for the read tracker does not count. To report less than [`WriteScope::All`],
     /// the node must know the entries' timestamps.
-    pub fn on_appended(&mut self, changes: Reach) {
+    pub fn on_appended(&mut self, changes: WriteScope) {
         self.all += 1;
-        self.nodes += u64::from(changes != Reach::Edges);
+        self.nodes += u64::from(changes != WriteScope::Edges);
     }
 
     /// The node leads a partition in a new term: entries may have gone, or come from another leader.
     pub fn on_elected(&mut self) {
         if !mutant!(M207) {
-            self.on_appended(Reach::All);
+            self.on_appended(WriteScope::All);
         }
     }
 }
@@ -46,7 +46,7 @@ pub struct SingleNodeCommit {
     /// The append counts before the start timestamp was allocated.
     pub since: AppendCounts,
     /// What the read set depends on.
-    pub reads: Reach,
+    pub reads: WriteScope,
     /// Deleting a node needs locks: a single write of an edge checks its target only once, unless a higher timestamp was allocated
     /// since.
     pub deletes_node: bool,
@@ -59,9 +59,9 @@ impl SingleNodeCommit {
         match self.reads {
             _ if self.deletes_node && !mutant!(M211) => false,
             _ if mutant!(M208) => true,
-            Reach::Nodes => now.nodes == self.since.nodes,
-            Reach::Edges | Reach::All if mutant!(M209) => now.nodes == self.since.nodes,
-            Reach::Edges | Reach::All => now == self.since,
+            WriteScope::Nodes => now.nodes == self.since.nodes,
+            WriteScope::Edges | WriteScope::All if mutant!(M209) => now.nodes == self.since.nodes,
+            WriteScope::Edges | WriteScope::All => now == self.since,
         }
     }
 

@@ -37,7 +37,7 @@ use crate::{
 /// Drills of a run.
 const DRILLS: usize = 9;
 /// Time for anything that must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a trap to spring.
 const TRAP_PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
@@ -333,12 +333,14 @@ impl Drills {
 
     /// Makes these nodes voters, and waits until no replica moves.
     async fn await_placement(&self, voters: &[String]) -> Result<(), Failure> {
-        let end = now() + PATIENCE;
+        let end = now() + WAIT_TIMEOUT;
         while let Some(left) =
             operator::look(&self.client, voters).await.unwrap_or_else(|error| Some(error.to_string()))
         {
             if now() >= end {
-                return Err(Violation::new(Check::Convergence, format!("after {PATIENCE:?}, {left}")).into());
+                return Err(
+                    Violation::new(Check::Convergence, format!("after {WAIT_TIMEOUT:?}, {left}")).into()
+                );
             }
             sleep(10 * POLL).await;
         }
@@ -485,11 +487,11 @@ impl Drills {
 
     /// Waits until there is no problem.
     async fn until(&self, problem: impl Fn() -> Option<String>) -> Result<(), Failure> {
-        let end = now() + PATIENCE;
+        let end = now() + WAIT_TIMEOUT;
         while let Some(problem) = problem() {
             if now() >= end {
                 return Err(
-                    Violation::new(Check::Convergence, format!("after {PATIENCE:?}, {problem}")).into()
+                    Violation::new(Check::Convergence, format!("after {WAIT_TIMEOUT:?}, {problem}")).into()
                 );
             }
             sleep(POLL).await;

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// How long the partitions may take to come to rest once everything is healed.
-const PATIENCE: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(500);
 
 /// Changes what nodes are there for.
@@ -48,7 +48,7 @@ impl Operator {
         let client = self.client.clone();
         let names: Vec<_> = cluster.nodes().iter().map(Machine::name).collect();
         let restoring = self.machine.spawn(async move {
-            let end = TimeHandle::current().elapsed() + PATIENCE;
+            let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
             loop {
                 let left = match look(&client, &names).await {
                     Ok(None) => return Ok(()),
@@ -56,7 +56,7 @@ impl Operator {
                     Err(error) => error.to_string(),
                 };
                 if TimeHandle::current().elapsed() >= end {
-                    let what = format!("{PATIENCE:?} after everything was healed: {left}");
+                    let what = format!("{WAIT_TIMEOUT:?} after everything was healed: {left}");
                     return Err(Violation::new(Check::Convergence, what).into());
                 }
                 sleep(POLL).await;

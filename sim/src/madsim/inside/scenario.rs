@@ -261,7 +261,7 @@ impl Stage {
         let workload =
             workload.filter(|_| self.run.profile.begins_with_transactions() || upgrade::has_risen(cluster));
         let commits = || workload.map_or(Ok(()), Workload::is_served);
-        let end = TimeHandle::current().elapsed() + liveness::PATIENCE;
+        let end = TimeHandle::current().elapsed() + liveness::WAIT_TIMEOUT;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {
             if !self.overseer.have_quorum(&core) {
                 // A change of members that was under way when the core was drawn needs somebody else by now.

@@ -14,7 +14,7 @@ use crate::{
 };
 
 const RAISED: &str = "levels-raised";
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 const MENDED_AFTER: Duration = Duration::from_millis(500);
 
@@ -71,7 +71,7 @@ pub(super) fn has_risen(cluster: &Cluster) -> bool {
 
 /// Waits until a healed cluster has today's level, and every replica has.
 pub(super) async fn ends(client: &Client) -> Verdict {
-    let end = TimeHandle::current().elapsed() + PATIENCE;
+    let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
     loop {
         let lowest = client.status_now().await.map(|status| {
             let replicas = status.nodes.iter().flat_map(|node| &node.partitions);
@@ -81,8 +81,9 @@ pub(super) async fn ends(client: &Client) -> Verdict {
             return Ok(());
         }
         if TimeHandle::current().elapsed() >= end {
-            let what =
-                format!("{PATIENCE:?} after everything was healed the lowest feature level is {lowest:?}");
+            let what = format!(
+                "{WAIT_TIMEOUT:?} after everything was healed the lowest feature level is {lowest:?}"
+            );
             return Err(Violation::new(Check::Liveness, what));
         }
         sleep(POLL).await;

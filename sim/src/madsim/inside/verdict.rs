@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// How long the cluster may take to serve, and its members to hold the same, once all is healed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 fn failure(check: Check, message: impl Into<String>) -> Failure {
@@ -34,7 +34,7 @@ fn failure(check: Check, message: impl Into<String>) -> Failure {
 /// Waits until the cluster says that it serves and no replica says that something is wrong.
 ///
 /// # Errors
-/// Where it does not within [`PATIENCE`].
+/// Where it does not within [`WAIT_TIMEOUT`].
 pub(super) async fn serves(client: &Client) -> Result<(), Failure> {
     let began = TimeHandle::current().elapsed();
     loop {
@@ -45,10 +45,10 @@ pub(super) async fn serves(client: &Client) -> Result<(), Failure> {
             },
             Err(error) => error.to_string(),
         };
-        if TimeHandle::current().elapsed() - began >= PATIENCE {
+        if TimeHandle::current().elapsed() - began >= WAIT_TIMEOUT {
             return Err(failure(
                 Check::Liveness,
-                format!("{PATIENCE:?} after everything was healed: {problem}"),
+                format!("{WAIT_TIMEOUT:?} after everything was healed: {problem}"),
             ));
         }
         sleep(POLL).await;
@@ -78,7 +78,7 @@ pub(super) async fn converges(client: &Client) -> Result<(), Failure> {
     for partition in 0..client.partitions().await.map_err(|error| unanswered(&error))? {
         let (partition, began) = (PartitionId(partition), TimeHandle::current().elapsed());
         while let Err(problem) = converged(client, partition).await? {
-            if TimeHandle::current().elapsed() - began >= PATIENCE {
+            if TimeHandle::current().elapsed() - began >= WAIT_TIMEOUT {
                 return Err(failure(Check::Convergence, problem));
             }
             sleep(POLL).await;
@@ -123,7 +123,7 @@ async fn digest(
             Err(error) if error.code() == ErrorCode::NotFound => return Ok(Err(error.to_string())),
             Err(error) => error.to_string(),
         };
-        if TimeHandle::current().elapsed() - began >= PATIENCE {
+        if TimeHandle::current().elapsed() - began >= WAIT_TIMEOUT {
             return Err(failure(Check::Convergence, problem));
         }
         sleep(POLL).await;
@@ -133,7 +133,7 @@ async fn digest(
 /// Waits until the nodes have brought everything that they took to its partition.
 ///
 /// # Errors
-/// Where they do not within [`PATIENCE`], or a partition refused something.
+/// Where they do not within [`WAIT_TIMEOUT`], or a partition refused something.
 pub(super) async fn delivers(client: &Client) -> Result<(), Failure> {
     let began = TimeHandle::current().elapsed();
     loop {
@@ -145,7 +145,7 @@ pub(super) async fn delivers(client: &Client) -> Result<(), Failure> {
         let Some(node) = status.nodes.iter().find(|node| node.queued > 0 || node.state != "up") else {
             return Ok(());
         };
-        if TimeHandle::current().elapsed() - began >= PATIENCE {
+        if TimeHandle::current().elapsed() - began >= WAIT_TIMEOUT {
             let what = format!("{} is {} and has {} writes to deliver", node.id, node.state, node.queued);
             return Err(failure(Check::Liveness, what));
         }

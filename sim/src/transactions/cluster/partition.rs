@@ -11,7 +11,7 @@ use kotoba_db_cluster::{
         transaction::{Left, advance_bytes, left_of, with_advance},
     },
     raft::{GroupId, Index, Term},
-    txn::{Reach, ReadTracker, Timestamp},
+    txn::{ReadTracker, Timestamp, WriteScope},
 };
 
 use super::{Replica, Response, intact};
@@ -25,7 +25,7 @@ pub(crate) const REPLICAS: usize = 2;
 pub(crate) struct Proposal {
     pub(crate) partition: usize,
     pub(crate) payload: Bytes,
-    pub(crate) reach: Reach,
+    pub(crate) reach: WriteScope,
     pub(crate) purpose: Purpose,
     /// The kind of entry, for the trace.
     pub(crate) name: &'static str,

@@ -9,8 +9,8 @@ use kotoba_db_cluster::{
         mvcc::{Quota, ReadRequest, ReadResponse, Until, look},
         single::Report,
         snapshot,
-        transaction::{Answer, Concern, left_of},
-        watch::{CachedTable, Watched},
+        transaction::{Answer, ReadScope, left_of},
+        watch::{CachedTable, CachingStore},
     },
     raft::{GroupId, Index, Position, Term},
     storage::graph_store::StoreError,
@@ -31,7 +31,7 @@ pub(crate) enum Response {
 pub(crate) struct Replica {
     pub(crate) group: GroupId,
     pub(crate) machine: GraphMachine,
-    pub(crate) store: Watched<Store>,
+    pub(crate) store: CachingStore<Store>,
     /// The store under the watch, which survives a restart.
     durable: Store,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Replica {
 impl Replica {
     pub(super) fn new(group: GroupId, level: FeatureLevel) -> Self {
         let (durable, start) = (Store::default(), Position::new(Index::ZERO, Term(0)));
-        let store = Watched::new(durable.clone());
+        let store = CachingStore::new(durable.clone());
         let machine = intact(GraphMachine::create_at_level(&store, group, start, level));
         Self { group, machine, store, durable }
     }
@@ -65,7 +65,7 @@ impl Replica {
 
     /// Loses all state in memory.
     pub(crate) fn restart(&mut self) {
-        self.store = Watched::new(self.durable.clone());
+        self.store = CachingStore::new(self.durable.clone());
         self.machine = intact(GraphMachine::open(&self.store, self.group));
         // Half of the replicas go on with a row cache.
         for table in CachedTable::ALL.into_iter().filter(|_| self.applied() % 2 == 1) {
@@ -119,7 +119,7 @@ impl Replica {
             let holders =
                 left.1.iter().filter(|holder| holder.primary != group || is_committed(holder.attempt));
             assert!(
-                intact(store.holders(group, Concern::Everything)).iter().eq(holders),
+                intact(store.holders(group, ReadScope::Everything)).iter().eq(holders),
                 "the locks during a commit"
             );
             assert_eq!(intact(store.left(group)), left, "the records during a commit");
@@ -128,7 +128,7 @@ impl Replica {
 }
 
 fn serve(
-    store: &Watched<Store>,
+    store: &CachingStore<Store>,
     group: GroupId,
     request: &ReadRequest,
     quota: Quota<'_>,

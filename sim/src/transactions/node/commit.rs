@@ -8,13 +8,13 @@ use std::{
 
 use kotoba_db_cluster::{
     graph::{
-        guard::Terms,
+        guard::CommitHeader,
         transaction::{Entry, Seen, Write, staging},
     },
     raft::GroupId,
     txn::{
-        AppendCounts, Attempt, Coordinator, Decision, LocalReads, Outcome, Output, Plan, Reach,
-        SingleNodeCommit, Timestamp,
+        AppendCounts, Attempt, Coordinator, Decision, LocalReads, Outcome, Output, Plan, SingleNodeCommit,
+        Timestamp, WriteScope,
     },
 };
 
@@ -47,7 +47,7 @@ pub(crate) struct Commit {
     pub(crate) primary: GroupId,
     pub(crate) reads: Reads,
     pub(crate) writes: BTreeMap<GroupId, Vec<Write>>,
-    pub(crate) terms: Terms,
+    pub(crate) terms: CommitHeader,
 }
 
 impl Commit {
@@ -177,7 +177,7 @@ impl Commit {
     }
 
     fn proposal(&self, ticket: &Ticket, to: GroupId, entry: &Entry) -> Proposal {
-        let version = Terms { version: self.terms.version, operations: Vec::new() };
+        let version = CommitHeader { version: self.terms.version, operations: Vec::new() };
         let (terms, purpose) = match entry {
             Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => {
                 (&self.terms, Purpose::Write(self.id))
@@ -186,7 +186,11 @@ impl Commit {
             _ => (&version, Purpose::Other),
         };
         let is_of_edges = self.writes.values().flatten().all(|write| write.place.is_of_edge());
-        let reach = if is_of_edges && !entry.ends_another(self.attempt) { Reach::Edges } else { Reach::All };
+        let reach = if is_of_edges && !entry.ends_another(self.attempt) {
+            WriteScope::Edges
+        } else {
+            WriteScope::All
+        };
         Proposal { reach, purpose, ..propose::encode(ticket, partition_of(to), terms, entry) }
     }
 }

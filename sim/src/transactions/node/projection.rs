@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kotoba_db_cluster::{
     graph::{
         Cid,
-        feed::{Feed, Request, Sink},
+        feed::{ProjectionRefresher, Request, Sink},
         mvcc::{Filter, Found, Identity, ReadOp, ReadRequest},
     },
     txn::Timestamp,
@@ -65,7 +65,7 @@ pub(crate) async fn advance(sim: &Sim, snapshot: &mut Snapshot) {
     let begin = |world: &mut World| {
         let is_next = world.feed.target() < timestamp && world.feed.through() >= since;
         if is_next && world.feed.through().is_none() {
-            world.feed = Feed::new(GraphCopy::default());
+            world.feed = ProjectionRefresher::new(GraphCopy::default());
         }
         is_next.then(|| world.feed.begin(timestamp, changed)).is_some()
     };
@@ -95,7 +95,7 @@ async fn feed(sim: &Sim, snapshot: &mut Snapshot) -> Option<GraphCopy> {
             let goes_on = sim.with(|world| {
                 let is_own = world.feed.target() == timestamp;
                 if is_own && world.feed.on_response(next, response).is_err() {
-                    world.feed = Feed::new(GraphCopy::default());
+                    world.feed = ProjectionRefresher::new(GraphCopy::default());
                     return false;
                 }
                 is_own

@@ -3,11 +3,11 @@
 use kotoba_db_cluster::{
     graph::{
         GraphError,
-        guard::Terms,
+        guard::CommitHeader,
         history::HistoryEntry,
         transaction::{Entry, entry_bytes},
     },
-    txn::{Outcome, Reach},
+    txn::{Outcome, WriteScope},
 };
 
 use super::session::{Session, Ticket};
@@ -67,7 +67,7 @@ pub(crate) async fn outcome(sim: &Sim, proposal: &Proposal) -> Outcome {
 /// Sends an entry under a request id of its own.
 pub(crate) async fn once(sim: &Sim, session: &Session, partition: usize, entry: &Entry) -> Outcome {
     let ticket = session.ticket();
-    outcome(sim, &encode(&ticket, partition, &Terms::default(), entry)).await
+    outcome(sim, &encode(&ticket, partition, &CommitHeader::default(), entry)).await
 }
 
 /// The same for an entry that removes history.
@@ -75,10 +75,11 @@ pub(crate) async fn history(sim: &Sim, session: &Session, partition: usize, entr
     let ticket = session.ticket();
     let name = if let HistoryEntry::Collect(_) = entry { "Collect" } else { "Erase" };
     let payload = entry.encode(ticket.client(), ticket.id, ticket.acked_below);
-    outcome(sim, &Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Other, name }).await
+    outcome(sim, &Proposal { partition, payload, reach: WriteScope::All, purpose: Purpose::Other, name })
+        .await
 }
 
-pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &Terms, entry: &Entry) -> Proposal {
+pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &CommitHeader, entry: &Entry) -> Proposal {
     let name = match entry {
         Entry::Advance(_) => "Advance",
         Entry::Write { .. } => "Write",
@@ -93,5 +94,5 @@ pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &Terms, entry: &E
         Entry::Forget(_) => "Forget",
     };
     let payload = terms.before(entry_bytes(ticket.client(), ticket.id, ticket.acked_below, entry));
-    Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Other, name }
+    Proposal { partition, payload, reach: WriteScope::All, purpose: Purpose::Other, name }
 }

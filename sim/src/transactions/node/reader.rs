@@ -7,12 +7,13 @@ use kotoba_db_cluster::{
         Cid,
         mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until},
         read_set::ReadSet,
-        transaction::{Place, Seen},
+        transaction::{RowKey, Seen},
     },
     raft::Index,
     storage::graph_store::StoreError,
     txn::{
-        Attempt, LeaderWindow, LocalReads, LockAction, LockResolver, PropertySet, Reach, Reader, Timestamp,
+        Attempt, LeaderWindow, LocalReads, LockAction, LockResolver, PropertySet, Reader, Timestamp,
+        WriteScope,
     },
 };
 
@@ -209,7 +210,7 @@ impl Reads {
         }
     }
 
-    pub(super) fn reach(&self) -> Reach {
+    pub(super) fn reach(&self) -> WriteScope {
         self.keys.reach()
     }
 
@@ -249,7 +250,7 @@ impl RepeatedReads {
     fn insert(&mut self, partition: usize, request: &ReadRequest, page: &ReadResponse) {
         if let ReadOp::Nodes(nodes) = &request.question {
             self.nodes.extend(nodes.iter().map(|node| Seen {
-                place: Place::node(Cid::from_digest(*node)),
+                place: RowKey::node(Cid::from_digest(*node)),
                 version: page.found.iter().find(|found| found.identity == *node).map(|found| found.version),
             }));
         }

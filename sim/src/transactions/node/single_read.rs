@@ -4,7 +4,7 @@ use kotoba_db_cluster::{
     graph::{
         Cid, Generation, read,
         single::{UNDECIDED, target_life},
-        transaction::Concern,
+        transaction::ReadScope,
     },
     txn::{Record, Timestamp},
 };
@@ -23,7 +23,8 @@ use crate::{
 pub(crate) async fn version(sim: &Sim, session: &Session, entity: Cid) -> Option<Cid> {
     let (begun, get) =
         (sim.now(), |replica: &Replica| intact(read::entity(&replica.store, replica.group, entity)));
-    let version = strong(sim, session, entity, Concern::Entity(entity), get).await.map(|found| found.version);
+    let version =
+        strong(sim, session, entity, ReadScope::Entity(entity), get).await.map(|found| found.version);
     observe(sim, entity, begun, Observation::Version(version));
     version
 }
@@ -33,7 +34,7 @@ pub(crate) async fn generation(sim: &Sim, session: &Session, node: Cid, at: Time
     loop {
         let (begun, get) =
             (sim.now(), |replica: &Replica| intact(target_life(&replica.store, replica.group, node, at)));
-        let generation = strong(sim, session, node, Concern::Lives(&[node]), get).await;
+        let generation = strong(sim, session, node, ReadScope::Lives(&[node]), get).await;
         if generation != UNDECIDED {
             if at == Timestamp::ZERO {
                 observe(sim, node, begun, Observation::Generation(generation));
@@ -49,7 +50,7 @@ async fn strong<T>(
     sim: &Sim,
     session: &Session,
     entity: Cid,
-    concern: Concern<'_>,
+    concern: ReadScope<'_>,
     get: impl FnOnce(&Replica) -> T,
 ) -> T {
     let partition = sim.with(|world| world.directory.partitions[&entity]);

@@ -1,6 +1,6 @@
 //! Raises the feature level to that of change rows while transactions run.
 
-use kotoba_db_cluster::{FeatureLevel, graph::level_entry, txn::Reach};
+use kotoba_db_cluster::{FeatureLevel, graph::level_entry, txn::WriteScope};
 
 use crate::{
     choice::Topic,
@@ -34,7 +34,8 @@ pub(crate) async fn run(sim: Sim) {
 async fn raise(sim: Sim, partition: usize) {
     sim.sleep(sim.with(|world| world.choices.below(Topic::Tardy, 2, 1_500))).await;
     let payload = level_entry(FeatureLevel::CURRENT);
-    let proposal = Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Other, name: "Level" };
+    let proposal =
+        Proposal { partition, payload, reach: WriteScope::All, purpose: Purpose::Other, name: "Level" };
     while sim.with(|world| world.partitions[partition].level() < FeatureLevel::CURRENT) {
         super::propose::send(&sim, &proposal).await;
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use kotoba_db_cluster::{
     graph::{
         Cid,
-        guard::{Deferred, Guard},
+        guard::{ConstraintSet, Deferred},
         mvcc::{Filter, ReadOp},
     },
-    txn::{Outcome, Reach},
+    txn::{Outcome, WriteScope},
 };
 
 use super::{client::Client, transaction::Transaction};
@@ -93,13 +93,13 @@ async fn publish(client: &Client) {
         world.catalogue.version += 1;
         let watched =
             world.catalogue.constraints.iter().map(|rule| (rule.label.to_owned(), rule.property.to_owned()));
-        Guard { version: world.catalogue.version, watched: watched.collect() }
+        ConstraintSet { version: world.catalogue.version, watched: watched.collect() }
     });
     for partition in client.partitions() {
         let proposal = Proposal {
             partition,
             payload: guard.entry(),
-            reach: Reach::All,
+            reach: WriteScope::All,
             purpose: Purpose::Other,
             name: "Define",
         };

@@ -7,7 +7,7 @@ use kotoba_db_cluster::{
         Block, Cid,
         history::HistoryEntry,
         mvcc::{HistoryQuery, ReadOp, VersionChange},
-        transaction::Place,
+        transaction::RowKey,
     },
     txn::{Outcome, Timestamp},
 };
@@ -81,7 +81,7 @@ async fn write(client: Client) {
 /// Returns the request's timestamp, unless a lock was in the way.
 async fn erase(client: &Client, node: Cid, keeps_current: bool) -> Option<Timestamp> {
     let after = timestamps::allocate(&client.sim).await.through;
-    let entry = HistoryEntry::Erase { after, places: vec![Place::node(node)], keeps_current };
+    let entry = HistoryEntry::Erase { after, places: vec![RowKey::node(node)], keeps_current };
     let outcome = propose::history(&client.sim, &client.session, client.partition_of(node), &entry).await;
     (outcome == Outcome::Done).then_some(after)
 }

@@ -5,7 +5,7 @@ use kotoba_db_cluster::{
         Change, Cid, Command, GraphError, GraphOperation, Marks, Operation, OperationDetails,
         single::{Extras, Report},
     },
-    txn::{Reach, Timestamp},
+    txn::{Timestamp, WriteScope},
 };
 
 use super::{client::Client, constraints};
@@ -104,8 +104,13 @@ async fn submit(client: &Client, id: OperationId, single: &Single, after: Timest
     let mut backoff = 20;
     loop {
         let payload = if extras == Extras::default() { command.clone() } else { extras.before(&command) };
-        let proposal =
-            Proposal { partition, payload, reach: Reach::All, purpose: Purpose::Write(id), name: "Execute" };
+        let proposal = Proposal {
+            partition,
+            payload,
+            reach: WriteScope::All,
+            purpose: Purpose::Write(id),
+            name: "Execute",
+        };
         match propose::send(&client.sim, &proposal).await {
             Response::Single(Err(GraphError::Locked { .. }), _) => {}
             Response::Single(Err(GraphError::Guarded { .. }), report) => {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use kotoba_db_cluster::{
     graph::{
         Cid, Generation, conflict,
-        guard::{Deferred, Terms},
+        guard::{CommitHeader, Deferred},
         mvcc::{Found, ReadOp, ReadRequest},
-        transaction::{Place, Write},
+        transaction::{RowKey, Write},
     },
     raft::GroupId,
     txn::{AppendCounts, Attempt, PropertySet, Timestamp},
@@ -151,7 +151,7 @@ impl<'c> Transaction<'c> {
             writes.entry(group_of(mutation.partition)).or_default().push(write);
             self.client.record(self.id, |operation| operation.mutations.push(mutation));
         }
-        let terms = Terms { version: self.catalogue.version, operations: Vec::new() };
+        let terms = CommitHeader { version: self.catalogue.version, operations: Vec::new() };
         self.submit(writes, terms).await
     }
 
@@ -161,17 +161,17 @@ impl<'c> Transaction<'c> {
         for (single, Deferred { operation, block }) in batch {
             self.client.record(self.id, |carrier| carrier.carries.push(single));
             writes.push(Write {
-                place: Place::node(Cid::from_digest(operation.identity)),
+                place: RowKey::node(Cid::from_digest(operation.identity)),
                 block,
                 then: None,
             });
             operations.push(operation);
         }
-        let terms = Terms { version: self.catalogue.version, operations };
+        let terms = CommitHeader { version: self.catalogue.version, operations };
         self.submit([(group_of(partition), writes)].into(), terms).await
     }
 
-    async fn submit(self, writes: BTreeMap<GroupId, Vec<Write>>, terms: Terms) -> End {
+    async fn submit(self, writes: BTreeMap<GroupId, Vec<Write>>, terms: CommitHeader) -> End {
         let Some(&primary) = writes.keys().nth(self.client.below(writes.len())) else { return self.close() };
         let Self { client, id, catalogue, snapshot, append_counts, reads, .. } = self;
         client.record(id, |operation| operation.checked = catalogue.constraints);
@@ -193,8 +193,8 @@ impl<'c> Transaction<'c> {
             None => (origin.block().to_vec(), (content != Some(&origin.content)).then(|| next(identity))),
         };
         let place = match &origin.ends {
-            Some(ends) => Place::edge(ends.source, &ends.label, identity),
-            None => Place::node(identity),
+            Some(ends) => RowKey::edge(ends.source, &ends.label, identity),
+            None => RowKey::node(identity),
         };
         let (version, partition) =
             (Cid::of(then.as_ref().unwrap_or(&block)), self.client.partition_of(identity));

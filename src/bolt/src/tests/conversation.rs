@@ -10,9 +10,9 @@ use crate::{tag, *};
 /// A connection that has agreed on a version.
 pub(super) fn greeted(settings: Settings, major: u8, minor: u8) -> Connection {
     let mut connection = Connection::new(settings);
-    let mut greeting = vec![0x60, 0x60, 0xB0, 0x17, 0, 0, minor, major];
-    greeting.resize(20, 0);
-    connection.receive(&greeting).unwrap();
+    let mut handshake = vec![0x60, 0x60, 0xB0, 0x17, 0, 0, minor, major];
+    handshake.resize(20, 0);
+    connection.receive(&handshake).unwrap();
     assert_eq!(*connection.take_output(), [0, 0, minor, major]);
     connection
 }

@@ -33,7 +33,7 @@ const WRITERS: usize = 8;
 /// How long writers write before the kill, and after the next leader is there.
 const WRITING: Duration = Duration::from_secs(2);
 /// How long the cluster may take to serve, and the killed node to catch up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(args: DemoArgs) -> Result<ExitCode, ClusterError> {
@@ -126,7 +126,7 @@ fn milliseconds(duration: Duration) -> f64 {
 async fn act(processes: &mut Processes, story: &Story) -> Result<Outcome, ClusterError> {
     story.say(&format!("Starting three nodes, data under {} …", processes.directory().display()));
     processes.start_all()?;
-    let options = ClientOptions { deadline: PATIENCE, ..ClientOptions::default() };
+    let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     let client = Client::connect(processes.addresses(), options).await?;
     let began = Instant::now();
     serving(&client, processes).await?;
@@ -213,10 +213,10 @@ async fn wait_until(
     let began = Instant::now();
     while !question().await.unwrap_or(false) {
         processes.check_alive()?;
-        if began.elapsed() >= PATIENCE {
+        if began.elapsed() >= WAIT_TIMEOUT {
             let what = format!(
                 "{what} within {} s; the nodes' logs are under {}",
-                PATIENCE.as_secs(),
+                WAIT_TIMEOUT.as_secs(),
                 processes.keep().display()
             );
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
@@ -238,7 +238,7 @@ async fn leader_of(
         if let Some(leader) = row.and_then(|row| processes.named(&row.leader)) {
             return Ok(leader);
         }
-        if began.elapsed() >= PATIENCE {
+        if began.elapsed() >= WAIT_TIMEOUT {
             return Err(ClusterError::NoLeader);
         }
         sleep(POLL).await;

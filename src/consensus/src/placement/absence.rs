@@ -8,7 +8,7 @@ use core::{fmt, time::Duration};
 
 use super::{
     Duty, GroupDescriptor, MetaState,
-    gossip::{Health, Sighting},
+    gossip::{Health, MemberLiveness},
     health::Sickness,
 };
 use crate::raft::PeerId;
@@ -42,7 +42,7 @@ impl Presence {
     }
 
     /// Of another node. Gossip presumes a member alive at first; that must not clear a mark.
-    pub fn of_peer(sighting: &Sighting, sickness: Option<Sickness>) -> Self {
+    pub fn of_peer(sighting: &MemberLiveness, sickness: Option<Sickness>) -> Self {
         if sighting.health == Health::Alive && sighting.heard.is_some() {
             Self::of(sickness)
         } else {

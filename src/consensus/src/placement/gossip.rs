@@ -69,9 +69,9 @@ pub struct Message {
     pub asks: bool,
 }
 
-/// What is known of another member.
+/// The liveness of another member, as gossip reports it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sighting {
+pub struct MemberLiveness {
     pub health: Health,
     /// When it was last known to be alive, unless that was before `since`.
     pub heard: Option<Duration>,
@@ -80,7 +80,7 @@ pub struct Sighting {
     count: u64,
 }
 
-impl Sighting {
+impl MemberLiveness {
     fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(self.heard.unwrap_or(self.since))
     }
@@ -92,7 +92,7 @@ pub struct Gossip {
     own: PeerId,
     timing: Timing,
     count: u64,
-    others: BTreeMap<PeerId, Sighting>,
+    others: BTreeMap<PeerId, MemberLiveness>,
     /// Members are asked in turn: this one last.
     asked: PeerId,
     next_heartbeat: Duration,
@@ -115,7 +115,7 @@ impl Gossip {
         }
     }
 
-    pub const fn others(&self) -> &BTreeMap<PeerId, Sighting> {
+    pub const fn others(&self) -> &BTreeMap<PeerId, MemberLiveness> {
         &self.others
     }
 
@@ -123,7 +123,8 @@ impl Gossip {
     pub fn tick(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
         self.others.retain(|peer, _| links.contains_key(peer));
         for (&peer, &link) in links {
-            let other = self.others.entry(peer).or_insert(Sighting { since: now, ..Sighting::default() });
+            let other =
+                self.others.entry(peer).or_insert(MemberLiveness { since: now, ..MemberLiveness::default() });
             if link == Link::UpWithoutGossip {
                 other.heard = Some(now);
             }
@@ -166,8 +167,9 @@ impl Gossip {
         let Timing { heartbeat, gossip, .. } = self.timing;
         let beats = is_due(&mut self.next_heartbeat, now, heartbeat);
         self.count = self.count.saturating_add(u64::from(beats));
-        let is_overdue =
-            |other: &Sighting| beats && other.health != Health::Failed && other.silence(now) > heartbeat;
+        let is_overdue = |other: &MemberLiveness| {
+            beats && other.health != Health::Failed && other.silence(now) > heartbeat
+        };
         let is_round = is_due(&mut self.next_round, now, gossip) || self.others.values().any(is_overdue);
         let mut reachable: Vec<_> =
             links.iter().filter(|(_, link)| **link == Link::Up).map(|(peer, _)| *peer).collect();
@@ -192,7 +194,7 @@ impl Gossip {
     }
 
     fn all(&self, now: Duration) -> Vec<Heartbeat> {
-        let told = |(&peer, other): (&PeerId, &Sighting)| {
+        let told = |(&peer, other): (&PeerId, &MemberLiveness)| {
             let age = other.heard.map_or(Duration::MAX, |heard| now.saturating_sub(heard));
             Heartbeat { peer, count: other.count, age }
         };

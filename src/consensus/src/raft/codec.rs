@@ -70,7 +70,7 @@ impl Message {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let sent =
-            Sent { from: self.from.0, to: self.to.0, term: self.term.into(), said: Said::of(&self.body) };
+            Sent { from: self.from.0, to: self.to.0, term: self.term.into(), said: WireBody::of(&self.body) };
         postcard::to_extend(&sent, vec![VERSION]).expect("numbers and lists always encode")
     }
 
@@ -150,11 +150,11 @@ struct Sent {
     from: u64,
     to: u64,
     term: Number,
-    said: Said,
+    said: WireBody,
 }
 
 #[derive(Serialize, Deserialize)]
-enum Said {
+enum WireBody {
     VoteAsk { real: bool, campaign_term: Number, last: Place, transfer: bool },
     VoteReply { real: bool, campaign_term: Number, granted: bool },
     Append(Appended),
@@ -201,7 +201,7 @@ struct Part {
     delegated: bool,
 }
 
-impl Said {
+impl WireBody {
     fn of(body: &Body) -> Self {
         match body {
             Body::VoteAsk(ask) => Self::VoteAsk {
@@ -267,27 +267,27 @@ impl Sent {
         let ballot = |real| if real { Ballot::Real } else { Ballot::Pre };
         let question = |boot, number| Question { boot: BootEpoch(boot), number };
         let body = match self.said {
-            Said::VoteAsk { real, campaign_term, last, transfer } => Body::VoteAsk(VoteAsk {
+            WireBody::VoteAsk { real, campaign_term, last, transfer } => Body::VoteAsk(VoteAsk {
                 ballot: ballot(real),
                 campaign_term: campaign_term.into(),
                 last: last.into(),
                 reason: if transfer { CampaignReason::Transfer } else { CampaignReason::LeaderLost },
             }),
-            Said::VoteReply { real, campaign_term, granted } => Body::VoteReply(VoteReply {
+            WireBody::VoteReply { real, campaign_term, granted } => Body::VoteReply(VoteReply {
                 ballot: ballot(real),
                 campaign_term: campaign_term.into(),
                 granted,
             }),
-            Said::Append(append) => Body::Append(append.append(term)?),
-            Said::Accepted { index, round } => Body::AppendReply(AppendReply {
+            WireBody::Append(append) => Body::Append(append.append(term)?),
+            WireBody::Accepted { index, round } => Body::AppendReply(AppendReply {
                 outcome: AppendOutcome::Accepted(index.into()),
                 round: round.into(),
             }),
-            Said::Rejected { prev, hint, round } => Body::AppendReply(AppendReply {
+            WireBody::Rejected { prev, hint, round } => Body::AppendReply(AppendReply {
                 outcome: AppendOutcome::Rejected { prev: prev.into(), hint: hint.into() },
                 round: round.into(),
             }),
-            Said::Beat { commit, round, sent, silence_millis, promise_millis } => Body::Beat(Beat {
+            WireBody::Beat { commit, round, sent, silence_millis, promise_millis } => Body::Beat(Beat {
                 commit: commit.into(),
                 round: round.into(),
                 sent: sent.into(),
@@ -297,20 +297,20 @@ impl Sent {
                     millis => Some(Promise::from_millis(millis).ok_or(MessageError::Malformed)?),
                 },
             }),
-            Said::BeatReply { round, verified, promised } => Body::BeatReply(BeatReply {
+            WireBody::BeatReply { round, verified, promised } => Body::BeatReply(BeatReply {
                 round: round.into(),
                 verified: verified.map(Into::into),
                 promised,
             }),
-            Said::SnapshotChunk(part) => Body::SnapshotChunk(Box::new(part.chunk()?)),
-            Said::LogStart(start) => Body::LogStart(Box::new(start.meta()?)),
-            Said::SnapshotReply { position, next_offset } => {
+            WireBody::SnapshotChunk(part) => Body::SnapshotChunk(Box::new(part.chunk()?)),
+            WireBody::LogStart(start) => Body::LogStart(Box::new(start.meta()?)),
+            WireBody::SnapshotReply { position, next_offset } => {
                 Body::SnapshotReply(SnapshotReply { position: position.into(), next_offset })
             }
-            Said::Prepare { at_least } => {
+            WireBody::Prepare { at_least } => {
                 Body::Delegate(Box::new(Delegate::Prepare { at_least: at_least.into() }))
             }
-            Said::Ready(built) => {
+            WireBody::Ready(built) => {
                 let built = built.map(|(id, index, bytes)| BuiltSnapshot {
                     id: SnapshotId(id),
                     index: index.into(),
@@ -321,15 +321,15 @@ impl Sent {
                 }
                 Body::Delegate(Box::new(Delegate::Ready(built)))
             }
-            Said::SendPart { to, part } => {
+            WireBody::SendPart { to, part } => {
                 Body::Delegate(Box::new(Delegate::Send { to: ReplicaId(to), chunk: Box::new(part.chunk()?) }))
             }
-            Said::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
-            Said::ReadAsk { boot, number, by_lease } => Body::ReadAsk(ReadAsk {
+            WireBody::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
+            WireBody::ReadAsk { boot, number, by_lease } => Body::ReadAsk(ReadAsk {
                 question: question(boot, number),
                 mode: if by_lease { ReadMode::Lease } else { ReadMode::Index },
             }),
-            Said::ReadReply { boot, number, index } => {
+            WireBody::ReadReply { boot, number, index } => {
                 Body::ReadReply(ReadReply { question: question(boot, number), index: index.map(Into::into) })
             }
         };

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// After the time of so many heartbeats without an answer the question, or its answer, counts as lost.
-const PATIENCE_BEATS: u32 = 2;
+const TIMEOUT_BEATS: u32 = 2;
 
 /// Reads of this replica that wait for its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
@@ -102,7 +102,7 @@ impl Replica {
 
     /// When the question that is under way has to be asked again.
     pub(super) fn question_due(&self) -> Option<Instant> {
-        let patience = self.settings.timing.heartbeat * PATIENCE_BEATS;
+        let patience = self.settings.timing.heartbeat * TIMEOUT_BEATS;
         self.asked.under_way.as_ref().map(|under_way| under_way.asked + patience)
     }
 

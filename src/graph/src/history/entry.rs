@@ -13,7 +13,7 @@ use crate::{
     command::{self, KIND_HISTORY, RequestId},
     machine::Applying,
     session::Request,
-    transaction::{Place, exactly, fingerprint},
+    transaction::{RowKey, exactly, fingerprint},
 };
 
 /// An entry of a partition's log that removes history.
@@ -26,7 +26,7 @@ pub enum HistoryEntry {
         /// A timestamp that the oracle has issued for the request.
         after: Timestamp,
         /// The entities' rows. Those that do not exist are skipped.
-        places: Vec<Place>,
+        places: Vec<RowKey>,
         /// Whether the current versions stay.
         keeps_current: bool,
     },

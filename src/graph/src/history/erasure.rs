@@ -10,11 +10,11 @@ use crate::{
     changes::ChangeRow,
     machine::Applying,
     stored::{Next, Rows as _, Stored},
-    transaction::Place,
+    transaction::RowKey,
 };
 
 impl<S: ReadView> Applying<'_, S> {
-    pub(super) fn erase(&mut self, places: &[Place], keeps_current: bool) -> Result<Outcome, StoreError> {
+    pub(super) fn erase(&mut self, places: &[RowKey], keeps_current: bool) -> Result<Outcome, StoreError> {
         for place in places.iter().filter(|_| !mutant!(M378)) {
             // The intent may hold erased values, and would bring them back.
             if let Some(holder) = self.holder_of(&place.row(self.group))? {

@@ -25,7 +25,7 @@ pub use self::{
     history::{HistoryQuery, VersionChange},
     numeric_ids::IdQuery,
 };
-pub use super::index::{Brief, brief};
+pub use super::index::{ValueHash, brief};
 use crate::{Block, Marks, block_contents::BlockContents, validation::ConflictQuery};
 
 /// Names an entity.
@@ -73,7 +73,7 @@ pub struct Filter {
     /// A node must have all of these labels.
     pub labels: Vec<String>,
     /// A node must have these properties, with values of these hashes.
-    pub equal: Vec<(String, Brief)>,
+    pub equal: Vec<(String, ValueHash)>,
 }
 
 /// Edges of nodes.
@@ -295,6 +295,9 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
             .all(|(name, wanted)| *briefs.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
     }))
 }
+
+/// The name in release 4e3137c6.
+pub use self::ValueHash as Brief;
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 use super::{snapshots::busy_bench, *};
 use crate::{
     single::Extras,
-    transaction::{Entry, Place, Write, advance_bytes, entry_bytes},
+    transaction::{Entry, RowKey, Write, advance_bytes, entry_bytes},
 };
 
 fn downgraded(bench: &Bench, latest: u64) -> Result<Vec<u8>, DowngradeError> {
@@ -73,7 +73,7 @@ fn what_a_cut_could_remove_is_refused() {
     assert_eq!(downgraded(&bench, 4), Err(DowngradeError::Concurrent));
 
     let block = NodeBlock { key: None, properties: Properties::new() }.encode().unwrap();
-    let writes = vec![Write { place: Place::node(Cid::of(&block)), block: block.to_vec(), then: None }];
+    let writes = vec![Write { place: RowKey::node(Cid::of(&block)), block: block.to_vec(), then: None }];
     let attempt = Attempt { age: Timestamp(5), coordinator: 1, number: 1 };
     let lock = Entry::Lock { holder: Holder { attempt, primary: GROUP }, writes };
     apply(&mut bench, &entry_bytes("c", RequestId(1), RequestId(0), &lock));

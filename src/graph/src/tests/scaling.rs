@@ -11,7 +11,7 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 use super::*;
 use crate::{
     mvcc::{Filter, ReadOp, ReadRequest, Until, brief, look},
-    transaction::{Entry, Place, Write, entry_bytes},
+    transaction::{Entry, RowKey, Write, entry_bytes},
 };
 
 /// A store or view that counts the rows read from it.
@@ -120,7 +120,7 @@ fn lock(bench: &mut Bench, holder: Holder, nodes: std::ops::Range<i64>) {
     let write = |n: i64| {
         let properties = [("all".to_owned(), Value::Int(0)), ("few".to_owned(), Value::Int(n / 5))].into();
         let block = NodeBlock { key: Some(n.to_string()), properties }.encode_with(&marks).unwrap();
-        Write { place: Place::node(Cid::of(&block)), block: block.to_vec(), then: None }
+        Write { place: RowKey::node(Cid::of(&block)), block: block.to_vec(), then: None }
     };
     enter(bench, &Entry::Lock { holder, writes: nodes.map(write).collect() });
 }
@@ -168,7 +168,7 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         lock(&mut bench, WRITER, 1..nodes);
         lock(&mut bench, other, 0..1);
         let store = Counting(bench.store, Arc::default());
-        let watched = crate::watch::Watched::new(store.clone());
+        let watched = crate::watch::CachingStore::new(store.clone());
         assert_eq!(
             watched.look(GROUP, &seek(&[]).borrowed(), crate::mvcc::Quota::UNLIMITED).unwrap().met.len(),
             2

@@ -13,7 +13,7 @@ use crate::{
     mvcc::reader::MvccReader,
     read::entity,
     snapshot::{export, import},
-    transaction::{Answer, Entry, Place, Seen, Write, entry_bytes},
+    transaction::{Answer, Entry, RowKey, Seen, Write, entry_bytes},
 };
 
 const HERE: GroupId = GROUP;
@@ -66,13 +66,13 @@ fn next(node: Cid, previous: Cid, x: i64) -> Write {
     let properties = [("x".to_owned(), Value::Int(x))].into();
     let generation = Generation::FIRST;
     let block = VersionBlock { identity: node, previous, generation, deleted: false, properties };
-    Write { place: Place::node(node), block: block.encode().unwrap().to_vec(), then: None }
+    Write { place: RowKey::node(node), block: block.encode().unwrap().to_vec(), then: None }
 }
 
 fn first(name: &str) -> (Cid, Write) {
     let block = NodeBlock { key: Some(name.to_owned()), properties: Properties::new() }.encode().unwrap();
     let cid = Cid::of(&block);
-    (cid, Write { place: Place::node(cid), block: block.to_vec(), then: None })
+    (cid, Write { place: RowKey::node(cid), block: block.to_vec(), then: None })
 }
 
 #[test]
@@ -172,24 +172,24 @@ fn operations_of_clients_wait_for_a_node_that_is_being_created() {
 
 #[test]
 fn a_single_read_meets_the_locks_that_concern_it() {
-    use crate::transaction::{Concern, holders_of};
+    use crate::transaction::{ReadScope, holders_of};
     let mut partition = Partition::new();
     let [changed, deleted] = ["a", "b"].map(|name| partition.bench.ok(create_node(name)).cid);
     let edge = partition.bench.ok(create_edge(deleted, "l", changed, 1)).cid;
-    assert_eq!(holders_of(&partition.bench.store, GROUP, Concern::Everything, None), Ok(None));
+    assert_eq!(holders_of(&partition.bench.store, GROUP, ReadScope::Everything, None), Ok(None));
     let (generation, properties) = (Generation::FIRST, Properties::new());
     let end = VersionBlock { identity: deleted, previous: deleted, generation, deleted: true, properties };
-    let end = Write { place: Place::node(deleted), block: end.encode().unwrap().to_vec(), then: None };
+    let end = Write { place: RowKey::node(deleted), block: end.encode().unwrap().to_vec(), then: None };
     let (new, create) = first("c");
     for (age, write) in (1..).zip([next(changed, changed, 1), end, create]) {
         partition.enter(&Entry::Lock { holder: holder(age, ELSEWHERE), writes: vec![write] });
     }
     for (concern, ages) in [
-        (Concern::Everything, &[1, 2, 3][..]),
-        (Concern::Entity(changed), &[1]),
-        (Concern::Entity(edge), &[2]),
-        (Concern::Lives(&[changed, deleted, new]), &[2, 3]),
-        (Concern::Lives(&[changed]), &[]),
+        (ReadScope::Everything, &[1, 2, 3][..]),
+        (ReadScope::Entity(changed), &[1]),
+        (ReadScope::Entity(edge), &[2]),
+        (ReadScope::Lives(&[changed, deleted, new]), &[2, 3]),
+        (ReadScope::Lives(&[changed]), &[]),
     ] {
         let expected = ages.iter().map(|age| holder(*age, ELSEWHERE)).collect();
         assert_eq!(
@@ -227,11 +227,11 @@ fn a_transaction_within_a_partition_needs_what_it_read() {
     let mut partition = Partition::new();
     let (node, create) = first("a");
     let (other, _) = first("b");
-    let absent = Seen { place: Place::node(other), version: None };
+    let absent = Seen { place: RowKey::node(other), version: None };
     let whole = |reads, writes| Entry::Transact { from: Timestamp(4), reads, writes };
     let done = partition.enter(&whole(vec![absent.clone()], vec![create]));
     assert_eq!(done, Done::Committed(Timestamp(4)));
-    let stale = Seen { place: Place::node(node), version: None };
+    let stale = Seen { place: RowKey::node(node), version: None };
     assert_eq!(partition.enter(&whole(vec![stale], vec![next(node, node, 1)])), Done::Refused);
     assert_eq!(
         partition.enter(&whole(vec![absent], vec![next(node, other, 1)])),
@@ -275,7 +275,7 @@ fn below_their_level_such_entries_are_malformed() {
     }
     // And so is one whose block is not that of its place.
     let (_, mut write) = first("a");
-    write.place = Place::node(first("b").0);
+    write.place = RowKey::node(first("b").0);
     let entry = entry_bytes("c", RequestId(1), RequestId(0), &Entry::Write { write, after: Timestamp(0) });
     let mut bench = Bench::at_level(FeatureLevel::TRANSACTIONS);
     let malformed = Effect::Operation(Err(GraphError::Malformed));

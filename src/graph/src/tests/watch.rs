@@ -5,14 +5,14 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 use super::*;
 use crate::{
     mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
-    transaction::{Entry, Left, Place, Write, entry_bytes, left_of},
-    watch::{CacheLoad, CachedTable, Watched},
+    transaction::{Entry, Left, RowKey, Write, entry_bytes, left_of},
+    watch::{CacheLoad, CachedTable, CachingStore},
 };
 
 const NODES: u8 = 3;
 
 struct History {
-    store: Watched<MemoryStore>,
+    store: CachingStore<MemoryStore>,
     machine: GraphMachine,
     locked: Vec<Attempt>,
 }
@@ -49,7 +49,7 @@ impl History {
 
     fn at_level(level: FeatureLevel) -> Self {
         let Bench { store, machine, .. } = Bench::at_level(level);
-        Self { store: Watched::new(store), machine, locked: Vec::new() }
+        Self { store: CachingStore::new(store), machine, locked: Vec::new() }
     }
 
     fn asking(&self, question: &ReadOp, number: u64) -> ReadRequest {
@@ -85,8 +85,8 @@ impl History {
         let block = if is_edge { edge.encode().unwrap() } else { first(a) };
         let identity = Cid::of(&block);
         let (place, question) = match is_edge {
-            true => (Place::edge(source, &edge.label, identity), ReadOp::Edges(vec![*identity.digest()])),
-            false => (Place::node(identity), ReadOp::Nodes(vec![*identity.digest()])),
+            true => (RowKey::edge(source, &edge.label, identity), ReadOp::Edges(vec![*identity.digest()])),
+            false => (RowKey::node(identity), ReadOp::Nodes(vec![*identity.digest()])),
         };
         let next = |now: Found| {
             let deleted = x == NODES;
@@ -231,7 +231,7 @@ fn a_seek_finds_a_second_node_with_a_value_that_only_one_had() {
 #[test]
 fn a_tidy_partition_is_not_read_again_until_a_transaction_leaves_something() {
     let Bench { store, mut machine, .. } = Bench::at_level(FeatureLevel::TRANSACTIONS);
-    let watched = Watched::new(store.clone());
+    let watched = CachingStore::new(store.clone());
     let attempt = |number| Attempt { age: Timestamp(1), coordinator: 1, number };
     // A record, and no locked row.
     let begin = |number| {

@@ -42,16 +42,16 @@ use super::{
     level::activation_of,
     mvcc::{ChangeQuery, Hints, HistoryQuery, Quota, ReadOp, ReadRequest, ReadResponse, Until, read_with},
     rows::{self, APPLIED, CHANGE, CLOCK, HELD, HORIZON, IMPORTING, INTENT, LEVEL, RECORD},
-    transaction::{Concern, FirstLocks, Left, clock_of, holders_of, left_from, split_held_key},
+    transaction::{FirstLocks, Left, ReadScope, clock_of, holders_of, left_from, split_held_key},
     validation::ConflictQuery,
 };
 
 /// Intents that are read one by one. More are found faster by a scan.
 const LOCKED_MAX: usize = 256;
 
-/// A store whose batches are watched. Nothing may write to the inner store directly.
+/// A store with caches that follow its batches. Nothing may write to the inner store directly.
 #[derive(Clone, Debug)]
-pub struct Watched<S> {
+pub struct CachingStore<S> {
     store: S,
     posts: Arc<RwLock<Posts>>,
     versions: Arc<AtomicU64>,
@@ -99,7 +99,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no holder of this lock panics")
 }
 
-impl<S: GraphStore> Watched<S> {
+impl<S: GraphStore> CachingStore<S> {
     /// Wraps a store.
     pub fn new(store: S) -> Self {
         Self { store, posts: Arc::default(), versions: Arc::default() }
@@ -290,7 +290,7 @@ impl<S: GraphStore> Watched<S> {
     }
 
     /// The transactions whose locks may hide something from a reader.
-    pub fn holders(&self, group: GroupId, concern: Concern<'_>) -> Result<BTreeSet<Holder>, StoreError> {
+    pub fn holders(&self, group: GroupId, concern: ReadScope<'_>) -> Result<BTreeSet<Holder>, StoreError> {
         let post = self.post(group);
         let held = lock(&post);
         if held.unlocked_at == Some(held.lockings) {
@@ -463,7 +463,7 @@ impl Watch {
     }
 }
 
-impl<S: GraphStore> ReadView for Watched<S> {
+impl<S: GraphStore> ReadView for CachingStore<S> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.store.get(key)
     }
@@ -473,7 +473,7 @@ impl<S: GraphStore> ReadView for Watched<S> {
     }
 }
 
-impl<S: GraphStore> GraphStore for Watched<S> {
+impl<S: GraphStore> GraphStore for CachingStore<S> {
     type View = S::View;
 
     fn view(&self) -> S::View {
@@ -575,3 +575,6 @@ fn read_some(
 fn shorter(one: Option<&KeyRange>, other: Option<&KeyRange>) -> Option<KeyRange> {
     one.zip(other).map(|(one, other)| if one.start > other.start { one } else { other }).cloned()
 }
+
+/// The name in release 4e3137c6.
+pub use self::CachingStore as Watched;

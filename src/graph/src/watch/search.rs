@@ -3,14 +3,14 @@
 use kotoba_consensus::raft::GroupId;
 use kotoba_storage::graph_store::{GraphStore, KeyRange, StoreError};
 
-use super::{NameCatalogue, Watched, lock, read_some};
+use super::{CachingStore, NameCatalogue, lock, read_some};
 use crate::{
     Value, index,
     read::{Entity, Page, PageOf, by_index},
     rows::{self, NODE},
 };
 
-impl<S: GraphStore> Watched<S> {
+impl<S: GraphStore> CachingStore<S> {
     /// Like [`by_property`](crate::read::by_property). `None`: the index cannot tell.
     pub fn by_index(
         &self,
@@ -23,7 +23,7 @@ impl<S: GraphStore> Watched<S> {
         let prefix = index::brief(value, None).and_then(|value| index::valued(group, name, &value));
         let Some(prefix) = prefix.filter(|_| is_among_nodes) else { return Ok(None) };
         // If nothing is indexed, building a name catalogue would be wasted.
-        let any_value = KeyRange::prefix(&prefix[..prefix.len() - size_of::<index::Brief>()]);
+        let any_value = KeyRange::prefix(&prefix[..prefix.len() - size_of::<index::ValueHash>()]);
         if read_some(&self.store, &any_value, 0, |_, _| {})?.is_none() {
             return Ok(None);
         }

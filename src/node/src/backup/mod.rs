@@ -38,7 +38,7 @@ use kotoba_graph::{
     cut::Cut,
     history::Retention,
     snapshot::{self, ImportError, SnapshotHeader},
-    watch::Watched,
+    watch::CachingStore,
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -101,7 +101,7 @@ pub struct SavedPartition {
     /// The log index of the state.
     pub(crate) index: u64,
     /// Its digest, hex.
-    pub(crate) digest: String,
+    pub digest: String,
     /// Its feature level. The file says it.
     #[serde(skip)]
     level: FeatureLevel,
@@ -400,7 +400,7 @@ impl<'a> Backup<'a> {
     }
 
     /// Writes the identity, store and log of a cluster's only member.
-    fn found(&self, node: FirstNode<'_>) -> Result<Watched<TablesStore>, ClusterError> {
+    fn found(&self, node: FirstNode<'_>) -> Result<CachingStore<TablesStore>, ClusterError> {
         let FirstNode { id, address, data_dir, replication_factor, tuning } = node;
         let mut identity = Identity::open(data_dir, id)?;
         let incarnation = identity.incarnation();
@@ -413,7 +413,7 @@ impl<'a> Backup<'a> {
         Identity::mark(data_dir, self.level)?;
         self.ingest(data_dir, &tuning.store)?;
         // As a node has it: for another type of store the whole graph would be compiled again.
-        let store = Watched::new(graph_dir::open(data_dir, &tuning.store)?);
+        let store = CachingStore::new(graph_dir::open(data_dir, &tuning.store)?);
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;

@@ -21,7 +21,7 @@ use kotoba_consensus::{
     placement::{MetaGroup, MetaState, PartitionId, Registers},
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
 };
-use kotoba_graph::{self as graph, GraphMachine, snapshot, watch::Watched};
+use kotoba_graph::{self as graph, GraphMachine, snapshot, watch::CachingStore};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::config::StoreTuning,
@@ -49,7 +49,7 @@ use crate::{
 };
 
 /// As a node has it: for another type of store the whole graph would be compiled again.
-type Store = Watched<TablesStore>;
+type Store = CachingStore<TablesStore>;
 
 const FORMAT: u32 = 1;
 /// Payload bytes of the log that are read at a time.
@@ -129,7 +129,7 @@ impl Survivor {
             let what = format!("{} was never in a cluster", dir.display());
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         };
-        let store = Watched::new(graph_dir::open(dir, &StoreTuning::default())?);
+        let store = CachingStore::new(graph_dir::open(dir, &StoreTuning::default())?);
         let options = WalOptions::new(LogId(identity.incarnation().0));
         let (writer, recovery) = WalWriter::open(OsDisk::open(&dir.join("wal"))?, options)?;
         let (_, commits) = CommitFiles::open(&writer.close()?, recovery.log_id);
@@ -398,7 +398,7 @@ struct Workbench {
 impl Workbench {
     fn open(backup: &Path) -> Result<Self, ClusterError> {
         let dir = backup.join(WORKSHOP);
-        Ok(Self { store: Watched::new(TablesStore::open(&dir, &TablesOptions::default())?), dir })
+        Ok(Self { store: CachingStore::new(TablesStore::open(&dir, &TablesOptions::default())?), dir })
     }
 
     fn remove(self) -> Result<(), ClusterError> {

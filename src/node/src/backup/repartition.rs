@@ -16,7 +16,7 @@ use kotoba_consensus::{
 };
 use kotoba_graph::{
     bulk::{self, HistoryDigest, Item, ItemVisitor, MergedSession, Role, SessionRecord},
-    watch::Watched,
+    watch::CachingStore,
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
@@ -123,7 +123,7 @@ struct Rewrite<'r> {
     /// The latest that any partition knows: their version and row.
     constraints: Option<(u64, Vec<u8>)>,
     /// A store for partitions that only an import can read.
-    converter: Option<Watched<TablesStore>>,
+    converter: Option<CachingStore<TablesStore>>,
 }
 
 impl Rewrite<'_> {
@@ -182,7 +182,7 @@ impl Rewrite<'_> {
         } else {
             let store = match &mut self.converter {
                 Some(store) => store,
-                none => none.insert(Watched::new(TablesStore::open(
+                none => none.insert(CachingStore::new(TablesStore::open(
                     &self.dir.join("converter"),
                     &TablesOptions::default(),
                 )?)),

@@ -15,7 +15,7 @@ use kotoba_graph::{
     mvcc::reader::MvccReader,
     read::Entity,
     testing::{create_edge, create_node, node_cid, request, rows_of, update_edge, update_node},
-    transaction::{Entry, Place, Write, advance_bytes, entry_bytes},
+    transaction::{Entry, RowKey, Write, advance_bytes, entry_bytes},
 };
 use kotoba_storage::graph_store::MemoryStore;
 use kotoba_txn::{Attempt, Holder};
@@ -76,7 +76,7 @@ impl Graph<MemoryStore> {
         };
         let partition = self.partition_of(node);
         let attempt = Attempt { age: Timestamp(1), coordinator: 1, number: 1 };
-        let writes = vec![Write { place: Place::node(node), block: block.into(), then: None }];
+        let writes = vec![Write { place: RowKey::node(node), block: block.into(), then: None }];
         let lock = Entry::Lock { holder: Holder { attempt, primary: GroupId(99) }, writes };
         let finish = at.map(|at| Entry::Finish { attempt, decision: Some(at) });
         for (id, entry) in (1..).zip([lock].into_iter().chain(finish)) {
@@ -143,7 +143,7 @@ fn keeping_sessions(partitions: u32) -> Option<Repartitioning> {
 fn try_restore(
     backup: &Path,
     repartitioning: Option<Repartitioning>,
-) -> Result<(Graph<Watched<TablesStore>>, TempDir), ClusterError> {
+) -> Result<(Graph<CachingStore<TablesStore>>, TempDir), ClusterError> {
     let (dir, manifest) = (tempfile::tempdir().unwrap(), Manifest::read(backup)?);
     let (data_dir, tuning, steps) = (&dir.path().join("data"), &Tuning::default(), std::cell::Cell::new(0));
     let node = FirstNode {
@@ -158,7 +158,7 @@ fn try_restore(
         .inspect_err(|_| assert!(!data_dir.exists(), "a failed restore leaves nothing"))?;
     assert_eq!(steps.get(), Backup::steps(&manifest, repartitioning));
     assert!(!data_dir.join(REWRITTEN).exists());
-    let store = Watched::new(graph_dir::open(data_dir, &tuning.store)?);
+    let store = CachingStore::new(graph_dir::open(data_dir, &tuning.store)?);
     let partitions = repartitioning.map_or(manifest.partitions.len() as u32, |new| new.partitions);
     let open = |partition| {
         let machine = GraphMachine::open(&store, PartitionId(partition).group()).unwrap();

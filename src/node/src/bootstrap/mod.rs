@@ -67,7 +67,7 @@ use kotoba_rpc::{
         credentials::{Signature, Signed},
         failure::is_about_tls,
         serve::endpoint,
-        tls::{Tls, silence_story, status_story, whole_story},
+        tls::{Tls, error_chain, status_chain, transport_error_chain},
     },
     types::config::NetworkTuning,
 };
@@ -110,7 +110,7 @@ impl Connector {
     fn channel(&self, address: &str) -> Result<Signed, String> {
         match endpoint(address, self.tls.as_ref(), &self.network) {
             Ok(endpoint) => Ok(Signed::new(endpoint.connect_lazy(), self.signature.clone())),
-            Err(error) => Err(whole_story(&error)),
+            Err(error) => Err(error_chain(&error)),
         }
     }
 
@@ -277,10 +277,10 @@ async fn ask(channel: Signed, hello: v1::Hello, patience: Duration, secure: bool
                 Answer::Refused(Reason::of(&ClusterError::from_wire(&code.to_string(), status.message())))
             }
             None if is_about_tls(&status) => {
-                let what = format!("TLS with the node there fails: {}", status_story(&status));
+                let what = format!("TLS with the node there fails: {}", status_chain(&status));
                 Answer::Refused(Reason::new(ErrorCode::Tls, what))
             }
-            None => Answer::Silent(silence_story(&status, secure)),
+            None => Answer::Silent(transport_error_chain(&status, secure)),
         },
         Err(_) => Answer::Silent("it takes too long".into()),
     }
@@ -392,7 +392,7 @@ fn not_let_in(status: &Status, refused: impl FnOnce(ErrorCode, &str) -> Reason) 
             let error = ClusterError::from_wire(&code.to_string(), status.message());
             if is_final(code) { Reason::of(&error) } else { refused(code, &error.what()) }
         }
-        None => refused(ErrorCode::Unavailable, &status_story(status)),
+        None => refused(ErrorCode::Unavailable, &status_chain(status)),
     }
 }
 

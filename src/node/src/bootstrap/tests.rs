@@ -9,7 +9,7 @@ use tonic::service::Routes;
 use super::*;
 use crate::{data_dir::identity::Membership, peers::PeerServer};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn connector() -> Connector {
     Connector { tls: None, signature: Signature::default(), network: NetworkTuning::default() }
@@ -50,12 +50,12 @@ fn start(dir: &Path, name: &str, listener: Listener, peers: &[String], partition
 
 impl Starting {
     async fn outcome(&mut self) -> Result<(Outcome, Membership), ClusterError> {
-        timeout(PATIENCE, &mut self.done).await.expect("in time").expect("does not panic")
+        timeout(WAIT_TIMEOUT, &mut self.done).await.expect("in time").expect("does not panic")
     }
 
     async fn waits_because(&mut self, of: &str) {
         let told = self.waiting.wait_for(|reasons| reasons.iter().any(|reason| reason.contains(of)));
-        timeout(PATIENCE, told).await.expect("in time").expect("still waiting");
+        timeout(WAIT_TIMEOUT, told).await.expect("in time").expect("still waiting");
     }
 }
 

@@ -1,7 +1,7 @@
 //! A node's data directory: whose it is, and how much room there is.
 
+pub(crate) mod disk_space;
 pub mod identity;
-pub(crate) mod room;
 
 use std::path::Path;
 

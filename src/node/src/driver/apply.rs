@@ -31,7 +31,7 @@ const GATHERED_MAX: u64 = 256;
 
 /// Groups with committed entries that nobody waits for.
 #[derive(Debug, Default)]
-pub(super) struct Unhurried {
+pub(super) struct DeferredApplies {
     groups: Vec<GroupId>,
     /// When they are applied.
     pub(super) due: Option<Instant>,
@@ -39,7 +39,7 @@ pub(super) struct Unhurried {
     applied: Option<Instant>,
 }
 
-impl Unhurried {
+impl DeferredApplies {
     fn add(&mut self, group: GroupId) {
         self.groups.push(group);
         if self.due.is_none() {
@@ -70,13 +70,13 @@ impl<V: Send + 'static> Driver<V> {
         if group == GroupId::META || many || state.is_awaited() {
             self.dispatch(group);
         } else if !gathering {
-            self.unhurried.add(group);
+            self.deferred_applies.add(group);
         }
     }
 
     /// Hands on what was gathered long enough.
     pub(super) fn apply_gathered(&mut self) {
-        for group in self.unhurried.take_due() {
+        for group in self.deferred_applies.take_due() {
             self.dispatch(group);
         }
     }

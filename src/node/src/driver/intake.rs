@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     /// Far longer than a machine under load needs for a few turns.
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
     #[tokio::test]
     async fn housekeeping_is_not_kept_waiting_by_commands_that_never_stop() {
@@ -93,7 +93,7 @@ mod tests {
         let begin = Instant::now();
         let (mut kept, mut handled) = (0, 0);
         while kept < 10 {
-            assert!(begin.elapsed() < PATIENCE, "housekeeping {kept} times beside {handled} commands");
+            assert!(begin.elapsed() < WAIT_TIMEOUT, "housekeeping {kept} times beside {handled} commands");
             commands.try_send(Command::PeerClosed(PeerId(1))).expect("every turn takes all of them");
             events.send(Event::ThreadDied("none")).expect("it is open");
             kept += u32::from(intake.next_turn(Some(begin)).await == Turn::KeepHouse);

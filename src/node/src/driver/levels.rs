@@ -2,7 +2,7 @@
 
 use kotoba_consensus::raft::{GroupId, RoleKind};
 use kotoba_graph::level_entry;
-use kotoba_txn::Reach;
+use kotoba_txn::WriteScope;
 use tokio::sync::{oneshot, oneshot::error::TryRecvError};
 
 use super::Driver;
@@ -28,7 +28,7 @@ impl<V: Send + 'static> Driver<V> {
             }
         }
         for (group, to) in below {
-            self.gather_proposal(group, level_entry(level), Reach::All, Responder::One(to));
+            self.gather_proposal(group, level_entry(level), WriteScope::All, Responder::One(to));
         }
     }
 }

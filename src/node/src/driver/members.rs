@@ -11,7 +11,7 @@ use kotoba_consensus::{
     raft::{ConfigurationChange, GroupId, Input, PeerId, ReconfigurationRefusal, RoleKind},
 };
 use kotoba_rpc::wire::{GroupMembers, members_to_wire};
-use kotoba_txn::Reach;
+use kotoba_txn::WriteScope;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::Driver;
@@ -240,7 +240,7 @@ impl<V: Send + 'static> Driver<V> {
     fn propose_to_meta(&mut self, command: &MetaCommand) {
         // Nobody waits for the answer: the map tells.
         let (to, _) = oneshot::channel();
-        self.gather_proposal(GroupId::META, command.encode().into(), Reach::All, Responder::One(to));
+        self.gather_proposal(GroupId::META, command.encode().into(), WriteScope::All, Responder::One(to));
     }
 }
 

@@ -52,7 +52,7 @@ use kotoba_consensus::{
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::wal::{DiskError, GroupWrite, LogIndex, WalEvent, WalHandle};
-use kotoba_txn::{Reach, Timestamp};
+use kotoba_txn::{Timestamp, WriteScope};
 use payloads::Payloads;
 pub(crate) use replicas::routes_of;
 use requests::Proposals;
@@ -61,7 +61,7 @@ use transfers::Transfers;
 use unary::Unary;
 
 use super::{
-    data_dir::room::Room,
+    data_dir::disk_space::DiskSpaceMonitor,
     handle::{Command, Responder, Shared, status::GroupFault},
     peers::Peers,
     state::{
@@ -103,7 +103,7 @@ pub(crate) struct Parts<V> {
     pub(crate) snapshots: Worker<SnapshotJob>,
     pub(crate) builder: Worker<BuildJob<V>>,
     pub(crate) peers: Peers,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<DiskSpaceMonitor>,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) events: mpsc::UnboundedReceiver<Event>,
     pub(crate) event_sender: mpsc::UnboundedSender<Event>,
@@ -157,14 +157,14 @@ pub(crate) struct Driver<V> {
     peers: Peers,
     event_sender: mpsc::UnboundedSender<Event>,
     settings: DriverSettings,
-    room: Arc<Room>,
+    room: Arc<DiskSpaceMonitor>,
     full: Full,
     groups: GroupMap<GroupState>,
     /// Groups whose last replica here is still being forgotten.
     ending: BTreeSet<GroupId>,
     /// Replicas that are still to begin here, and may have lived here before without this node remembering it.
     forgotten: BTreeMap<GroupId, ReplicaId>,
-    unhurried: apply::Unhurried,
+    deferred_applies: apply::DeferredApplies,
     /// Committed entries of this turn, submitted together at its end.
     applying: Vec<Portion>,
     applying_bytes: u64,
@@ -247,7 +247,7 @@ impl<V: Send + 'static> Driver<V> {
             groups,
             ending: BTreeSet::new(),
             forgotten: BTreeMap::new(),
-            unhurried: apply::Unhurried::default(),
+            deferred_applies: apply::DeferredApplies::default(),
             applying: Vec::new(),
             applying_bytes: 0,
             payloads: Payloads::default(),
@@ -283,7 +283,7 @@ impl<V: Send + 'static> Driver<V> {
         let mut intake = Intake::new(commands, events, HOUSEKEEPING);
         loop {
             let deadline = self.node.deadline().map(|at| self.clock.at(at));
-            let deadline = deadline.into_iter().chain(self.unhurried.due).min();
+            let deadline = deadline.into_iter().chain(self.deferred_applies.due).min();
             let turn = intake.next_turn(deadline).await;
             self.now = self.clock.now();
             if self.node.excuse_lateness(self.now) {
@@ -371,7 +371,7 @@ impl<V: Send + 'static> Driver<V> {
     /// other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
         kotoba_runtime::error!("{}", fault.error(group).report());
-        self.shared.stir();
+        self.shared.advance_append_epoch();
         if let Some(state) = self.groups.get_mut(&group) {
             state.fail(fault);
         }
@@ -436,7 +436,7 @@ impl<V: Send + 'static> Driver<V> {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Propose { group, entry, responder } => {
-                self.gather_proposal(group, entry, Reach::All, responder);
+                self.gather_proposal(group, entry, WriteScope::All, responder);
             }
             Command::Enter { group, entry, changes, single_node, reply } => match single_node.as_deref() {
                 Some((single_node, read)) => {

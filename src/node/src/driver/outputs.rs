@@ -77,7 +77,7 @@ impl<V: Send + 'static> Driver<V> {
     /// Adds a plan to this turn's submission.
     fn write(&mut self, group: GroupId, plan: WritePlan) {
         let WritePlan { token, hard_state, install, truncate_from, append } = plan;
-        self.shared.stir();
+        self.shared.advance_append_epoch();
         let install = install.map(|meta| *meta);
         let entries = append.map(|append| self.entries_of(append)).unwrap_or_default();
         let write = GroupWrite {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index, ReadMode, Refusal, Replica, Term};
-use kotoba_txn::{LeaderWindow, Reach, ReadTracker, SingleNodeCommit, Timestamp};
+use kotoba_txn::{LeaderWindow, ReadTracker, SingleNodeCommit, Timestamp, WriteScope};
 use tokio::sync::oneshot;
 
 use super::Driver;
@@ -174,7 +174,7 @@ impl<V: Send + 'static> Driver<V> {
         &mut self,
         primary: GroupId,
         entry: Bytes,
-        changes: Reach,
+        changes: WriteScope,
         single_node: SingleNodeCommit,
         read: &[GroupId],
         reply: oneshot::Sender<ProposalResult>,

@@ -16,7 +16,7 @@ use kotoba_consensus::{
 };
 use kotoba_graph::transaction::{advance_bytes, with_advance};
 use kotoba_rpc::wire::{InboundFrame, InboundPayload};
-use kotoba_txn::{Reach, ReadTracker, Timestamp};
+use kotoba_txn::{ReadTracker, Timestamp, WriteScope};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{Driver, groups::GroupState, payloads::Payload};
@@ -50,7 +50,7 @@ pub(super) struct Gathered {
     entries: Vec<Bytes>,
     responders: Vec<Responder>,
     bytes: u64,
-    changes: Reach,
+    changes: WriteScope,
 }
 
 impl Gathered {
@@ -86,7 +86,7 @@ impl<V: Send + 'static> Driver<V> {
         &mut self,
         group: GroupId,
         entry: Bytes,
-        changes: Reach,
+        changes: WriteScope,
         responder: Responder,
     ) {
         let Some(state) = self.groups.get(&group) else {
@@ -112,7 +112,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         let gathered = self.proposals.gathered.entry(group).or_default();
         let is_alike = gathered.entries.is_empty() || gathered.changes == changes;
-        gathered.changes = if is_alike { changes } else { Reach::All };
+        gathered.changes = if is_alike { changes } else { WriteScope::All };
         gathered.entries.push(entry);
         gathered.responders.push(responder);
         gathered.bytes += bytes;
@@ -153,7 +153,7 @@ impl<V: Send + 'static> Driver<V> {
             let bytes = entries[0].len() as u64;
             self.propose(
                 group,
-                Gathered { entries, responders, bytes, changes: Reach::All },
+                Gathered { entries, responders, bytes, changes: WriteScope::All },
                 Some(timestamp),
             );
             if self.read_tracker(group).is_some_and(|read_tracker| read_tracker.before_write().is_some()) {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use kotoba_graph::LivingNodes;
+use kotoba_graph::SharedLiveNodes;
 use kotoba_rpc::{error::ClusterError, types::LogTuning};
 use kotoba_storage::{graph_store::GraphStore, wal::WalHooks};
 use tokio::sync::mpsc;
 
 use super::Event;
 use crate::{
-    data_dir::room::{Gate, Room},
+    data_dir::disk_space::{DiskSpaceGuard, DiskSpaceMonitor},
     handle::{Shared, metrics::Metrics},
     state::{
         NodeLogReader,
@@ -37,11 +37,11 @@ pub(crate) fn snapshot_report(
 /// Where the system gives no thread.
 pub(crate) fn start_applier<S: GraphStore>(
     store: &S,
-    living: LivingNodes,
+    living: SharedLiveNodes,
     reader: NodeLogReader,
     views: &Arc<KeptViews<S::View>>,
     shared: &Arc<Shared>,
-    room: &Arc<Room>,
+    room: &Arc<DiskSpaceMonitor>,
     events: &mpsc::UnboundedSender<Event>,
 ) -> Result<Worker<Job<S::View>>, ClusterError> {
     let died = events;
@@ -49,7 +49,7 @@ pub(crate) fn start_applier<S: GraphStore>(
     let told = move |full| {
         let _ = full_events.send(Event::Apply(ApplyEvent::Full(full)));
     };
-    let gate = Gate::new(Arc::clone(room), move || filling.is_full(), told);
+    let gate = DiskSpaceGuard::new(Arc::clone(room), move || filling.is_full(), told);
     let events = events.clone();
     let report = move |event: ApplyEvent| {
         // A driver that is gone needs no reports.

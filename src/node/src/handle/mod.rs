@@ -40,7 +40,7 @@ use kotoba_rpc::{
 };
 use kotoba_runtime::clock;
 use kotoba_storage::wal::WalMetrics;
-use kotoba_txn::{AppendCounts, LeaderWindow, Reach, SingleNodeCommit, Timestamp};
+use kotoba_txn::{AppendCounts, LeaderWindow, SingleNodeCommit, Timestamp, WriteScope};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
     time::Instant,
@@ -67,7 +67,7 @@ pub enum Command {
     Enter {
         group: GroupId,
         entry: Bytes,
-        changes: Reach,
+        changes: WriteScope,
         single_node: Option<Box<(SingleNodeCommit, Vec<GroupId>)>>,
         reply: oneshot::Sender<ProposalResult>,
     },
@@ -239,7 +239,7 @@ pub struct Shared {
     /// Changes whenever any group's role or leader does.
     pub changes: watch::Sender<u64>,
     /// Rises before a log of this node grows, and when a replica fails.
-    pub stirred: AtomicU64,
+    pub append_epoch: AtomicU64,
     /// What the driver has appended to partitions.
     pub(crate) append_counts: Mutex<AppendCounts>,
     /// There is no room on the disk.
@@ -351,9 +351,9 @@ impl GroupHint {
 }
 
 impl Shared {
-    /// See [`Shared::stirred`].
-    pub(crate) fn stir(&self) {
-        self.stirred.fetch_add(1, Ordering::Release);
+    /// See [`Shared::append_epoch`].
+    pub(crate) fn advance_append_epoch(&self) {
+        self.append_epoch.fetch_add(1, Ordering::Release);
     }
 
     pub fn append_counts(&self) -> MutexGuard<'_, AppendCounts> {
@@ -499,7 +499,7 @@ impl NodeHandle {
         &self,
         group: GroupId,
         entry: Bytes,
-        changes: Reach,
+        changes: WriteScope,
         single_node: Option<(SingleNodeCommit, Vec<GroupId>)>,
     ) -> ProposalResult {
         let (reply, answer) = oneshot::channel();

@@ -14,7 +14,7 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1;
-use kotoba_rpc::net::tls::{status_story, whole_story};
+use kotoba_rpc::net::tls::{error_chain, status_chain};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -114,17 +114,17 @@ async fn carry(
 ) -> Result<(), String> {
     let address = peers.address_of(peer).ok_or("the peer is no member any more")?;
     let mut client =
-        connect(peers, &address, peers.tunnel_to(peer)).await.map_err(|error| whole_story(&error))?;
+        connect(peers, &address, peers.tunnel_to(peer)).await.map_err(|error| error_chain(&error))?;
     let (outgoing, stream) = mpsc::channel(1);
     let request = introduced(peers, ReceiverStream::new(stream));
     let mut answers =
-        client.snapshot_stream(request).await.map_err(|status| status_story(&status))?.into_inner();
+        client.snapshot_stream(request).await.map_err(|status| status_chain(&status))?.into_inner();
     loop {
         tokio::select! {
             biased;
             answer = answers.message() => return match answer {
                 Ok(_) => Err("the peer ended it".into()),
-                Err(status) => Err(status_story(&status)),
+                Err(status) => Err(status_chain(&status)),
             },
             part = timeout(IDLE_MAX, waiting.recv()) => {
                 let Ok(Some(part)) = part else { return Ok(()) };

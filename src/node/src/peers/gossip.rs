@@ -10,7 +10,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{
         NODES_MAX,
-        gossip::{Gossip, Health, Heartbeat, Link, Message, Sighting, Timing},
+        gossip::{Gossip, Health, Heartbeat, Link, MemberLiveness, Message, Timing},
     },
     raft::PeerId,
 };
@@ -64,7 +64,7 @@ impl Peers {
     }
 
     /// What gossip says of the other members.
-    pub fn sightings(&self) -> BTreeMap<PeerId, Sighting> {
+    pub fn sightings(&self) -> BTreeMap<PeerId, MemberLiveness> {
         self.0.gossiping.get().map(|state| lock(state).gossip.others().clone()).unwrap_or_default()
     }
 
@@ -106,8 +106,8 @@ impl Peers {
             .then(|| members.by_peer.iter().map(|(&peer, member)| (peer, link(member))).collect())
     }
 
-    fn log_changes(&self, before: &BTreeMap<PeerId, Sighting>) {
-        for (peer, Sighting { health, .. }) in self.sightings() {
+    fn log_changes(&self, before: &BTreeMap<PeerId, MemberLiveness>) {
+        for (peer, MemberLiveness { health, .. }) in self.sightings() {
             if before.get(&peer).is_some_and(|before| before.health != health)
                 && let Some(member) = self.member_of(peer)
             {

@@ -78,7 +78,6 @@ impl LocalHello {
     }
 
     /// Says from now on where the node serves Bolt.
-    #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes do not serve Bolt"))]
     pub fn serve_bolt(&self, address: String) {
         self.0.write().expect("no holder of this lock panics").bolt_address = address;
     }

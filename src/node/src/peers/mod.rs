@@ -7,9 +7,9 @@
 //! heartbeat. Where the direct path is broken, connections are tunnelled through a third node ([`relay`]).
 //!
 //! ```text
-//! driver, coordinator ── send, forward ──▶ PeerQueue ── FrameStream ──▶ transport
+//! driver, router ─────── send, forward ──▶ PeerQueue ── FrameStream ──▶ transport
 //! driver ◀── Command::Frame, Command::PeerClosed ── receive ◀── transport
-//! coordinator ◀── ForwardHandler, CallHandler ──┘
+//! router ◀─────── ForwardHandler, CallHandler ──┘
 //! ```
 //!
 //! Sending never waits: what finds no room or no connection is dropped and counted, which Raft

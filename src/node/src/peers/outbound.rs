@@ -12,7 +12,7 @@ use kotoba_rpc::{
         failure::is_about_tls,
         path::{Path, Tunnel},
         serve::endpoint,
-        tls::{status_story, whole_story},
+        tls::{error_chain, status_chain},
     },
 };
 use kotoba_runtime::random;
@@ -69,11 +69,11 @@ impl Attempt {
                     "TLS with node {} at {} fails: {}",
                     record.node_id,
                     record.address,
-                    status_story(status)
+                    status_chain(status)
                 );
                 Self::Refused(ClusterError::new(ErrorCode::Tls, what))
             }
-            None => Self::not_reached(record, &status_story(status)),
+            None => Self::not_reached(record, &status_chain(status)),
         }
     }
 
@@ -190,7 +190,7 @@ async fn look(peers: &Peers, record: &PeerRecord) -> Attempt {
 pub(super) async fn introduce(peers: &Peers, address: &str) -> Result<v1::Hello, Status> {
     let asked = async {
         let connected = connect(peers, address, peers.tunnel_at(address)).await;
-        let mut client = connected.map_err(|error| Status::unavailable(whole_story(&error)))?;
+        let mut client = connected.map_err(|error| Status::unavailable(error_chain(&error)))?;
         Ok(client.handshake(peers.0.config.hello.brief()).await?.into_inner())
     };
     let late = |_| Status::deadline_exceeded("it does not introduce itself");
@@ -264,7 +264,7 @@ async fn open<'a>(
 ) -> Result<OpenStream<'a>, Attempt> {
     let mut client = match connect(peers, address, peers.tunnel_at(address)).await {
         Ok(client) => client,
-        Err(error) => return Err(Attempt::not_reached(record, &whole_story(&error))),
+        Err(error) => return Err(Attempt::not_reached(record, &error_chain(&error))),
     };
     let guard = Closing { queue, connection: queue.begin() };
     let frames = FrameStream::new(Arc::clone(queue), guard.connection, peers.0.config.hello.brief());

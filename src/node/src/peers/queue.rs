@@ -425,7 +425,8 @@ impl State {
             ..v1::PeerFrame::default()
         };
         let members: usize = frame.group_members.iter().map(members_bytes).sum();
-        let mut room = Room { used: (frame.beats.len() + frame.beat_replies.len()) * ITEM_BYTES + members };
+        let mut room =
+            FrameBudget { used: (frame.beats.len() + frame.beat_replies.len()) * ITEM_BYTES + members };
         room.fill(&mut self.gossip, &mut frame.gossip, gossip_bytes);
         room.fill(&mut self.forward_replies, &mut frame.forward_replies, reply_bytes);
         room.fill(&mut self.forwards, &mut frame.forwards, |forward| ITEM_BYTES + forward.command.len());
@@ -437,11 +438,11 @@ impl State {
 }
 
 /// How much of a frame is used.
-struct Room {
+struct FrameBudget {
     used: usize,
 }
 
-impl Room {
+impl FrameBudget {
     /// Moves items while the frame is below its size.
     fn fill<T>(&mut self, from: &mut VecDeque<T>, to: &mut Vec<T>, size: impl Fn(&T) -> usize) {
         while self.used < FRAME_BYTES_MAX {

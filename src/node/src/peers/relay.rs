@@ -17,7 +17,7 @@ use kotoba_db_cluster_proto::v1::{
     relay_service_client::RelayServiceClient,
     relay_service_server::{RelayService, RelayServiceServer},
 };
-use kotoba_rpc::net::{self, Socket, path::Tunnel, tls::status_story};
+use kotoba_rpc::net::{self, Socket, path::Tunnel, tls::status_chain};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split},
     sync::mpsc,
@@ -69,7 +69,7 @@ impl RelayTunnel {
         let mut request = introduced(&self.peers, ReceiverStream::new(chunks));
         request.metadata_mut().insert(TARGET_METADATA, self.target.0.into());
         let refused =
-            |status| io::Error::other(format!("through the relay at {address}: {}", status_story(&status)));
+            |status| io::Error::other(format!("through the relay at {address}: {}", status_chain(&status)));
         let inbound = RelayServiceClient::new(channel).tunnel(request).await.map_err(refused)?.into_inner();
         let (near, far) = duplex(CHUNK_BYTES_MAX);
         kotoba_runtime::spawn(splice(Box::new(far), inbound, outbound));

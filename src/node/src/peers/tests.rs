@@ -20,7 +20,7 @@ use tonic::service::Routes;
 use super::*;
 use crate::data_dir::identity::{Genesis, Identity};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node with nothing but its streams.
 struct Node {
@@ -62,7 +62,7 @@ impl Node {
     }
 
     async fn command(&mut self) -> Command {
-        timeout(PATIENCE, self.commands.recv()).await.expect("in time").expect("its peers are alive")
+        timeout(WAIT_TIMEOUT, self.commands.recv()).await.expect("in time").expect("its peers are alive")
     }
 
     async fn frame(&mut self) -> (PeerId, InboundFrame) {
@@ -78,7 +78,7 @@ impl Node {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        timeout(PATIENCE, connected).await.expect("connects in time");
+        timeout(WAIT_TIMEOUT, connected).await.expect("connects in time");
     }
 }
 
@@ -249,7 +249,7 @@ async fn until(holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    timeout(PATIENCE, waiting).await.expect("in time");
+    timeout(WAIT_TIMEOUT, waiting).await.expect("in time");
 }
 
 #[tokio::test]
@@ -318,7 +318,7 @@ fn forward(
 ) -> impl Future<Output = ForwardResult> + use<> {
     let (to, mut answers) = mpsc::unbounded_channel();
     peers.forward_with(peer, partition, command, ForwardResponder { id: 7, to });
-    async move { timeout(PATIENCE, answers.recv()).await.expect("in time").expect("is answered").1 }
+    async move { timeout(WAIT_TIMEOUT, answers.recv()).await.expect("in time").expect("is answered").1 }
 }
 
 #[tokio::test]
@@ -334,7 +334,7 @@ async fn a_forward_is_answered_by_the_other_side() {
         a.peers.forward_with(PeerId(2), 5, Bytes::from(format!("command {id}")), responder);
     }
     for _ in 0..100 {
-        let (id, answer) = timeout(PATIENCE, answers.recv()).await.expect("in time").expect("open");
+        let (id, answer) = timeout(WAIT_TIMEOUT, answers.recv()).await.expect("in time").expect("open");
         let answer = answer.expect("is answered");
         assert_eq!((answer.client_id, answer.partition), (format!("command {id}"), 5));
     }
@@ -358,9 +358,9 @@ async fn a_forward_whose_peer_dies_has_an_unknown_outcome() {
     let (heard, mut hears) = mpsc::unbounded_channel();
     b.peers.set_forward_handler(Arc::new(Mute(heard)));
     let answer = forward(&a.peers, PeerId(2), 1, Bytes::from_static(b"write"));
-    assert_eq!(timeout(PATIENCE, hears.recv()).await.expect("in time"), Some(1));
+    assert_eq!(timeout(WAIT_TIMEOUT, hears.recv()).await.expect("in time"), Some(1));
     b.kill();
-    assert_eq!(timeout(PATIENCE, answer).await.expect("in time"), Err(ForwardError::Unknown));
+    assert_eq!(timeout(WAIT_TIMEOUT, answer).await.expect("in time"), Err(ForwardError::Unknown));
 }
 
 #[tokio::test]
@@ -404,7 +404,7 @@ async fn who_is_not_registered_is_refused_until_it_is() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    timeout(PATIENCE, refused).await.expect("is refused in time");
+    timeout(WAIT_TIMEOUT, refused).await.expect("is refused in time");
     assert!(a.peers.connected().is_empty() && b.peers.connected().is_empty());
     b.peers.set_members(records, BTreeMap::new());
     a.connected_to(&[PeerId(2)]).await;
@@ -452,7 +452,7 @@ async fn a_directory_that_does_not_count_any_more_is_told_so_whoever_dials() {
         };
         let gone = Gone { incarnation: records[replaced].incarnation, reason };
         other.peers.set_members([], BTreeMap::from([(records[replaced].peer, gone)]));
-        let error = timeout(PATIENCE, old.peers.ousted()).await.expect("is told in time");
+        let error = timeout(WAIT_TIMEOUT, old.peers.ousted()).await.expect("is told in time");
         assert_eq!(error.code(), code, "{error}");
     }
 }

@@ -46,7 +46,7 @@ pub use ledger::Pace;
 use ledger::{GROUP, Ledger, Refused, SETTLE_WITHIN, Taken, Way};
 
 use super::{
-    routing::Coordinator,
+    routing::Router,
     writes::{OwnSession, Pipeline, Session, Write, failed},
 };
 
@@ -63,7 +63,7 @@ const OPEN_AGAIN: Duration = Duration::from_secs(1);
 pub struct Queue {
     asks: mpsc::Sender<Ask>,
     counts: Arc<Counts>,
-    coordinator: Arc<Coordinator>,
+    router: Arc<Router>,
     own_session: Arc<OwnSession>,
     /// Writes that came without a session.
     nameless: Arc<AtomicU64>,
@@ -115,11 +115,7 @@ pub struct QueueSettings {
 
 impl Queue {
     /// Begins to deliver what an earlier life of the node left.
-    pub fn start(
-        settings: QueueSettings,
-        coordinator: Arc<Coordinator>,
-        own_session: Arc<OwnSession>,
-    ) -> Self {
+    pub fn start(settings: QueueSettings, router: Arc<Router>, own_session: Arc<OwnSession>) -> Self {
         let (asks, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
         let counts = Arc::<Counts>::default();
         // Until the keeper knows what there is, nobody may think that there is nothing.
@@ -129,8 +125,8 @@ impl Queue {
             log: None,
             broken: None,
             open_at: None,
-            pipeline: Pipeline::new(Arc::clone(&coordinator)),
-            coordinator: Arc::clone(&coordinator),
+            pipeline: Pipeline::new(Arc::clone(&router)),
+            router: Arc::clone(&router),
             written: mpsc::unbounded_channel(),
             writing: BTreeMap::new(),
             waiters: BTreeMap::new(),
@@ -139,7 +135,7 @@ impl Queue {
             settings,
         };
         kotoba_runtime::spawn(keeper.run(arriving));
-        Self { asks, counts, coordinator, own_session, nameless: Arc::default() }
+        Self { asks, counts, router, own_session, nameless: Arc::default() }
     }
 
     /// Writes that are to be delivered, and writes that were refused.
@@ -163,15 +159,15 @@ impl Queue {
     pub fn take(&self, request: ClientRequest) -> impl Future<Output = ClientResponse> + use<> {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
         let taken = self.prepare(request).and_then(|write| self.send(write));
-        let coordinator = Arc::clone(&self.coordinator);
+        let router = Arc::clone(&self.router);
         async move {
             let taken = match taken {
-                Ok(sent) => sent.answer(coordinator.deadline).await,
+                Ok(sent) => sent.answer(router.deadline).await,
                 Err(error) => Err(error),
             };
             let session = Session { client_id, request_id, acked_below: 0 };
             let mut response = taken.unwrap_or_else(|error| failed(&session, &error));
-            coordinator.sign(&mut response);
+            router.sign(&mut response);
             response
         }
     }
@@ -182,7 +178,7 @@ impl Queue {
     /// Where the operation was not taken.
     pub async fn take_own(&self, operation: GraphOperation) -> Result<ClientResponse, ClusterError> {
         let session = self.own_session()?;
-        self.send(Write::new(session, operation, None))?.answer(self.coordinator.deadline).await
+        self.send(Write::new(session, operation, None))?.answer(self.router.deadline).await
     }
 
     fn prepare(&self, request: ClientRequest) -> Result<Write, ClusterError> {
@@ -192,7 +188,7 @@ impl Queue {
         } else {
             request
         };
-        let write = self.coordinator.prepare(request)?.write;
+        let write = self.router.prepare(request)?.write;
         if write.extras.are_optional() {
             return Ok(write);
         }
@@ -209,11 +205,11 @@ impl Queue {
     /// Hands a write to the keeper.
     fn send(&self, mut write: Write) -> Result<Sent, ClusterError> {
         self.check_open()?;
-        let meta = self.coordinator.routing.meta();
+        let meta = self.router.routing.meta();
         let partition_of = |cid: &Cid| meta.map.partition_of(&cid.to_bytes());
         let (cid, partition) = match routing_key(&write.operation) {
             RoutingKey::Identity(cid) => (cid, Some(partition_of(&cid))),
-            RoutingKey::Edge(cid) => (cid, write.hint.or_else(|| self.coordinator.locations.get(&cid))),
+            RoutingKey::Edge(cid) => (cid, write.hint.or_else(|| self.router.locations.get(&cid))),
         };
         let target = match &write.operation {
             GraphOperation::CreateEdge { target, .. } => Some(partition_of(target)),
@@ -246,7 +242,7 @@ impl Queue {
 
     /// Who leaves takes nothing more along, and who has no room would let clients wait.
     fn check_open(&self) -> Result<(), ClusterError> {
-        let (meta, shared) = (self.coordinator.routing.meta(), &self.coordinator.handle.shared);
+        let (meta, shared) = (self.router.routing.meta(), &self.router.handle.shared);
         if meta.members.get(&shared.peer).is_some_and(|member| member.duty == Duty::Leave) {
             return Err(ClusterError::Unavailable("this node is leaving the cluster".into()));
         }
@@ -348,7 +344,7 @@ struct Keeper {
     broken: Option<ClusterError>,
     /// When the log is opened: there was no room for it.
     open_at: Option<Instant>,
-    coordinator: Arc<Coordinator>,
+    router: Arc<Router>,
     pipeline: Pipeline,
     written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
     /// What each submission to the log holds.
@@ -409,7 +405,7 @@ impl Keeper {
     fn turn(&mut self) {
         let now = Instant::now();
         for write in self.ledger.deliver(now) {
-            self.pipeline.admit(self.coordinator.prepare_write(write));
+            self.pipeline.admit(self.router.prepare_write(write));
         }
         self.write(now);
         self.tell_counts();

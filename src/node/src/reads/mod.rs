@@ -7,10 +7,10 @@
 //!
 //! Calls to other nodes are boxed: a read's future is copied several times, and few reads make one.
 
+pub mod context;
 pub mod neighbors;
 pub mod remote;
 mod search;
-pub mod terms;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use std::{
 use bytes::Bytes;
 use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX};
 use kotoba_consensus::{placement::PartitionId, raft::Index};
-use kotoba_graph::{Cid, Marks, Properties, read::HistoryPage, transaction::Concern};
+use kotoba_graph::{Cid, Marks, Properties, read::HistoryPage, transaction::ReadScope};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{Entity, EntityKind, Query, QueryResult, ReadPlace, Version},
@@ -31,13 +31,13 @@ use kotoba_rpc::{
 use kotoba_runtime::tasks::JoinSet;
 
 use self::{
-    neighbors::Question,
+    context::{Freshness, ReadContext},
+    neighbors::NeighborQuery,
     remote::blocking,
-    terms::{Freshness, Terms},
 };
 use crate::{
-    routing::Coordinator,
-    state::local::{Ends, LocalEdge, LocalEntity, LocalKind, LocalPage, Wanted},
+    routing::Router,
+    state::local::{Ends, LocalEdge, LocalEntity, LocalKind, LocalPage, ScanFilter},
 };
 
 /// Entities read from a store at a time by a query.
@@ -62,34 +62,42 @@ pub struct Page {
 /// Reads of the graph.
 #[derive(Clone, Debug)]
 pub struct Reads {
-    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) router: Arc<Router>,
 }
 
 impl Reads {
-    pub fn new(coordinator: Arc<Coordinator>) -> Self {
-        Self { coordinator }
+    pub fn new(router: Arc<Router>) -> Self {
+        Self { router }
     }
 
     /// An entity by its identity.
-    pub async fn entity(&self, cid: Cid, terms: Terms<'_>) -> Result<Option<Found<Entity>>, ClusterError> {
-        let first = self.first_place(&cid, terms).await?;
-        if let Some(found) = self.entity_in(first, cid, terms).await? {
+    pub async fn entity(
+        &self,
+        cid: Cid,
+        context: ReadContext<'_>,
+    ) -> Result<Option<Found<Entity>>, ClusterError> {
+        let first = self.first_place(&cid, context).await?;
+        if let Some(found) = self.entity_in(first, cid, context).await? {
             return Ok(Some(found));
         }
-        match self.other_place(cid, first, terms).await? {
-            Some(partition) => self.entity_in(partition, cid, terms).await,
+        match self.other_place(cid, first, context).await? {
+            Some(partition) => self.entity_in(partition, cid, context).await,
             None => Ok(None),
         }
     }
 
     /// The bytes of a block.
-    pub async fn block(&self, cid: Cid, terms: Terms<'_>) -> Result<Option<Found<Bytes>>, ClusterError> {
-        let first = self.first_place(&cid, terms).await?;
-        if let Some(found) = self.block_in(first, cid, terms).await? {
+    pub async fn block(
+        &self,
+        cid: Cid,
+        context: ReadContext<'_>,
+    ) -> Result<Option<Found<Bytes>>, ClusterError> {
+        let first = self.first_place(&cid, context).await?;
+        if let Some(found) = self.block_in(first, cid, context).await? {
             return Ok(Some(found));
         }
-        match self.other_place(cid, first, terms).await? {
-            Some(partition) => self.block_in(partition, cid, terms).await,
+        match self.other_place(cid, first, context).await? {
+            Some(partition) => self.block_in(partition, cid, context).await,
             None => Ok(None),
         }
     }
@@ -99,14 +107,14 @@ impl Reads {
         &self,
         cid: Cid,
         skip: u64,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
-        let first = self.first_place(&cid, terms).await?;
-        if let Some(found) = self.history_in(first, cid, skip, terms).await? {
+        let first = self.first_place(&cid, context).await?;
+        if let Some(found) = self.history_in(first, cid, skip, context).await? {
             return Ok(Some(found));
         }
-        match self.other_place(cid, first, terms).await? {
-            Some(partition) => self.history_in(partition, cid, skip, terms).await,
+        match self.other_place(cid, first, context).await? {
+            Some(partition) => self.history_in(partition, cid, skip, context).await,
             None => Ok(None),
         }
     }
@@ -119,29 +127,29 @@ impl Reads {
         resume: &[u8],
         limit: usize,
         patience: Option<Duration>,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<QueryResult, ClusterError> {
         match query {
             Query::Get(cid) => {
-                let found = self.entity(*cid, terms).await?;
+                let found = self.entity(*cid, context).await?;
                 Ok(QueryResult {
                     entities: found.map(|found| found.value).into_iter().collect(),
                     ..QueryResult::default()
                 })
             }
             Query::Neighbors { cid, direction, label } => {
-                let question = Question { node: *cid, direction: *direction, label: label.as_deref() };
+                let question = NeighborQuery { node: *cid, direction: *direction, label: label.as_deref() };
                 let limit = match limit {
                     0 => ANSWER_NEIGHBORS_MAX,
                     limit => limit.min(ANSWER_NEIGHBORS_MAX),
                 };
-                let (neighbors, cut) = self.first_neighbors(question, limit, terms).await?;
+                let (neighbors, cut) = self.first_neighbors(question, limit, context).await?;
                 Ok(QueryResult { neighbors, cut, ..QueryResult::default() })
             }
-            Query::ByLabel(_) => self.search(query, resume, limit, patience, terms).await,
+            Query::ByLabel(_) => self.search(query, resume, limit, patience, context).await,
             Query::ByProperty { value, .. } => {
                 value.check()?;
-                self.search(query, resume, limit, patience, terms).await
+                self.search(query, resume, limit, patience, context).await
             }
         }
     }
@@ -150,17 +158,17 @@ impl Reads {
     pub async fn page(
         &self,
         partition: PartitionId,
-        wanted: Wanted,
+        wanted: ScanFilter,
         resume: Bytes,
         limit: usize,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Page, ClusterError> {
         let limit = if limit == 0 { PAGE_ENTITIES } else { limit.min(ANSWER_ENTITIES_MAX) };
-        if self.answers_here(partition, terms)? {
-            self.freshen(partition, terms).await?;
-            return self.local_page(partition, wanted, resume, limit, terms).await;
+        if self.answers_here(partition, context)? {
+            self.freshen(partition, context).await?;
+            return self.local_page(partition, wanted, resume, limit, context).await;
         }
-        remote::page(self, partition, wanted, resume, limit, terms).await
+        remote::page(self, partition, wanted, resume, limit, context).await
     }
 
     /// Generations of nodes of one partition; 0 for one that does not live.
@@ -168,24 +176,24 @@ impl Reads {
         &self,
         partition: PartitionId,
         cids: &[Cid],
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Vec<u64>, ClusterError> {
-        if self.answers_here(partition, terms)? {
-            self.freshen_for(partition, Concern::Lives(cids), terms).await?;
-            return self.coordinator.reads.generations(partition, cids);
+        if self.answers_here(partition, context)? {
+            self.freshen_for(partition, ReadScope::Lives(cids), context).await?;
+            return self.router.reads.generations(partition, cids);
         }
-        self.look_up(partition, cids, terms).await
+        self.look_up(partition, cids, context).await
     }
 
     async fn look_up(
         &self,
         partition: PartitionId,
         cids: &[Cid],
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Vec<u64>, ClusterError> {
         let found =
-            Box::pin(self.coordinator.lookup(partition, cids, Vec::new(), terms.to_wire(partition))).await?;
-        terms.note_wire(found.staleness);
+            Box::pin(self.router.lookup(partition, cids, Vec::new(), context.to_wire(partition))).await?;
+        context.note_wire(found.staleness);
         Ok(found.generations)
     }
 
@@ -193,27 +201,28 @@ impl Reads {
 
     /// The partition of a node with this identity.
     pub fn home(&self, cid: &Cid) -> PartitionId {
-        self.coordinator.routing.meta().map.partition_of(&cid.to_bytes())
+        self.router.routing.meta().map.partition_of(&cid.to_bytes())
     }
 
     /// Whether this node can answer for a partition; an error where it must and cannot.
     pub(crate) fn answers_here(
         &self,
         partition: PartitionId,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<bool, ClusterError> {
-        let routing = &self.coordinator.routing;
+        let routing = &self.router.routing;
         let here = routing.is_here(partition.group());
-        if !terms.forwarded {
-            let for_leader = terms.place == ReadPlace::Leader && routing.is_led_elsewhere(partition.group());
+        if !context.forwarded {
+            let for_leader =
+                context.place == ReadPlace::Leader && routing.is_led_elsewhere(partition.group());
             // A slow disk only makes an eventual read older. On a full one the replica stands still.
-            let may_lag = matches!(terms.freshness, Freshness::Eventual) && !routing.is_disk_full();
+            let may_lag = matches!(context.freshness, Freshness::Eventual) && !routing.is_disk_full();
             return Ok(here && !for_leader && (may_lag || !routing.is_stalled(partition.group())));
         }
         if here {
             return Ok(true);
         }
-        let what = match self.coordinator.routing.fault(partition.group()) {
+        let what = match self.router.routing.fault(partition.group()) {
             Some(fault) => fault.what(),
             None => format!("the node asked has no replica of partition {}", partition.0),
         };
@@ -222,22 +231,22 @@ impl Reads {
     }
 
     /// Where to look first: where the caller says, or where the CID belongs if it is a node's.
-    async fn first_place(&self, cid: &Cid, terms: Terms<'_>) -> Result<PartitionId, ClusterError> {
-        if let Some(known) = terms.partition.or_else(|| self.coordinator.locations.get(cid)) {
+    async fn first_place(&self, cid: &Cid, context: ReadContext<'_>) -> Result<PartitionId, ClusterError> {
+        if let Some(known) = context.partition.or_else(|| self.router.locations.get(cid)) {
             return Ok(known);
         }
         let home = self.home(cid);
-        if terms.forwarded || !matches!(terms.freshness, Freshness::Session(_)) {
+        if context.forwarded || !matches!(context.freshness, Freshness::Session(_)) {
             return Ok(home);
         }
         // The session's index is of the partition that holds the entity: in another one it would be
         // waited for in vain.
-        if self.coordinator.routing.is_here(home.group()) && self.coordinator.reads.holds(home, cid)? {
+        if self.router.routing.is_here(home.group()) && self.router.reads.holds(home, cid)? {
             return Ok(home);
         }
-        let found = match self.coordinator.locate_here(cid)? {
+        let found = match self.router.locate_here(cid)? {
             Some(found) => Some(found),
-            None => Box::pin(self.coordinator.locate(*cid)).await?,
+            None => Box::pin(self.router.locate(*cid)).await?,
         };
         Ok(found.unwrap_or(home))
     }
@@ -247,51 +256,51 @@ impl Reads {
         &self,
         cid: Cid,
         first: PartitionId,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Option<PartitionId>, ClusterError> {
-        if terms.forwarded {
+        if context.forwarded {
             return Ok(None);
         }
-        let is_tie_breaker = self.coordinator.handle.shared.peer.is_tie_breaker();
-        let found = if terms.freshness == Freshness::Strong || is_tie_breaker {
-            Box::pin(self.coordinator.locate(cid)).await?
+        let is_tie_breaker = self.router.handle.shared.peer.is_tie_breaker();
+        let found = if context.freshness == Freshness::Strong || is_tie_breaker {
+            Box::pin(self.router.locate(cid)).await?
         } else {
             // Nothing is waited for: what this node does not hold yet, it has not heard of.
-            self.coordinator.locate_here(&cid)?
+            self.router.locate_here(&cid)?
         };
         Ok(found.filter(|partition| *partition != first))
     }
 
     // ------------------------------------------------------------ how fresh
 
-    /// Returns, with the index, once this node's replica is as fresh as the terms say.
+    /// Returns, with the index, once this node's replica is as fresh as the context say.
     pub(crate) async fn freshen(
         &self,
         partition: PartitionId,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Index, ClusterError> {
-        self.freshen_for(partition, Concern::Everything, terms).await
+        self.freshen_for(partition, ReadScope::Everything, context).await
     }
 
     /// The same where less is read: then the homes of other locks need not answer.
     async fn freshen_for(
         &self,
         partition: PartitionId,
-        concern: Concern<'_>,
-        terms: Terms<'_>,
+        concern: ReadScope<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Index, ClusterError> {
-        let barriers = &self.coordinator.barriers;
-        match terms.freshness {
-            Freshness::Strong => self.coordinator.fresh(partition, terms.mode, concern).await,
+        let barriers = &self.router.barriers;
+        match context.freshness {
+            Freshness::Strong => self.router.fresh(partition, context.mode, concern).await,
             Freshness::Session(_) => {
-                let index = barriers.applied(partition, Index(terms.index(partition))).await?;
-                terms.note(barriers.staleness(partition));
+                let index = barriers.applied(partition, Index(context.index(partition))).await?;
+                context.note(barriers.staleness(partition));
                 Ok(index)
             }
             Freshness::Eventual => {
                 // Taken before the state is read, which is no older.
-                terms.note(barriers.staleness(partition));
-                let hint = self.coordinator.handle.hint(partition.group());
+                context.note(barriers.staleness(partition));
+                let hint = self.router.handle.hint(partition.group());
                 Ok(hint.map_or(Index::ZERO, |hint| hint.applied()))
             }
         }
@@ -301,32 +310,32 @@ impl Reads {
     pub(crate) async fn freshen_those_here(
         &self,
         partitions: impl Iterator<Item = PartitionId>,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<(), ClusterError> {
-        let here = |partition: &PartitionId| self.coordinator.routing.is_here(partition.group());
-        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).collect(), terms).await
+        let here = |partition: &PartitionId| self.router.routing.is_here(partition.group());
+        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).collect(), context).await
     }
 
     /// Each with the nodes whose lives are read there, where nothing else is.
     async fn freshen_all(
         &self,
         partitions: BTreeMap<PartitionId, Option<Vec<Cid>>>,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<(), ClusterError> {
-        if terms.freshness != Freshness::Strong {
+        if context.freshness != Freshness::Strong {
             // An index without a token is that of the entity's partition: the others are read as they are.
-            let terms = terms.elsewhere();
+            let context = context.elsewhere();
             for partition in partitions.into_keys() {
-                self.freshen(partition, terms).await?;
+                self.freshen(partition, context).await?;
             }
             return Ok(());
         }
         let mut waiting = JoinSet::new();
         for (partition, lives) in partitions {
-            let (coordinator, mode) = (Arc::clone(&self.coordinator), terms.mode);
+            let (router, mode) = (Arc::clone(&self.router), context.mode);
             waiting.spawn(async move {
-                coordinator
-                    .fresh(partition, mode, lives.as_deref().map_or(Concern::Everything, Concern::Lives))
+                router
+                    .fresh(partition, mode, lives.as_deref().map_or(ReadScope::Everything, ReadScope::Lives))
                     .await
             });
         }
@@ -342,17 +351,17 @@ impl Reads {
         &self,
         partition: PartitionId,
         cid: Cid,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Option<Found<Entity>>, ClusterError> {
-        if !self.answers_here(partition, terms)? {
-            return Box::pin(remote::entity(self, partition, cid, terms)).await;
+        if !self.answers_here(partition, context)? {
+            return Box::pin(remote::entity(self, partition, cid, context)).await;
         }
-        let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
-        let Some(entity) = self.coordinator.reads.entity(partition, &cid)? else {
-            terms.note_missing(partition, index);
+        let index = self.freshen_for(partition, ReadScope::Entity(cid), context).await?;
+        let Some(entity) = self.router.reads.entity(partition, &cid)? else {
+            context.note_missing(partition, index);
             return Ok(None);
         };
-        let value = self.shown(partition, vec![entity], terms).await?.pop();
+        let value = self.shown(partition, vec![entity], context).await?.pop();
         Ok(value.map(|value| Found { value, partition, index }))
     }
 
@@ -360,13 +369,13 @@ impl Reads {
         &self,
         partition: PartitionId,
         cid: Cid,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Option<Found<Bytes>>, ClusterError> {
-        if !self.answers_here(partition, terms)? {
-            return remote::block(self, partition, cid, terms).await;
+        if !self.answers_here(partition, context)? {
+            return remote::block(self, partition, cid, context).await;
         }
-        let index = self.freshen(partition, terms).await?;
-        let block = self.coordinator.reads.block(partition, &cid)?;
+        let index = self.freshen(partition, context).await?;
+        let block = self.router.reads.block(partition, &cid)?;
         Ok(block.map(|value| Found { value, partition, index }))
     }
 
@@ -375,13 +384,13 @@ impl Reads {
         partition: PartitionId,
         cid: Cid,
         skip: u64,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
-        if !self.answers_here(partition, terms)? {
-            return remote::history(self, partition, cid, skip, terms).await;
+        if !self.answers_here(partition, context)? {
+            return remote::history(self, partition, cid, skip, context).await;
         }
-        let index = self.freshen_for(partition, Concern::Entity(cid), terms).await?;
-        let reads = Arc::clone(&self.coordinator.reads);
+        let index = self.freshen_for(partition, ReadScope::Entity(cid), context).await?;
+        let reads = Arc::clone(&self.router.reads);
         let history = remote::blocking(move || reads.history(partition, &cid, skip)).await?;
         Ok(history.map(|value| Found { value, partition, index }))
     }
@@ -389,14 +398,14 @@ impl Reads {
     async fn local_page(
         &self,
         partition: PartitionId,
-        wanted: Wanted,
+        wanted: ScanFilter,
         resume: Bytes,
         limit: usize,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Page, ClusterError> {
         let mut limit = limit;
         loop {
-            let mut page = self.whole_page(partition, wanted.clone(), resume.clone(), limit, terms).await?;
+            let mut page = self.whole_page(partition, wanted.clone(), resume.clone(), limit, context).await?;
             match fitting(&page) {
                 // What does not fit is read again with the next page, which begins behind this one.
                 fits if fits < page.entities.len() => limit = fits,
@@ -412,24 +421,24 @@ impl Reads {
     pub(crate) async fn whole_page(
         &self,
         partition: PartitionId,
-        wanted: Wanted,
+        wanted: ScanFilter,
         resume: Bytes,
         limit: usize,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Page, ClusterError> {
-        let reads = Arc::clone(&self.coordinator.reads);
+        let reads = Arc::clone(&self.router.reads);
         let page = blocking(move || reads.page(partition, &wanted, &resume, limit)).await?;
-        self.shown_page(partition, page, terms).await
+        self.shown_page(partition, page, context).await
     }
 
     pub(crate) async fn shown_page(
         &self,
         partition: PartitionId,
         page: LocalPage,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Page, ClusterError> {
         Ok(Page {
-            entities: self.shown(partition, page.entities, terms).await?,
+            entities: self.shown(partition, page.entities, context).await?,
             marks: page.marks,
             resume: page.resume,
         })
@@ -438,7 +447,7 @@ impl Reads {
     // ------------------------------------------------------------ all partitions
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        self.coordinator.routing.partitions()
+        self.router.routing.partitions()
     }
 
     // ------------------------------------------------------------ what is visible
@@ -446,10 +455,10 @@ impl Reads {
     pub(crate) async fn visible_edges(
         &self,
         edges: Vec<LocalEdge>,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Vec<LocalEdge>, ClusterError> {
         let ends: Vec<Ends> = edges.iter().map(|edge| edge.ends).collect();
-        let lives = self.targets_live(&ends, terms).await?;
+        let lives = self.targets_live(&ends, context).await?;
         Ok(edges.into_iter().zip(lives).filter_map(|(edge, lives)| lives.then_some(edge)).collect())
     }
 
@@ -458,10 +467,10 @@ impl Reads {
         &self,
         partition: PartitionId,
         entities: Vec<LocalEntity>,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Vec<Entity>, ClusterError> {
         let ends: Vec<Ends> = entities.iter().filter_map(LocalEntity::ends).collect();
-        let mut lives = self.targets_live(&ends, terms).await?.into_iter();
+        let mut lives = self.targets_live(&ends, context).await?.into_iter();
         let show = |entity: LocalEntity| {
             let dangling = entity.ends().is_some() && !lives.next().unwrap_or(false);
             Entity {
@@ -478,8 +487,8 @@ impl Reads {
     }
 
     /// For each edge whether its target lives the life named. Whether its source does was looked at where the edge is.
-    async fn targets_live(&self, ends: &[Ends], terms: Terms<'_>) -> Result<Vec<bool>, ClusterError> {
-        let meta = self.coordinator.routing.meta();
+    async fn targets_live(&self, ends: &[Ends], context: ReadContext<'_>) -> Result<Vec<bool>, ClusterError> {
+        let meta = self.router.routing.meta();
         let mut wanted: BTreeMap<PartitionId, Vec<(Cid, u64)>> = BTreeMap::new();
         for ends in ends {
             let home = meta.map.partition_of(&ends.target.to_bytes());
@@ -489,25 +498,25 @@ impl Reads {
             lives.sort_unstable();
             lives.dedup();
         }
-        let here = wanted.iter().filter(|(partition, _)| self.coordinator.routing.is_here(partition.group()));
+        let here = wanted.iter().filter(|(partition, _)| self.router.routing.is_here(partition.group()));
         let here =
             here.map(|(partition, lives)| (*partition, Some(lives.iter().map(|(cid, _)| *cid).collect())));
-        self.freshen_all(here.collect(), terms).await?;
-        let terms = terms.elsewhere();
+        self.freshen_all(here.collect(), context).await?;
+        let context = context.elsewhere();
         let mut over: BTreeSet<(Cid, u64)> = BTreeSet::new();
         for (partition, lives) in wanted {
-            let is_here = self.coordinator.routing.is_here(partition.group());
-            let found = if is_here && terms.freshness == Freshness::Strong {
-                self.coordinator.reads.live(partition, &lives)?
+            let is_here = self.router.routing.is_here(partition.group());
+            let found = if is_here && context.freshness == Freshness::Strong {
+                self.router.reads.live(partition, &lives)?
             } else {
                 let cids: Vec<Cid> = lives.iter().map(|(cid, _)| *cid).collect();
                 let found = if is_here {
                     // A replica that is behind may not have the node yet.
-                    self.coordinator.reads.generations(partition, &cids)?
+                    self.router.reads.generations(partition, &cids)?
                 } else {
                     // Looking ends up is a question of its own: it may be asked while answering one
                     // that was passed on, and is itself never passed on.
-                    self.look_up(partition, &cids, terms).await?
+                    self.look_up(partition, &cids, context).await?
                 };
                 lives.iter().zip(found).map(|((_, life), found)| *life == found).collect()
             };

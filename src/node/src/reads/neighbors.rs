@@ -2,7 +2,7 @@
 //!
 //! Edges that leave a node live in its partition; those that enter it live with their sources, anywhere.
 //! They are read in this order: the leaving ones, then the entering ones of one partition after the other,
-//! each in the order of its rows. A [`Place`] says how far a reader got, and a page reads on from there: a
+//! each in the order of its rows. A [`NeighborCursor`] says how far a reader got, and a page reads on from there: a
 //! node with a million edges costs each page no more than the page. Every page is as fresh as the caller
 //! wants by itself; what changes between two pages may or may not be seen.
 
@@ -23,22 +23,22 @@ use kotoba_rpc::{
 
 use super::{
     Reads,
+    context::{Freshness, ReadContext},
     remote::{self, blocking},
-    terms::{Freshness, Terms},
 };
 use crate::state::local::LocalEdge;
 
-/// What is asked for.
+/// The edges of a node that a read selects.
 #[derive(Clone, Copy, Debug)]
-pub struct Question<'a> {
+pub struct NeighborQuery<'a> {
     pub node: Cid,
     pub direction: Direction,
     pub label: Option<&'a str>,
 }
 
-/// Where in a node's edges a reader is.
+/// A reader's position among a node's edges.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct NeighborCursor {
     side: Side,
     partition: PartitionId,
     /// The last row that was read there; empty before the first.
@@ -57,10 +57,10 @@ pub struct NeighborPage {
     pub neighbors: Vec<Neighbor>,
     /// Where the next page begins; `None`: there is none. A page that is not the last may be short, or
     /// empty.
-    pub resume: Option<Place>,
+    pub resume: Option<NeighborCursor>,
 }
 
-impl Place {
+impl NeighborCursor {
     fn start(side: Side, partition: PartitionId) -> Self {
         Self { side, partition, after: Bytes::new() }
     }
@@ -128,12 +128,12 @@ impl Reads {
     /// asked does not answer.
     pub async fn neighbors(
         &self,
-        question: Question<'_>,
-        terms: Terms<'_>,
+        question: NeighborQuery<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Vec<Neighbor>, ClusterError> {
         let (mut neighbors, mut from) = (Vec::new(), None);
         loop {
-            let page = self.neighbors_page(question, from, ANSWER_NEIGHBORS_MAX, terms).await?;
+            let page = self.neighbors_page(question, from, ANSWER_NEIGHBORS_MAX, context).await?;
             neighbors.extend(page.neighbors);
             if neighbors.len() > NEIGHBORS_MAX {
                 let what = format!("node {} has more than {NEIGHBORS_MAX} neighbours", question.node);
@@ -150,13 +150,13 @@ impl Reads {
     /// The first neighbours, and whether there are more.
     pub(super) async fn first_neighbors(
         &self,
-        question: Question<'_>,
+        question: NeighborQuery<'_>,
         limit: usize,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<(Vec<Neighbor>, bool), ClusterError> {
         let (mut neighbors, mut from) = (Vec::new(), None);
         loop {
-            let page = self.neighbors_page(question, from, limit - neighbors.len(), terms).await?;
+            let page = self.neighbors_page(question, from, limit - neighbors.len(), context).await?;
             neighbors.extend(page.neighbors);
             from = page.resume;
             if from.is_none() || neighbors.len() >= limit {
@@ -171,28 +171,30 @@ impl Reads {
     /// Where there is no such node, or somebody who has to be asked does not answer.
     pub async fn neighbors_page(
         &self,
-        question: Question<'_>,
-        from: Option<Place>,
+        question: NeighborQuery<'_>,
+        from: Option<NeighborCursor>,
         limit: usize,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<NeighborPage, ClusterError> {
         let home = self.home(&question.node);
         // A session's index is of the partition that is named, else of the node's.
-        let indexed = terms.partition.unwrap_or(home);
-        let terms_in = |partition| if partition == indexed { terms } else { terms.elsewhere() };
-        if !terms.forwarded {
-            self.check_is_node(question.node, Terms { partition: Some(home), ..terms_in(home) }).await?;
+        let indexed = context.partition.unwrap_or(home);
+        let terms_in = |partition| if partition == indexed { context } else { context.elsewhere() };
+        if !context.forwarded {
+            self.check_is_node(question.node, ReadContext { partition: Some(home), ..terms_in(home) })
+                .await?;
         }
-        let mut places = self.places(question.direction, home, from, terms)?.into_iter();
+        let mut places = self.places(question.direction, home, from, context)?.into_iter();
         let mut page = NeighborPage { neighbors: Vec::new(), resume: None };
         let (mut bytes, mut entering_is_fresh) = (0, false);
         while let Some(place) = places.next() {
             if place.side == Side::Entering && !entering_is_fresh {
                 entering_is_fresh = true;
                 let partitions = std::iter::once(&place).chain(places.as_slice());
-                self.freshen_those_here(partitions.map(|place| place.partition), terms).await?;
+                self.freshen_those_here(partitions.map(|place| place.partition), context).await?;
             }
-            let room = Room { neighbors: limit - page.neighbors.len(), bytes: ANSWER_BYTES_MAX - bytes };
+            let room =
+                PageBudget { neighbors: limit - page.neighbors.len(), bytes: ANSWER_BYTES_MAX - bytes };
             let found = self.neighbors_at(question, &place, room, terms_in(place.partition)).await?;
             let more: usize = found.neighbors.iter().map(weight).sum();
             if !page.neighbors.is_empty() && bytes + more > ANSWER_BYTES_MAX + NEIGHBOR_BYTES_MAX {
@@ -214,8 +216,8 @@ impl Reads {
         Ok(page)
     }
 
-    async fn check_is_node(&self, cid: Cid, terms: Terms<'_>) -> Result<(), ClusterError> {
-        let found = self.entity(cid, terms).await?;
+    async fn check_is_node(&self, cid: Cid, context: ReadContext<'_>) -> Result<(), ClusterError> {
+        let found = self.entity(cid, context).await?;
         let (code, what) = match found.map(|found| found.value.kind) {
             Some(EntityKind::Node { .. }) => return Ok(()),
             Some(EntityKind::Edge { .. }) => (ErrorCode::WrongKind, format!("{cid} is no node but an edge")),
@@ -229,17 +231,17 @@ impl Reads {
         &self,
         direction: Direction,
         home: PartitionId,
-        from: Option<Place>,
-        terms: Terms<'_>,
-    ) -> Result<Vec<Place>, ClusterError> {
-        let only = terms.partition.filter(|_| terms.forwarded);
+        from: Option<NeighborCursor>,
+        context: ReadContext<'_>,
+    ) -> Result<Vec<NeighborCursor>, ClusterError> {
+        let only = context.partition.filter(|_| context.forwarded);
         let mut places = Vec::new();
         if direction != Direction::In && only.is_none_or(|only| only == home) {
-            places.push(Place::start(Side::Leaving, home));
+            places.push(NeighborCursor::start(Side::Leaving, home));
         }
         if direction != Direction::Out {
             let all = self.partitions().filter(|partition| only.is_none_or(|only| only == *partition));
-            places.extend(all.map(|partition| Place::start(Side::Entering, partition)));
+            places.extend(all.map(|partition| NeighborCursor::start(Side::Entering, partition)));
         }
         let Some(from) = from else { return Ok(places) };
         let Some(at) = places.iter().position(|place| place.is_of(&from)) else {
@@ -253,42 +255,42 @@ impl Reads {
     /// The neighbours of one side in one partition, from a place on.
     async fn neighbors_at(
         &self,
-        question: Question<'_>,
-        place: &Place,
-        room: Room,
-        terms: Terms<'_>,
+        question: NeighborQuery<'_>,
+        place: &NeighborCursor,
+        room: PageBudget,
+        context: ReadContext<'_>,
     ) -> Result<NeighborPage, ClusterError> {
         let partition = place.partition;
-        if !self.answers_here(partition, terms)? {
-            let question = Question { direction: place.side.direction(), ..question };
-            return remote::neighbors(self, question, place, room.neighbors, terms).await;
+        if !self.answers_here(partition, context)? {
+            let question = NeighborQuery { direction: place.side.direction(), ..question };
+            return remote::neighbors(self, question, place, room.neighbors, context).await;
         }
-        if place.side == Side::Leaving || matches!(terms.freshness, Freshness::Session(_)) {
-            self.freshen(partition, terms).await?;
+        if place.side == Side::Leaving || matches!(context.freshness, Freshness::Session(_)) {
+            self.freshen(partition, context).await?;
         }
         let page = read::Page {
             after: (!place.after.is_empty()).then(|| place.after.to_vec()),
             bytes: room.bytes.max(1),
             ..read::Page::first(room.neighbors)
         };
-        let (reads, side, node) = (Arc::clone(&self.coordinator.reads), place.side, question.node);
+        let (reads, side, node) = (Arc::clone(&self.router.reads), place.side, question.node);
         let label = question.label.map(str::to_owned);
         let found = blocking(move || match side {
             Side::Leaving => reads.out_edges(partition, &node, label.as_deref(), &page),
             Side::Entering => reads.in_edges(partition, &node, label.as_deref(), &page),
         })
         .await?;
-        let edges = self.visible_edges(found.items, terms).await?;
+        let edges = self.visible_edges(found.items, context).await?;
         Ok(NeighborPage {
             neighbors: edges.into_iter().map(|edge| side.neighbor(edge)).collect(),
-            resume: found.resume.map(|after| Place { after: after.into(), ..place.clone() }),
+            resume: found.resume.map(|after| NeighborCursor { after: after.into(), ..place.clone() }),
         })
     }
 }
 
 /// What still fits into a page.
 #[derive(Clone, Copy, Debug)]
-struct Room {
+struct PageBudget {
     neighbors: usize,
     bytes: usize,
 }
@@ -309,12 +311,12 @@ mod tests {
     fn a_place_comes_back_as_it_went_out() {
         let after = Bytes::from_static(b"a row");
         for side in [Side::Leaving, Side::Entering] {
-            let place = Place { side, partition: PartitionId(258), after: after.clone() };
-            assert_eq!(Place::from_bytes(&place.to_bytes()).unwrap(), Some(place));
+            let place = NeighborCursor { side, partition: PartitionId(258), after: after.clone() };
+            assert_eq!(NeighborCursor::from_bytes(&place.to_bytes()).unwrap(), Some(place));
         }
-        assert_eq!(Place::from_bytes(&Bytes::new()).unwrap(), None);
+        assert_eq!(NeighborCursor::from_bytes(&Bytes::new()).unwrap(), None);
         for nonsense in [&b"\x02\0\0\0\0"[..], b"\0\0\0\0", b"\x01"] {
-            let refused = Place::from_bytes(&Bytes::copy_from_slice(nonsense)).unwrap_err();
+            let refused = NeighborCursor::from_bytes(&Bytes::copy_from_slice(nonsense)).unwrap_err();
             assert_eq!(refused.code(), ErrorCode::MalformedValue);
         }
     }

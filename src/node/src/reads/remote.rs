@@ -21,22 +21,22 @@ use kotoba_runtime::tasks;
 
 use super::{
     Found, Page, Reads,
-    neighbors::{NeighborPage, Place, Question},
-    terms::Terms,
+    context::ReadContext,
+    neighbors::{NeighborCursor, NeighborPage, NeighborQuery},
 };
-use crate::state::local::Wanted;
+use crate::state::local::ScanFilter;
 
 /// Asks a node that has the partition: `$call` of the service that applications use.
 macro_rules! ask {
     ($reads:expr, $partition:expr, $call:ident, $request:expr) => {{
-        let (coordinator, request) = (&$reads.coordinator, $request);
-        coordinator
+        let (router, request) = (&$reads.router, $request);
+        router
             .ask($partition, |address| {
-                let (client, request) = (coordinator.channels.cluster(&address), request.clone());
+                let (client, request) = (router.channels.cluster(&address), request.clone());
                 async move {
                     let mut client = client?;
                     let call = |request| async move { client.$call(request).await };
-                    let answer = net::within(coordinator.deadline, request, call).await;
+                    let answer = net::within(router.deadline, request, call).await;
                     answer.map(tonic::Response::into_inner).map_err(|status| errors::of_status(&status))
                 }
             })
@@ -48,15 +48,15 @@ pub(super) async fn entity(
     reads: &Reads,
     partition: PartitionId,
     cid: Cid,
-    terms: Terms<'_>,
+    context: ReadContext<'_>,
 ) -> Result<Option<Found<Entity>>, ClusterError> {
     let request =
-        v1::GetEntityRequest { cid: cid.to_string(), options: Some(terms.to_wire(partition)), id: 0 };
+        v1::GetEntityRequest { cid: cid.to_string(), options: Some(context.to_wire(partition)), id: 0 };
     let response = ask!(reads, partition, get_entity, request)?;
-    terms.note_wire(response.staleness);
+    context.note_wire(response.staleness);
     let index = Index(response.log_index);
     let Some(entity) = response.entity.filter(|_| response.found) else {
-        terms.note_missing(partition, index);
+        context.note_missing(partition, index);
         return Ok(None);
     };
     Ok(Some(Found { value: entity_from_wire(entity, partition)?, partition, index }))
@@ -66,11 +66,11 @@ pub(super) async fn block(
     reads: &Reads,
     partition: PartitionId,
     cid: Cid,
-    terms: Terms<'_>,
+    context: ReadContext<'_>,
 ) -> Result<Option<Found<Bytes>>, ClusterError> {
-    let request = v1::GetBlockRequest { cid: cid.to_string(), options: Some(terms.to_wire(partition)) };
+    let request = v1::GetBlockRequest { cid: cid.to_string(), options: Some(context.to_wire(partition)) };
     let response = ask!(reads, partition, get_block, request)?;
-    terms.note_wire(response.staleness);
+    context.note_wire(response.staleness);
     Ok(response.found.then_some(Found { value: response.block, partition, index: Index::ZERO }))
 }
 
@@ -79,11 +79,12 @@ pub(super) async fn history(
     partition: PartitionId,
     cid: Cid,
     skip: u64,
-    terms: Terms<'_>,
+    context: ReadContext<'_>,
 ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
-    let request = v1::HistoryRequest { cid: cid.to_string(), options: Some(terms.to_wire(partition)), skip };
+    let request =
+        v1::HistoryRequest { cid: cid.to_string(), options: Some(context.to_wire(partition)), skip };
     let response = ask!(reads, partition, history, &request)?;
-    terms.note_wire(response.staleness);
+    context.note_wire(response.staleness);
     let versions = response.versions.into_iter().map(version_from_wire).collect::<Result<_, _>>()?;
     let value = HistoryPage { versions, total: response.total };
     Ok(response.found.then_some(Found { value, partition, index: Index::ZERO }))
@@ -91,26 +92,26 @@ pub(super) async fn history(
 
 pub(super) async fn neighbors(
     reads: &Reads,
-    question: Question<'_>,
-    place: &Place,
+    question: NeighborQuery<'_>,
+    place: &NeighborCursor,
     limit: usize,
-    terms: Terms<'_>,
+    context: ReadContext<'_>,
 ) -> Result<NeighborPage, ClusterError> {
     let partition = place.partition();
     let request = v1::NeighborsRequest {
         cid: question.node.to_string(),
         direction: direction_to_wire(question.direction).into(),
         label: question.label.unwrap_or_default().to_owned(),
-        options: Some(terms.to_wire(partition)),
+        options: Some(context.to_wire(partition)),
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
         resume: place.to_bytes(),
     };
     let response = ask!(reads, partition, neighbors, &request)?;
-    terms.note_wire(response.staleness);
+    context.note_wire(response.staleness);
     let neighbors = response.neighbors.into_iter().map(neighbor_from_wire);
     Ok(NeighborPage {
         neighbors: neighbors.collect::<Result<_, _>>()?,
-        resume: Place::from_bytes(&response.resume)?,
+        resume: NeighborCursor::from_bytes(&response.resume)?,
     })
 }
 
@@ -120,16 +121,16 @@ pub(super) async fn search(
     query: &Query,
     resume: Bytes,
     limit: usize,
-    terms: Terms<'_>,
+    context: ReadContext<'_>,
 ) -> Result<(Vec<Entity>, Option<Bytes>), ClusterError> {
     let request = v1::QueryRequest {
         query: Some(query_to_wire(query)),
-        options: Some(terms.to_wire(partition)),
+        options: Some(context.to_wire(partition)),
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
         resume,
     };
     let response = ask!(reads, partition, query, request)?;
-    terms.note_wire(response.staleness);
+    context.note_wire(response.staleness);
     let entities = response.entities.into_iter().map(|entity| entity_from_wire(entity, partition));
     let resume = Some(response.resume).filter(|resume| !resume.is_empty());
     Ok((entities.collect::<Result<_, _>>()?, resume))
@@ -138,26 +139,26 @@ pub(super) async fn search(
 pub(super) async fn page(
     reads: &Reads,
     partition: PartitionId,
-    wanted: Wanted,
+    wanted: ScanFilter,
     resume: Bytes,
     limit: usize,
-    terms: Terms<'_>,
+    context: ReadContext<'_>,
 ) -> Result<Page, ClusterError> {
     let (kind, keys) = match wanted {
-        Wanted::Kind(kind) => (Some(kind), Vec::new()),
-        Wanted::Keys(keys) => (Some(Kind::Node), keys.into_iter().collect()),
-        Wanted::All | Wanted::Property { .. } | Wanted::Label(_) => (None, Vec::new()),
+        ScanFilter::Kind(kind) => (Some(kind), Vec::new()),
+        ScanFilter::Keys(keys) => (Some(Kind::Node), keys.into_iter().collect()),
+        ScanFilter::All | ScanFilter::Property { .. } | ScanFilter::Label(_) => (None, Vec::new()),
     };
     let request = v1::ScanRequest {
         keys,
         partition: partition.0,
         resume,
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
-        options: Some(terms.to_wire(partition)),
+        options: Some(context.to_wire(partition)),
         kind: kind.map_or("", Kind::name).to_owned(),
     };
     let response = ask!(reads, partition, scan, request)?;
-    terms.note_wire(response.staleness);
+    context.note_wire(response.staleness);
     let entities = response.entities.into_iter().map(|entity| entity_from_wire(entity, partition));
     let marks =
         response.marks.into_iter().map(|(cid, marks)| Ok((convert::cid(&cid)?, marks_from_wire(marks))));

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 
 use super::{
     PAGE_ENTITIES, Reads,
+    context::ReadContext,
     remote::{self, blocking},
-    terms::Terms,
 };
-use crate::state::local::{LocalPage, Wanted};
+use crate::state::local::{LocalPage, ScanFilter};
 
 /// Where a search goes on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,8 +58,7 @@ impl Ahead {
         if self.0.as_ref().is_some_and(|(begun, _)| *begun == partition) {
             return;
         }
-        let (from, wanted, mut reading) =
-            (Arc::clone(&reads.coordinator.reads), wanted(query), JoinSet::new());
+        let (from, wanted, mut reading) = (Arc::clone(&reads.router.reads), wanted(query), JoinSet::new());
         reading.spawn(blocking(move || from.page(partition, &wanted, &[], PAGE_ENTITIES)));
         self.0 = Some((partition, reading));
     }
@@ -88,12 +87,12 @@ impl Reads {
         resume: &[u8],
         limit: usize,
         patience: Option<Duration>,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<QueryResult, ClusterError> {
         let limit = if limit == 0 { ANSWER_ENTITIES_MAX } else { limit.min(ANSWER_ENTITIES_MAX) };
         let partitions: Vec<PartitionId> = self.partitions().collect();
         let mut at = Position::from_bytes(resume, u32::try_from(partitions.len()).unwrap_or(u32::MAX))?;
-        let only = terms.partition.filter(|_| terms.forwarded);
+        let only = context.partition.filter(|_| context.forwarded);
         if let Some(partition) = only.filter(|only| *only != at.partition) {
             at = Position { partition, after: Bytes::new() };
         }
@@ -102,27 +101,27 @@ impl Reads {
             Some(only) => *partition == only,
             None => *partition >= at.partition,
         });
-        let here = concerned.filter(|partition| self.coordinator.routing.is_here(partition.group()));
+        let here = concerned.filter(|partition| self.router.routing.is_here(partition.group()));
         let mut fresh: BTreeSet<PartitionId> = here.collect();
-        self.freshen_those_here(fresh.iter().copied(), terms).await?;
+        self.freshen_those_here(fresh.iter().copied(), context).await?;
 
         let last = only.map_or_else(|| self.partitions().last(), Some);
         let mut found = Matches { entities: Vec::new(), known: BTreeSet::new(), bytes: 0, limit };
         let (mut size, mut ahead) = (PAGE_ENTITIES, Ahead::default());
         loop {
             // A replica may have come here meanwhile.
-            if self.answers_here(at.partition, terms)? && fresh.insert(at.partition) {
-                self.freshen(at.partition, terms).await?;
+            if self.answers_here(at.partition, context)? && fresh.insert(at.partition) {
+                self.freshen(at.partition, context).await?;
             }
             let begun = match at.after.is_empty() && size == PAGE_ENTITIES {
                 true => ahead.take(at.partition).await.transpose()?,
                 false => None,
             };
             let next = PartitionId(at.partition.0 + 1);
-            if only.is_none() && fresh.contains(&next) && self.answers_here(next, terms)? {
+            if only.is_none() && fresh.contains(&next) && self.answers_here(next, context)? {
                 ahead.begin(self, query, next);
             }
-            let part = self.part(query, &at, size, begun, &found, terms).await?;
+            let part = self.part(query, &at, size, begun, &found, context).await?;
             match part.overflows_at {
                 Some(0) => return Ok(found.into_result(Some(&at))),
                 // What comes before is still wanted.
@@ -153,15 +152,15 @@ impl Reads {
         size: usize,
         begun: Option<LocalPage>,
         before: &Matches,
-        terms: Terms<'_>,
+        context: ReadContext<'_>,
     ) -> Result<Part, ClusterError> {
         let Position { partition, after } = at.clone();
-        if !self.answers_here(partition, terms)? {
+        if !self.answers_here(partition, context)? {
             let resume = if after.is_empty() { Bytes::new() } else { at.to_bytes() };
             // Asked for one entity alone it would tell an edge without the node that it leaves.
             let least = if matches!(query, Query::ByLabel(_)) && !before.entities.is_empty() { 2 } else { 1 };
             let limit = before.limit.saturating_sub(before.entities.len()).max(least);
-            let (mut found, resume) = remote::search(self, partition, query, resume, limit, terms).await?;
+            let (mut found, resume) = remote::search(self, partition, query, resume, limit, context).await?;
             // A node comes with each part of its edges.
             found.retain(|entity| !before.known.contains(&entity.cid));
             let fits = before.has_room_for(found.len(), bytes_of(&found));
@@ -170,8 +169,8 @@ impl Reads {
             return Ok(Part { found, overflows_at, after });
         }
         let page = match begun {
-            Some(page) => self.shown_page(partition, page, terms).await?,
-            None => self.whole_page(partition, wanted(query), after, size, terms).await?,
+            Some(page) => self.shown_page(partition, page, context).await?,
+            None => self.whole_page(partition, wanted(query), after, size, context).await?,
         };
         let (mut found, mut bytes) = (Vec::new(), 0);
         for (at, entity) in page.entities.into_iter().enumerate() {
@@ -182,8 +181,8 @@ impl Reads {
             if let (Query::ByLabel(_), EntityKind::Edge { source, .. }) = (query, &entity.kind) {
                 let is_known =
                     before.known.contains(source) || found.iter().any(|node: &Entity| node.cid == *source);
-                if !is_known && let Some(node) = self.coordinator.reads.entity(partition, source)? {
-                    found.extend(self.shown(partition, vec![node], terms).await?);
+                if !is_known && let Some(node) = self.router.reads.entity(partition, source)? {
+                    found.extend(self.shown(partition, vec![node], context).await?);
                 }
             }
             found.push(entity);
@@ -237,11 +236,13 @@ fn bytes_of(entities: &[Entity]) -> usize {
 }
 
 /// What a partition is scanned for.
-fn wanted(query: &Query) -> Wanted {
+fn wanted(query: &Query) -> ScanFilter {
     match query {
-        Query::ByLabel(label) => Wanted::Label(label.clone()),
-        Query::ByProperty { name, value } => Wanted::Property { name: name.clone(), value: value.clone() },
-        Query::Get(_) | Query::Neighbors { .. } => Wanted::All,
+        Query::ByLabel(label) => ScanFilter::Label(label.clone()),
+        Query::ByProperty { name, value } => {
+            ScanFilter::Property { name: name.clone(), value: value.clone() }
+        }
+        Query::Get(_) | Query::Neighbors { .. } => ScanFilter::All,
     }
 }
 

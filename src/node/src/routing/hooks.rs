@@ -8,12 +8,12 @@ use kotoba_consensus::{
     placement::PartitionId,
     raft::{Index, ReadMode},
 };
-use kotoba_graph::transaction::Concern;
+use kotoba_graph::transaction::ReadScope;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Holder;
 use tokio::sync::oneshot;
 
-use super::Coordinator;
+use super::Router;
 use crate::handle::timestamp_age::Refresh;
 
 /// A request to the node's transactions.
@@ -32,7 +32,7 @@ pub enum TransactionHook {
 /// The reply channel of a hook.
 pub type Reply = oneshot::Sender<Result<(), ClusterError>>;
 
-impl Coordinator {
+impl Router {
     /// Returns once this node's replica can serve a linearizable read of `concern`.
     ///
     /// A transaction is acknowledged when its primary has committed it, and may then still have intents in other partitions.
@@ -40,7 +40,7 @@ impl Coordinator {
         &self,
         partition: PartitionId,
         mode: ReadMode,
-        concern: Concern<'_>,
+        concern: ReadScope<'_>,
     ) -> Result<Index, ClusterError> {
         let index = self.barriers.fresh(partition, mode).await?;
         let holders = self.reads.holders(partition, concern)?;

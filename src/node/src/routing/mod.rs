@@ -1,6 +1,6 @@
 //! Where a request goes: any node takes any request.
 //!
-//! The coordinator finds the partition of an entity, and the nodes that can answer for it. It holds no state a request
+//! The router finds the partition of an entity, and the nodes that can answer for it. It holds no state a request
 //! depends on; what it remembers are hints ([`hints`]) and facts that never change ([`locations`]).
 
 pub(crate) mod barrier;
@@ -27,7 +27,7 @@ use kotoba_consensus::{
     placement::{PartitionId, health::TICK},
     raft::{GroupId, PeerId, ReadMode},
 };
-use kotoba_graph::{Block, Cid, transaction::Concern};
+use kotoba_graph::{Block, Cid, transaction::ReadScope};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{self, channels::Channels},
@@ -38,9 +38,9 @@ use locations::{Locations, Targets};
 
 use crate::{handle::NodeHandle, peers::Peers, state::local::LocalReads};
 
-/// Brings requests to where they can be carried out.
+/// Routes each request to a node that can serve it.
 #[derive(Debug)]
-pub struct Coordinator {
+pub struct Router {
     pub handle: NodeHandle,
     pub routing: Arc<Routing>,
     pub peers: Peers,
@@ -53,14 +53,14 @@ pub struct Coordinator {
     pub hooks: OnceLock<tokio::sync::mpsc::UnboundedSender<(hooks::TransactionHook, hooks::Reply)>>,
 }
 
-impl Coordinator {
+impl Router {
     /// Whether the cluster may have transactions although this node knows no such level: it does not hold the level down.
     pub fn may_have_missed_transactions(&self) -> bool {
         let needed = FeatureLevel::TRANSACTIONS;
         self.handle.shared.level() < needed && self.peers.offered_level() >= needed
     }
 
-    /// A coordinator that gives each request `deadline`.
+    /// A router that gives each request `deadline`.
     pub(crate) fn new(
         handle: NodeHandle,
         routing: Arc<Routing>,
@@ -154,7 +154,7 @@ impl Coordinator {
         cids: Vec<Cid>,
     ) -> Result<Vec<u64>, ClusterError> {
         if self.routing.keeps_up(partition.group()) {
-            self.fresh(partition, ReadMode::Index, Concern::Lives(&cids)).await?;
+            self.fresh(partition, ReadMode::Index, ReadScope::Lives(&cids)).await?;
             return self.reads.generations(partition, &cids);
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
@@ -169,7 +169,7 @@ impl Coordinator {
     ) -> Result<Vec<u64>, ClusterError> {
         let (cids, numbers): (Vec<_>, _) = targets.iter().copied().unzip();
         if self.routing.keeps_up(partition.group()) {
-            self.fresh(partition, ReadMode::Index, Concern::Lives(&cids)).await?;
+            self.fresh(partition, ReadMode::Index, ReadScope::Lives(&cids)).await?;
             return self.reads.target_lives(partition, &targets);
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
@@ -228,7 +228,7 @@ impl Coordinator {
             let Some(address) = self.routing.address(peer) else { continue };
             match self.unless_silent(peer, Box::pin(question(address))).await {
                 Ok(answer) => return Ok(answer),
-                Err(error) if errors::is_passing(&error) => {
+                Err(error) if errors::is_transient(&error) => {
                     self.routing.distrust(group, peer);
                     last = error;
                 }
@@ -248,8 +248,8 @@ impl Coordinator {
         }
         let mut questions = JoinSet::new();
         for partition in self.routing.partitions() {
-            let coordinator = Arc::clone(self);
-            questions.spawn(async move { (partition, coordinator.block(partition, cid).await) });
+            let router = Arc::clone(self);
+            questions.spawn(async move { (partition, router.block(partition, cid).await) });
         }
         let mut failure = None;
         while let Some(answer) = questions.join_next().await {
@@ -347,7 +347,7 @@ impl Coordinator {
             if let Ok(Some(block)) = self.reads.block(partition, &cid) {
                 return Ok(Some(block));
             }
-            self.fresh(partition, ReadMode::Index, Concern::Everything).await?;
+            self.fresh(partition, ReadMode::Index, ReadScope::Everything).await?;
             return self.reads.block(partition, &cid);
         }
         let request = GetBlockRequest {
@@ -385,6 +385,6 @@ pub(crate) struct EdgePlace {
 
 fn not_everywhere(cid: &Cid, partition: PartitionId, error: &ClusterError) -> ClusterError {
     let what = format!("{cid} was not found, but partition {} did not answer: {}", partition.0, error.what());
-    let code = if errors::is_passing(error) { ErrorCode::Unavailable } else { error.code() };
+    let code = if errors::is_transient(error) { ErrorCode::Unavailable } else { error.code() };
     ClusterError::new(code, what)
 }

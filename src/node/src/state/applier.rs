@@ -17,7 +17,7 @@ use kotoba_consensus::{
     placement::{MetaGroup, MetaState},
     raft::{GroupId, GroupMap, Index, SnapshotMeta, WriteToken},
 };
-use kotoba_graph::{LivingNodes, VerifyId, snapshot::ImportError};
+use kotoba_graph::{SharedLiveNodes, VerifyId, snapshot::ImportError};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
@@ -147,7 +147,7 @@ pub(crate) struct Applier<S: GraphStore> {
     applied: GroupMap<Index>,
     /// How far the states were when the store had committed so much.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
-    living: Arc<LivingNodes>,
+    living: Arc<SharedLiveNodes>,
     reader: NodeLogReader,
     views: Arc<KeptViews<S::View>>,
     shared: Arc<Shared>,
@@ -160,7 +160,7 @@ pub(crate) type Report = Box<dyn Fn(ApplyEvent) + Send>;
 impl<S: GraphStore> Applier<S> {
     pub(crate) fn new(
         store: S,
-        living: LivingNodes,
+        living: SharedLiveNodes,
         reader: NodeLogReader,
         views: Arc<KeptViews<S::View>>,
         shared: Arc<Shared>,
@@ -421,7 +421,7 @@ mod tests {
     fn entries_behind_those_that_failed_are_not_applied() {
         let (directory, store, group) = (tempfile::tempdir().unwrap(), MemoryStore::new(), GroupId(1));
         let reader = NodeLogReader::new(OsDisk::open(directory.path()).unwrap(), LogId([1; 16]));
-        let living = LivingNodes::new(1 << 20);
+        let living = SharedLiveNodes::new(1 << 20);
         let mut applier =
             Applier::new(store.clone(), living, reader, Arc::default(), shared(&["a"]), Box::new(drop));
         let apply = |index| {
@@ -455,7 +455,7 @@ mod tests {
                 done.answer();
             }
         });
-        let (store, living) = (Failing::after(&store, 1), LivingNodes::new(1 << 20));
+        let (store, living) = (Failing::after(&store, 1), SharedLiveNodes::new(1 << 20));
         let mut applier = Applier::new(store, living, reader, Arc::default(), shared(&["a"]), report);
         let (to, mut answers) = tokio::sync::mpsc::unbounded_channel();
         let entry = |index: u64| {

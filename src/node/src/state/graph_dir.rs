@@ -10,7 +10,7 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_graph::{self as graph, GraphMachine, LivingNodes, watch::Watched};
+use kotoba_graph::{self as graph, GraphMachine, SharedLiveNodes, watch::CachingStore};
 use kotoba_rpc::types::config::StoreTuning;
 use kotoba_storage::graph_store::{FjallStore, GraphStore, StoreError, TablesOptions, TablesStore};
 use tokio::time::Instant;
@@ -30,8 +30,8 @@ fn failed(action: &'static str) -> impl Fn(io::Error) -> StoreError {
 const LIVING_SHARE: u64 = 2;
 
 /// Where the state machines remember living nodes.
-pub(crate) fn living_nodes(tuning: &StoreTuning) -> LivingNodes {
-    LivingNodes::new(usize::try_from(tuning.cache_bytes / LIVING_SHARE).unwrap_or(usize::MAX))
+pub(crate) fn living_nodes(tuning: &StoreTuning) -> SharedLiveNodes {
+    SharedLiveNodes::new(usize::try_from(tuning.cache_bytes / LIVING_SHARE).unwrap_or(usize::MAX))
 }
 
 /// Opens the graph store of a data directory, or begins it. Where it is damaged it is kept beside an empty one: the node's
@@ -95,7 +95,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
                 old.len()
             );
         }
-        match GraphMachine::open(&Watched::new(store.clone()), group) {
+        match GraphMachine::open(&CachingStore::new(store.clone()), group) {
             Ok(_) | Err(StoreError::Damaged(_)) => {}
             Err(error) => return Err(error),
         }

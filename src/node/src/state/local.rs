@@ -13,7 +13,7 @@ use kotoba_graph::{
     history::{Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{HistoryPage, Page, PageOf},
-    transaction::{Concern, Left},
+    transaction::{Left, ReadScope},
     watch::{CacheLoad, CachedTable},
 };
 use kotoba_rpc::error::ClusterError;
@@ -62,7 +62,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn page(
         &self,
         partition: PartitionId,
-        wanted: &Wanted,
+        wanted: &ScanFilter,
         resume: &[u8],
         limit: usize,
     ) -> Result<LocalPage, ClusterError>;
@@ -129,8 +129,11 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         Ok(true)
     }
     /// The transactions whose locks may hide something from a reader.
-    fn holders(&self, partition: PartitionId, concern: Concern<'_>)
-    -> Result<BTreeSet<Holder>, ClusterError>;
+    fn holders(
+        &self,
+        partition: PartitionId,
+        concern: ReadScope<'_>,
+    ) -> Result<BTreeSet<Holder>, ClusterError>;
     /// What transactions have left.
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
     /// The partition's clock.
@@ -150,7 +153,7 @@ pub enum BackupFormat {
 
 /// Which entities a scan is for.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Wanted {
+pub enum ScanFilter {
     /// All that live.
     All,
     /// All nodes, or all edges.

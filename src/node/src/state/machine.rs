@@ -7,7 +7,7 @@ use kotoba_consensus::{
     placement::MetaGroup,
     raft::{GroupId, Index, Position},
 };
-use kotoba_graph::{self as graph, Applied, GraphMachine, LivingNodes, Told};
+use kotoba_graph::{self as graph, Applied, ApplyResult, GraphMachine, SharedLiveNodes};
 use kotoba_storage::{
     graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError},
     wal::{Entry, EntryKind},
@@ -108,7 +108,7 @@ impl<S: GraphStore> Machine<S> {
     }
 
     /// Remembers living nodes together with other machines.
-    pub(crate) fn remember_in(&mut self, nodes: &Arc<LivingNodes>) {
+    pub(crate) fn remember_in(&mut self, nodes: &Arc<SharedLiveNodes>) {
         if let Kind::Graph(machine) = &mut self.kind {
             machine.remember_in(Arc::clone(nodes));
         }
@@ -222,22 +222,22 @@ fn apply_graph<S: GraphStore>(
         }
         done += 1;
         match told {
-            Told::Operation(outcome, report) => tell(index, AppliedOutcome::Graph(outcome, report)),
-            Told::Transaction(answer) => tell(index, AppliedOutcome::Transaction(answer)),
-            Told::Verify(id) => {
+            ApplyResult::Operation(outcome, report) => tell(index, AppliedOutcome::Graph(outcome, report)),
+            ApplyResult::Transaction(answer) => tell(index, AppliedOutcome::Transaction(answer)),
+            ApplyResult::Verify(id) => {
                 tell(index, AppliedOutcome::Verify);
                 verify = Some((index, id));
             }
-            Told::Nothing => {}
+            ApplyResult::Nothing => {}
         }
     })?;
     Ok((done, Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock() }))
 }
 
-fn commit_timestamp(told: &Told) -> Option<Timestamp> {
+fn commit_timestamp(told: &ApplyResult) -> Option<Timestamp> {
     match told {
-        Told::Operation(Ok(_), report) => Some(report.number),
-        Told::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) => Some(*at),
+        ApplyResult::Operation(Ok(_), report) => Some(report.number),
+        ApplyResult::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) => Some(*at),
         _ => None,
     }
 }

@@ -11,8 +11,8 @@ use kotoba_graph::{
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf},
     sample, snapshot,
-    transaction::{Concern, Left},
-    watch::{CacheLoad, CachedTable, Watched},
+    transaction::{Left, ReadScope},
+    watch::{CacheLoad, CachedTable, CachingStore},
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -23,7 +23,7 @@ use kotoba_storage::graph_store::{GraphStore, ReadView, StoreError};
 use kotoba_txn::{Holder, Timestamp};
 
 use super::local::{
-    BackupFormat, Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, Wanted,
+    BackupFormat, Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, ScanFilter,
 };
 
 /// Rows that a scan looks at before whoever asked can call it off: some 50 ms.
@@ -33,7 +33,7 @@ const READ_BYTES_MAX: usize = ANSWER_BYTES_MAX / 8 * 7;
 
 /// Reads from a graph store. A replica may leave this node at any moment: where its rows are gone nothing is
 /// "not found", but has to be asked of another node.
-pub(crate) struct StoredReads<S>(Watched<S>);
+pub(crate) struct StoredReads<S>(CachingStore<S>);
 
 impl<S> fmt::Debug for StoredReads<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -43,7 +43,7 @@ impl<S> fmt::Debug for StoredReads<S> {
 
 impl<S: GraphStore> StoredReads<S> {
     /// Reads from the store that the applier writes to.
-    pub(crate) fn new(store: Watched<S>) -> Self {
+    pub(crate) fn new(store: CachingStore<S>) -> Self {
         Self(store)
     }
 }
@@ -138,7 +138,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn page(
         &self,
         partition: PartitionId,
-        wanted: &Wanted,
+        wanted: &ScanFilter,
         resume: &[u8],
         limit: usize,
     ) -> Result<LocalPage, ClusterError> {
@@ -147,14 +147,14 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         let group = partition.group();
         let mut marks = Default::default();
         let page = self.at_once(partition, |view| match wanted {
-            Wanted::All => read::marked_of_kind(view, group, None, &page, &mut marks),
-            Wanted::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
-            Wanted::Keys(keys) => read::by_keys(view, group, keys, &page),
-            Wanted::Property { name, value } => match self.0.by_index(group, name, value, &page)? {
+            ScanFilter::All => read::marked_of_kind(view, group, None, &page, &mut marks),
+            ScanFilter::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
+            ScanFilter::Keys(keys) => read::by_keys(view, group, keys, &page),
+            ScanFilter::Property { name, value } => match self.0.by_index(group, name, value, &page)? {
                 Some(found) => Ok(found),
                 None => read::by_property(view, group, name, value, &page),
             },
-            Wanted::Label(label) => read::edges_with_label(view, group, label, &page),
+            ScanFilter::Label(label) => read::edges_with_label(view, group, label, &page),
         })?;
         Ok(LocalPage {
             marks,
@@ -238,7 +238,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn holders(
         &self,
         partition: PartitionId,
-        concern: Concern<'_>,
+        concern: ReadScope<'_>,
     ) -> Result<BTreeSet<Holder>, ClusterError> {
         self.0.holders(partition.group(), concern).map_err(failed(partition))
     }
@@ -397,7 +397,7 @@ mod tests {
         bench.ok(GraphOperation::DeleteNode { cid: deleted });
         type Read<'r> = &'r dyn Fn(&dyn LocalReads) -> Result<bool, ClusterError>;
         let reads: [(&str, Read<'_>); 7] = [
-            ("holders", &|reads| Ok(reads.holders(partition, Concern::Everything)?.is_empty())),
+            ("holders", &|reads| Ok(reads.holders(partition, ReadScope::Everything)?.is_empty())),
             ("entity", &|reads| Ok(reads.entity(partition, &living)?.is_some())),
             ("generations", &|reads| Ok(reads.generations(partition, &[living])? == [1])),
             ("holds", &|reads| reads.holds(partition, &living)),
@@ -408,7 +408,7 @@ mod tests {
         for (name, read) in reads {
             let answers = (0..8).map(|at| {
                 let store = Interrupted { store: bench.store.clone(), looks: Arc::default(), at };
-                read(&StoredReads::new(Watched::new(store))).map_err(|error| error.code())
+                read(&StoredReads::new(CachingStore::new(store))).map_err(|error| error.code())
             });
             let mut answers: Vec<_> = answers.collect();
             answers.dedup();

@@ -6,7 +6,7 @@ use kotoba_runtime::{
     thread::{self, Inbox, Outbox, Thread},
 };
 
-use crate::data_dir::room::Gate;
+use crate::data_dir::disk_space::DiskSpaceGuard;
 
 /// Sends jobs to a thread, which does them in order.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl<J: Send + 'static> Worker<J> {
     /// # Errors
     /// Where the operating system has no thread left.
     pub(crate) fn start_behind<F: Fn(bool) + Send + 'static, B: Fn() -> bool + Send + 'static>(
-        mut gate: Gate<F, B>,
+        mut gate: DiskSpaceGuard<F, B>,
         name: &'static str,
         mut work: impl FnMut(J) -> bool + Send + 'static,
         died: impl FnOnce(&'static str) + Send + 'static,

@@ -22,7 +22,7 @@ const PASSWORD_CHARACTERS_MIN: usize = 8;
 pub(super) struct Hasher {
     /// For each stored hash, a fast one of the password that matched it: every gRPC call brings the password anew.
     verified: Mutex<BTreeMap<String, blake3::Hash>>,
-    /// A hash takes 19 MiB and a processor, and strangers can ask for one: one at a time.
+    /// A hash takes 19 MiB and a CPU, and unauthenticated clients can ask for one: one at a time.
     permit: Arc<Semaphore>,
 }
 

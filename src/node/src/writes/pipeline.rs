@@ -43,7 +43,7 @@ use crate::{
         calls::{Call, Ending},
     },
     peers::{ForwardResponder, ForwardResult},
-    routing::{Coordinator, EdgePlace, Route, hooks::TransactionHook},
+    routing::{EdgePlace, Route, Router, hooks::TransactionHook},
 };
 
 /// How finely retries and deadlines are kept.
@@ -70,7 +70,7 @@ enum Event {
 
 /// Writes under way and their answers.
 pub struct Pipeline {
-    coordinator: Arc<Coordinator>,
+    router: Arc<Router>,
     writes: BTreeMap<u64, InFlight>,
     next_token: u64,
     answers: VecDeque<ClientResponse>,
@@ -131,13 +131,13 @@ impl std::fmt::Debug for Pipeline {
 }
 
 impl Pipeline {
-    pub fn new(coordinator: Arc<Coordinator>) -> Self {
+    pub fn new(router: Arc<Router>) -> Self {
         let mut tick = tokio::time::interval_at(Instant::now() + TICK, TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut leaders = coordinator.handle.shared.changes.subscribe();
+        let mut leaders = router.handle.shared.changes.subscribe();
         leaders.mark_unchanged();
         Self {
-            coordinator,
+            router,
             writes: BTreeMap::new(),
             next_token: 0,
             answers: VecDeque::new(),
@@ -160,8 +160,8 @@ impl Pipeline {
     /// Counts a write that has ended. Its deadline tells when it began.
     fn count(&self, deadline: Option<Instant>, ending: Ending) {
         let Some(call) = self.call else { return };
-        let took = deadline.map(|deadline| (deadline - self.coordinator.deadline).elapsed());
-        self.coordinator.handle.shared.metrics.calls.count(call, took.unwrap_or_default(), ending);
+        let took = deadline.map(|deadline| (deadline - self.router.deadline).elapsed());
+        self.router.handle.shared.metrics.calls.count(call, took.unwrap_or_default(), ending);
     }
 
     /// Writes and answers not yet handed out. Bounded by the caller, who stops submitting.
@@ -172,7 +172,7 @@ impl Pipeline {
     /// Takes a request. Its answer comes from [`Pipeline::next`], in any order.
     pub fn submit(&mut self, request: ClientRequest) {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
-        match self.coordinator.prepare(request) {
+        match self.router.prepare(request) {
             Ok(prepared) => self.admit(prepared),
             Err(failure) => {
                 let session = Session { client_id, request_id, acked_below: 0 };
@@ -185,7 +185,7 @@ impl Pipeline {
     /// Takes a request that is already checked.
     pub(crate) fn admit(&mut self, prepared: Prepared) {
         let Prepared { write, need } = prepared;
-        let token = self.add(InFlight::new(write, Instant::now() + self.coordinator.deadline));
+        let token = self.add(InFlight::new(write, Instant::now() + self.router.deadline));
         self.provide(token, need);
         self.ask_targets();
     }
@@ -269,9 +269,9 @@ impl Pipeline {
                 self.again(token, Attempt::not_done(ErrorCode::Unavailable, what));
             }
             Need::Edge { edge, hint } => {
-                let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+                let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
                 kotoba_runtime::spawn(async move {
-                    let found = coordinator.find_edge(edge, hint).await;
+                    let found = router.find_edge(edge, hint).await;
                     // A pipeline that is gone does not want to know.
                     let _ = events.send(Event::Edge(token, found));
                 });
@@ -281,18 +281,18 @@ impl Pipeline {
 
     /// Asks whether an edge or a version has the CID of a node that was not found.
     fn ask_kind(&self, token: u64, cid: Cid) {
-        let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+        let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
         kotoba_runtime::spawn(async move {
-            let why = coordinator.why_no_node(cid).await;
+            let why = router.why_no_node(cid).await;
             let _ = events.send(Event::Kind(token, why));
         });
     }
 
     /// Asks the node's transactions.
     fn ask_for(&self, token: u64, hook: TransactionHook) {
-        let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+        let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
         kotoba_runtime::spawn(async move {
-            let _ = events.send(Event::TransactionHook(token, coordinator.hook(hook).await));
+            let _ = events.send(Event::TransactionHook(token, router.hook(hook).await));
         });
     }
 
@@ -303,12 +303,12 @@ impl Pipeline {
             return;
         };
         let group = partition.group();
-        match self.coordinator.routing.route(group, in_flight.attempts) {
+        match self.router.routing.route(group, in_flight.attempts) {
             Route::Here => {
-                in_flight.sent_to = Some(self.coordinator.handle.shared.peer);
+                in_flight.sent_to = Some(self.router.handle.shared.peer);
                 let responder = Responder::Many(token, self.applied.0.clone());
                 let proposal = Command::Propose { group, entry: command, responder };
-                match self.coordinator.handle.commands.try_send(proposal) {
+                match self.router.handle.commands.try_send(proposal) {
                     Ok(()) => {}
                     Err(mpsc::error::TrySendError::Full(_)) => self.again(token, Attempt::busy()),
                     Err(mpsc::error::TrySendError::Closed(_)) => self.again(token, Attempt::stopping()),
@@ -317,9 +317,9 @@ impl Pipeline {
             Route::Peer(peer) => {
                 in_flight.sent_to = Some(peer);
                 let responder = ForwardResponder { id: token, to: self.forwarded.0.clone() };
-                self.coordinator.peers.forward_with(peer, partition.0, command, responder);
+                self.router.peers.forward_with(peer, partition.0, command, responder);
             }
-            Route::Nobody => match self.coordinator.routing.dead_end(group) {
+            Route::Nobody => match self.router.routing.dead_end(group) {
                 Some(failure) => self.give_up(token, &failure),
                 None => self.again(token, Attempt::no_leader(partition)),
             },
@@ -357,7 +357,7 @@ impl Pipeline {
         let Some(in_flight) = self.writes.get(&token) else { return };
         let Some(partition) = in_flight.partition else { return };
         if let Ok(response) = &result {
-            self.coordinator.routing.learn(partition.group(), &response.leader_address);
+            self.router.routing.learn(partition.group(), &response.leader_address);
         }
         let attempt = outcome::of_forward(&in_flight.write.session, partition, result);
         self.settle(token, attempt);
@@ -377,7 +377,7 @@ impl Pipeline {
             // a time-out would hide the reason and have the write retried for ever.
             Err(failure) if failure.code() == ErrorCode::TooLarge => {
                 in_flight.uncertain = in_flight.was_uncertain;
-                if Instant::now() + self.coordinator.deadline * 3 / 4 >= in_flight.deadline {
+                if Instant::now() + self.router.deadline * 3 / 4 >= in_flight.deadline {
                     return self.give_up(token, &failure);
                 }
                 return self.again(token, Attempt::Again { failure, uncertain: false });
@@ -395,7 +395,7 @@ impl Pipeline {
             }
             Ok(Some(EdgePlace { partition, target: None })) => {
                 // No edge: the state machine says so, in its session.
-                let command = self.coordinator.entry(&in_flight.write, in_flight.write.command());
+                let command = self.router.entry(&in_flight.write, in_flight.write.command());
                 self.provide(token, Need::Nothing { partition, command });
             }
             Ok(None) => {
@@ -418,7 +418,7 @@ impl Pipeline {
 
     /// What a write needs to know cannot be told now, or never.
     fn not_known(&mut self, token: u64, failure: ClusterError) {
-        if errors::is_passing(&failure) {
+        if errors::is_transient(&failure) {
             self.again(token, Attempt::Again { failure, uncertain: false });
         } else {
             self.give_up(token, &failure);
@@ -458,7 +458,7 @@ impl Pipeline {
     }
 
     fn answer(&mut self, token: u64, mut response: ClientResponse) {
-        self.coordinator.sign(&mut response);
+        self.router.sign(&mut response);
         let deadline = self.writes.remove(&token).map(|in_flight| in_flight.deadline);
         self.count(deadline, Ending::done_if(response.success));
         self.answers.push_back(response);
@@ -504,7 +504,7 @@ impl Pipeline {
 
     fn has_moved(&self, token: u64, in_flight: &InFlight) -> Option<u64> {
         let sent_to = in_flight.sent_to?;
-        let leader = self.coordinator.routing.leader(in_flight.partition?.group())?;
+        let leader = self.router.routing.leader(in_flight.partition?.group())?;
         (leader != sent_to).then_some(token)
     }
 
@@ -515,7 +515,7 @@ impl Pipeline {
             self.attempt(token);
             return;
         }
-        let need = self.coordinator.need(&in_flight.write);
+        let need = self.router.need(&in_flight.write);
         self.provide(token, need);
     }
 
@@ -544,7 +544,7 @@ impl Pipeline {
         self.count(Some(in_flight.deadline), Ending::Failed);
         let mut response = outcome::failed(&in_flight.write.session, failure);
         response.partition = in_flight.partition.map_or(0, |partition| partition.0);
-        self.coordinator.sign(&mut response);
+        self.router.sign(&mut response);
         self.answers.push_back(response);
     }
 }

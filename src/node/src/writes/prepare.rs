@@ -12,7 +12,7 @@ use kotoba_rpc::{
 use kotoba_txn::Timestamp;
 
 use super::outcome;
-use crate::routing::Coordinator;
+use crate::routing::Router;
 
 /// The key under which a write takes effect once.
 #[derive(Clone, Debug)]
@@ -91,7 +91,7 @@ impl Write {
     }
 
     /// The entry to propose for an edge whose target has this generation; 0 where the target is
-    /// not alive. The state machine then refuses the operation: it, not the coordinator, so that a
+    /// not alive. The state machine then refuses the operation: it, not the router, so that a
     /// repeat of a request that once succeeded still gets the first outcome.
     pub(crate) fn command_for_target(&self, generation: u64) -> Bytes {
         let mut operation = self.operation.clone();
@@ -148,7 +148,7 @@ fn encode(session: &Session, operation: &GraphOperation) -> Bytes {
     operation.entry(&session.client_id, RequestId(session.request_id), RequestId(session.acked_below))
 }
 
-impl Coordinator {
+impl Router {
     /// Checks a client's request and finds out what it needs.
     ///
     /// # Errors

@@ -18,7 +18,7 @@ use kotoba_runtime::random;
 use tokio::sync::Notify;
 
 use super::prepare::{Session, Write};
-use crate::routing::Coordinator;
+use crate::routing::Router;
 
 /// Ids from the oldest request under way to the newest, at most. Tests reach it soon.
 const SPAN_MAX: u64 = if cfg!(test) { 16 } else { SESSION_OUTCOMES_MAX as u64 / 2 };
@@ -67,12 +67,12 @@ impl OwnSession {
     /// Carries out one operation under this session.
     pub async fn execute(
         &self,
-        coordinator: &Arc<Coordinator>,
+        router: &Arc<Router>,
         operation: GraphOperation,
         hint: Option<PartitionId>,
     ) -> Result<ClientResponse, ClusterError> {
         let turn = self.turn().await?;
-        Ok(coordinator.execute_write(Write::new(turn.session(), operation, hint)).await)
+        Ok(router.execute_write(Write::new(turn.session(), operation, hint)).await)
     }
 
     /// The name.

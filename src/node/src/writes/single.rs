@@ -21,10 +21,10 @@ use super::{
 };
 use crate::{
     handle::{Command, ProposalResult, RequestError, Responder},
-    routing::{Coordinator, Route},
+    routing::{Route, Router},
 };
 
-impl Coordinator {
+impl Router {
     /// Carries out one write and waits for its outcome.
     pub async fn execute(self: &Arc<Self>, request: ClientRequest) -> ClientResponse {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);

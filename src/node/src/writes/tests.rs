@@ -37,7 +37,7 @@ use crate::{
         metrics::Metrics, status::GroupFault,
     },
     peers::{LocalHello, Peers, PeersConfig},
-    routing::{Coordinator, Route, Routing},
+    routing::{Route, Router, Routing},
     state::local::{BackupFormat, Frames, LocalEdge, LocalEntity, LocalPage, LocalReads},
 };
 
@@ -61,7 +61,7 @@ impl LocalReads for Living {
     fn holders(
         &self,
         _: PartitionId,
-        _: kotoba_graph::transaction::Concern<'_>,
+        _: kotoba_graph::transaction::ReadScope<'_>,
     ) -> Result<std::collections::BTreeSet<kotoba_txn::Holder>, ClusterError> {
         Ok(Default::default())
     }
@@ -109,7 +109,7 @@ impl LocalReads for Living {
     fn page(
         &self,
         _: PartitionId,
-        _: &crate::state::local::Wanted,
+        _: &crate::state::local::ScanFilter,
         _: &[u8],
         _: usize,
     ) -> Result<LocalPage, ClusterError> {
@@ -175,7 +175,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         events: broadcast::channel(1).0,
         changes: watch::channel(0).0,
         absent: std::sync::RwLock::default(),
-        stirred: 0.into(),
+        append_epoch: 0.into(),
         append_counts: std::sync::Mutex::default(),
         disk_full: AtomicBool::new(false),
         flushes: Default::default(),
@@ -185,13 +185,13 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
     })
 }
 
-/// A coordinator of a cluster of one that leads everything; `answer` is told how many proposals
+/// A router of a cluster of one that leads everything; `answer` is told how many proposals
 /// came before.
-fn coordinator(
+fn router(
     deadline: Duration,
     reads: Arc<Living>,
     mut answer: impl FnMut(usize) -> ProposalResult + Send + 'static,
-) -> (Arc<Coordinator>, Proposals) {
+) -> (Arc<Router>, Proposals) {
     let dir = tempfile::tempdir().expect("there is room for a directory");
     let identity = Identity::open(dir.path(), &NodeId::from("a")).expect("the directory is new");
     let address = "127.0.0.1:1".to_owned();
@@ -231,7 +231,7 @@ fn coordinator(
     let handle = NodeHandle { commands, shared };
     let routing = Arc::new(Routing::new(handle.clone()));
     let channels = Arc::new(Channels::new(None, NetworkTuning::default()));
-    (Coordinator::new(handle, routing, peers, channels, reads, deadline), proposals)
+    (Router::new(handle, routing, peers, channels, reads, deadline), proposals)
 }
 
 fn applied() -> ProposalResult {
@@ -275,14 +275,13 @@ fn code(response: &ClientResponse) -> Option<ErrorCode> {
 
 #[tokio::test]
 async fn an_attempt_that_fails_is_made_again_with_the_same_bytes() {
-    let (coordinator, proposals) =
-        coordinator(Duration::from_secs(20), Arc::default(), |before| match before {
-            0 => refused(Refusal::Busy(BusyReason::UncommittedBytes)),
-            1 => Err(RequestError::OutcomeUnknown),
-            2 => refused(Refusal::NotLeader(None)),
-            _ => applied(),
-        });
-    let response = coordinator.execute(create(5)).await;
+    let (router, proposals) = router(Duration::from_secs(20), Arc::default(), |before| match before {
+        0 => refused(Refusal::Busy(BusyReason::UncommittedBytes)),
+        1 => Err(RequestError::OutcomeUnknown),
+        2 => refused(Refusal::NotLeader(None)),
+        _ => applied(),
+    });
+    let response = router.execute(create(5)).await;
     assert!(response.success, "{response:?}");
     assert_eq!((response.request_id, response.log_index), (5, 7));
     let proposals = proposals.lock().expect("no holder of this lock panics");
@@ -297,8 +296,8 @@ async fn a_deadline_tells_whether_an_attempt_may_still_take_effect() {
         (|| refused(Refusal::NotLeader(None)), ErrorCode::NoLeader),
     ];
     for (answer, expected) in cases {
-        let (coordinator, _) = coordinator(Duration::from_millis(100), Arc::default(), move |_| answer());
-        let response = coordinator.execute(create(1)).await;
+        let (router, _) = router(Duration::from_millis(100), Arc::default(), move |_| answer());
+        let response = router.execute(create(1)).await;
         assert_eq!((response.success, code(&response)), (false, Some(expected)));
     }
 }
@@ -306,10 +305,10 @@ async fn a_deadline_tells_whether_an_attempt_may_still_take_effect() {
 #[tokio::test]
 async fn every_write_of_a_pipeline_is_answered_once() {
     const WRITES: u64 = 500;
-    let (coordinator, _) = coordinator(Duration::from_secs(20), Arc::default(), |before| {
+    let (router, _) = router(Duration::from_secs(20), Arc::default(), |before| {
         if before % 7 == 3 { Err(RequestError::OutcomeUnknown) } else { applied() }
     });
-    let mut pipeline = Pipeline::new(coordinator);
+    let mut pipeline = Pipeline::new(router);
     (1..=WRITES).for_each(|id| pipeline.submit(create(id)));
     let mut answered = Vec::new();
     while pipeline.in_flight() > 0 {
@@ -326,8 +325,8 @@ async fn edges_carry_the_life_of_their_target_and_targets_are_asked_for_together
     const EDGES: u64 = 200;
     let (alive, dead) = (Cid::of(b"alive"), Cid::of(b"dead"));
     let reads = Arc::new(Living { dead: vec![dead], ..Living::default() });
-    let (coordinator, proposals) = coordinator(Duration::from_secs(20), Arc::clone(&reads), |_| applied());
-    let mut pipeline = Pipeline::new(coordinator);
+    let (router, proposals) = router(Duration::from_secs(20), Arc::clone(&reads), |_| applied());
+    let mut pipeline = Pipeline::new(router);
     (1..=EDGES).for_each(|id| pipeline.submit(edge(id, if id == 9 { dead } else { alive })));
     while pipeline.in_flight() > 0 {
         pipeline.next().await;
@@ -349,7 +348,7 @@ async fn edges_carry_the_life_of_their_target_and_targets_are_asked_for_together
 
 #[tokio::test]
 async fn requests_that_cannot_be_carried_out_are_refused_before_they_are_proposed() {
-    let (coordinator, proposals) = coordinator(Duration::from_secs(20), Arc::default(), |_| applied());
+    let (router, proposals) = router(Duration::from_secs(20), Arc::default(), |_| applied());
     let cases = [
         (ClientRequest { client_id: String::new(), ..create(1) }, ErrorCode::MalformedValue),
         (ClientRequest { client_id: "x".repeat(300), ..create(1) }, ErrorCode::TooLarge),
@@ -362,7 +361,7 @@ async fn requests_that_cannot_be_carried_out_are_refused_before_they_are_propose
         ),
     ];
     for (request, expected) in cases {
-        let response = coordinator.execute(request.clone()).await;
+        let response = router.execute(request.clone()).await;
         assert_eq!((response.success, code(&response)), (false, Some(expected)), "{request:?}");
     }
     assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
@@ -370,10 +369,10 @@ async fn requests_that_cannot_be_carried_out_are_refused_before_they_are_propose
 
 #[tokio::test]
 async fn an_edge_is_not_found_only_after_every_partition_said_so() {
-    let (coordinator, proposals) = coordinator(Duration::from_secs(20), Arc::default(), |_| applied());
+    let (router, proposals) = router(Duration::from_secs(20), Arc::default(), |_| applied());
     let delete =
         request(1, operation::Kind::DeleteEdge(v1::DeleteEdge { cid: Cid::of(b"edge").to_string() }));
-    let response = coordinator.execute(delete).await;
+    let response = router.execute(delete).await;
     assert_eq!(code(&response), Some(ErrorCode::NotFound));
     assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
 }
@@ -387,21 +386,21 @@ fn damage(handle: &NodeHandle, group: GroupId) {
 #[tokio::test]
 async fn nobody_waits_where_the_only_replica_is_out_of_service() {
     let hour = Duration::from_secs(3600);
-    let (coordinator, proposals) = coordinator(hour, Arc::default(), |_| applied());
-    (0..=PARTITIONS).for_each(|group| damage(&coordinator.handle, GroupId(group)));
+    let (router, proposals) = router(hour, Arc::default(), |_| applied());
+    (0..=PARTITIONS).for_each(|group| damage(&router.handle, GroupId(group)));
     let at_once = Duration::from_secs(20);
 
     let delete = v1::DeleteEdge { cid: Cid::of(b"edge").to_string() };
     let writes = [create(1), edge(2, Cid::of(b"target")), request(3, operation::Kind::DeleteEdge(delete))];
     for write in writes {
-        let response = tokio::time::timeout(at_once, coordinator.execute(write)).await.expect("an answer");
+        let response = tokio::time::timeout(at_once, router.execute(write)).await.expect("an answer");
         assert_eq!((response.success, code(&response)), (false, Some(ErrorCode::DataDirDamaged)));
         assert!(response.error_message.contains("entry 7 cannot be read"), "{response:?}");
     }
-    let read = coordinator.living(PartitionId(0), vec![Cid::of(b"node")]);
+    let read = router.living(PartitionId(0), vec![Cid::of(b"node")]);
     let read = tokio::time::timeout(at_once, read).await.expect("an answer").expect_err("nobody has it");
     assert_eq!(read.code(), ErrorCode::DataDirDamaged);
-    let round = coordinator.barriers.confirm(GroupId(1), hour);
+    let round = router.barriers.confirm(GroupId(1), hour);
     let round = tokio::time::timeout(at_once, round).await.expect("an answer").expect_err("nobody leads");
     assert_eq!(round.code(), ErrorCode::DataDirDamaged);
     assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
@@ -425,8 +424,8 @@ fn requests_for_a_replica_out_of_service_go_to_other_nodes() {
 }
 
 /// One at the current feature level that knows this number, and whose partitions write at that one.
-fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Coordinator>, Proposals) {
-    let (coordinator, proposals) = coordinator(Duration::from_secs(20), reads, move |_| {
+fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Router>, Proposals) {
+    let (router, proposals) = router(Duration::from_secs(20), reads, move |_| {
         let mut applied = applied()?;
         if let AppliedOutcome::Graph(_, report) = &mut applied.outcome {
             (report.change, report.number) =
@@ -434,13 +433,9 @@ fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Coordinator>, 
         }
         Ok(applied)
     });
-    coordinator
-        .handle
-        .shared
-        .level
-        .store(kotoba_base::level::FeatureLevel::CURRENT.number(), Ordering::Relaxed);
-    coordinator.handle.shared.known.store(known, Ordering::Relaxed);
-    (coordinator, proposals)
+    router.handle.shared.level.store(kotoba_base::level::FeatureLevel::CURRENT.number(), Ordering::Relaxed);
+    router.handle.shared.known.store(known, Ordering::Relaxed);
+    (router, proposals)
 }
 
 #[tokio::test]
@@ -448,17 +443,17 @@ async fn an_edge_with_a_new_number_looks_at_its_target_again() {
     for (known, written, looks, code) in [(0, 0, 1, ""), (5, 5, 1, ""), (0, 5, 2, ""), (5, 9, 2, "KDB-0007")]
     {
         let reads = Arc::new(Living::default());
-        let (coordinator, _) = numbered(known, written, Arc::clone(&reads));
-        let response = coordinator.execute(edge(1, Cid::of(b"target"))).await;
+        let (router, _) = numbered(known, written, Arc::clone(&reads));
+        let response = router.execute(edge(1, Cid::of(b"target"))).await;
         assert_eq!((reads.questions.load(Ordering::Relaxed), response.error_code.as_str()), (looks, code));
     }
 }
 
 #[tokio::test]
 async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
-    let (coordinator, proposals) = numbered(5, 0, Arc::default());
-    let ((errands, mut asked), shared) = (mpsc::unbounded_channel(), Arc::clone(&coordinator.handle.shared));
-    coordinator.hooks.set(errands).expect("the first");
+    let (router, proposals) = numbered(5, 0, Arc::default());
+    let ((errands, mut asked), shared) = (mpsc::unbounded_channel(), Arc::clone(&router.handle.shared));
+    router.hooks.set(errands).expect("the first");
     tokio::spawn(async move {
         while let Some((_, reply)) = asked.recv().await {
             shared.known.fetch_add(10, Ordering::Relaxed);
@@ -466,7 +461,7 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
         }
     });
     for (id, after) in (1..).zip([4, 9, u64::MAX]) {
-        assert!(coordinator.execute(ClientRequest { after, ..create(id) }).await.success);
+        assert!(router.execute(ClientRequest { after, ..create(id) }).await.success);
     }
     let proposals = proposals.lock().expect("no holder of this lock panics");
     assert_eq!(
@@ -477,8 +472,8 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
 
 #[tokio::test]
 async fn a_clients_number_is_not_dropped_by_a_node_that_has_not_heard_of_transactions() {
-    let (coordinator, proposals) = coordinator(Duration::from_millis(200), Arc::default(), |_| applied());
-    let early = coordinator.execute(ClientRequest { after: 5, ..create(1) }).await;
+    let (router, proposals) = router(Duration::from_millis(200), Arc::default(), |_| applied());
+    let early = router.execute(ClientRequest { after: 5, ..create(1) }).await;
     assert_eq!(code(&early), Some(ErrorCode::Unavailable));
     assert!(proposals.lock().expect("no holder of this lock panics").is_empty());
 }

@@ -5,7 +5,7 @@ use std::{cmp::Ordering, sync::Arc};
 use super::{
     super::{
         error::Error,
-        meter::{Holding, Meter},
+        meter::{MemoryReservation, Meter},
         parser::ast::Arithmetic,
         plan::Expr,
         value::Value,
@@ -116,7 +116,7 @@ impl Accumulator {
         value: Value,
         weight: u64,
         meter: &Meter,
-        memory: &mut Holding,
+        memory: &mut MemoryReservation,
     ) -> Result<(), Error> {
         const NAME: &str = "Aggregation";
         if matches!(value, Value::Null) {

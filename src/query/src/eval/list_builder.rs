@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::super::{
     error::Error,
-    meter::{BYTES_PER_UNIT, Meter, Reservation, Size, VALUE_BYTES},
+    meter::{BYTES_PER_UNIT, Meter, ScopedReservation, Size, VALUE_BYTES},
     value::Value,
 };
 
@@ -14,12 +14,12 @@ pub(crate) struct ListBuilder<'a> {
     maker: &'a str,
     items: Vec<Value>,
     size: Size,
-    reservation: Reservation<'a>,
+    reservation: ScopedReservation<'a>,
 }
 
 impl<'a> ListBuilder<'a> {
     pub(crate) fn new(capacity: usize, maker: &'a str, meter: &'a Meter) -> Result<Self, Error> {
-        let reservation = Reservation::new(meter, maker);
+        let reservation = ScopedReservation::new(meter, maker);
         let mut builder = Self { meter, maker, items: Vec::new(), size: Size::container(0), reservation };
         builder.grow(capacity)?;
         Ok(builder)
@@ -37,7 +37,7 @@ impl<'a> ListBuilder<'a> {
             builder.extend(list.iter().cloned())?;
             return Ok(builder);
         };
-        let mut reservation = Reservation::new(meter, maker);
+        let mut reservation = ScopedReservation::new(meter, maker);
         reservation.grow(size.bytes)?;
         Ok(Self { meter, maker, items: Arc::unwrap_or_clone(list), size, reservation })
     }

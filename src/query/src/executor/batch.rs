@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Row, memory::estimate};
 use crate::{
     error::Error,
-    meter::{Holding, Meter, VALUE_BYTES},
+    meter::{MemoryReservation, Meter, VALUE_BYTES},
     plan::{Slot, SlotSet},
     projection::{DenseId, EntityKind, NO_ID},
     value::Value,
@@ -306,7 +306,7 @@ impl Batch {
         &self,
         rows: Range<usize>,
         overhead: usize,
-        holding: &mut Holding,
+        holding: &mut MemoryReservation,
         operator: &str,
         meter: &Meter,
     ) -> Result<(), Error> {

@@ -14,7 +14,7 @@ use super::{
         value::{Map, Node, NodeId, Value},
     },
     BATCH, DynContext, Output, ROW_WORK, Run, STEP_WORK, Stage,
-    session::EntityIds,
+    context::EntityIds,
 };
 
 const NAME: &str = "DELETE";

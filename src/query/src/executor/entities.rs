@@ -8,7 +8,7 @@ use super::{DynContext, Halt, Run, batch::Column};
 use crate::{
     error::Error,
     eval::kind_name,
-    meter::{BYTES_PER_UNIT, Holding},
+    meter::{BYTES_PER_UNIT, MemoryReservation},
     projection::{Cell, DenseId, EntityKind, NO_ID, Projection},
     value::Value,
 };
@@ -32,7 +32,7 @@ pub(super) struct Entities {
     pub(super) are_read_from_graph: bool,
     loaded: RefCell<HashMap<(EntityKind, DenseId), Value>>,
     missing: RefCell<[Vec<DenseId>; 2]>,
-    memory: Holding,
+    memory: MemoryReservation,
 }
 
 impl Run {

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     error::Error,
     eval::{Accumulator, Aggregate, AggregateKind},
-    meter::Holding,
+    meter::MemoryReservation,
 };
 
 pub(super) const NAME: &str = "Aggregation";
@@ -24,7 +24,7 @@ pub(super) struct Groups {
     firsts: Vec<Batch>,
     count: usize,
     aggregates: Vec<(States, Option<Deduplicator>)>,
-    memory: Holding,
+    memory: MemoryReservation,
 }
 
 /// One aggregate, for each group.
@@ -168,7 +168,7 @@ impl States {
         &mut self,
         aggregate: &Aggregate,
         (groups, weights, arguments): (&[u32], &[u64], &[Column]),
-        memory: &mut Holding,
+        memory: &mut MemoryReservation,
         run: &Run,
     ) -> Result<(), Error> {
         run.meter.tick(groups.len())?;

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    meter::{Holding, IN_TRANSIT, Meter, TIME_SLICE},
+    meter::{IN_TRANSIT, MemoryReservation, Meter, TIME_SLICE},
 };
 
 /// The factor by which the size of a chunk adapts.
@@ -27,8 +27,8 @@ pub(super) struct Inbox {
     worth: usize,
     /// The rows that were delivered and that the stage may still have, and their memory.
     delivered: usize,
-    memory: Holding,
-    batch_memory: Holding,
+    memory: MemoryReservation,
+    batch_memory: MemoryReservation,
     /// Rows of a batch that are evaluated at a time. It adapts, so that a chunk takes less than a time slice and little memory.
     chunk: Option<usize>,
     /// The bound on that, once a chunk has run out of memory.

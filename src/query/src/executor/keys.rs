@@ -12,7 +12,7 @@ use super::batch::Column;
 use crate::{
     error::Error,
     eval::{hash_value, order, truncate},
-    meter::{Holding, Meter, VALUE_BYTES, container_address},
+    meter::{MemoryReservation, Meter, VALUE_BYTES, container_address},
     projection::NO_ID,
     value::Value,
 };
@@ -52,7 +52,7 @@ pub(super) struct KeyTable {
     kept: HashMap<usize, u32>,
     /// Equal copies of those, by address.
     recent: HashMap<usize, (Value, u32)>,
-    pub(super) memory: Holding,
+    pub(super) memory: MemoryReservation,
 }
 
 fn hash_of(codes: &[Code]) -> u64 {

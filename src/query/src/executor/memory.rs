@@ -4,7 +4,7 @@ use super::{
     super::{
         error::Error,
         graph::Hop,
-        meter::{Holding, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
+        meter::{MemoryReservation, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
     },
     Row,
 };
@@ -38,7 +38,12 @@ pub(super) fn hops_bytes(hops: &[Hop]) -> usize {
 
 impl Row {
     /// Charges a row that an operator retains.
-    pub(super) fn retain(&self, holding: &mut Holding, operator: &str, meter: &Meter) -> Result<(), Error> {
+    pub(super) fn retain(
+        &self,
+        holding: &mut MemoryReservation,
+        operator: &str,
+        meter: &Meter,
+    ) -> Result<(), Error> {
         holding.retain(&self.values, self.overhead(), operator, meter)
     }
 

@@ -6,13 +6,13 @@ use super::{
     super::{
         error::Error,
         eval::{Environment, Key, Values, all, equal, evaluate, order, put, show},
-        meter::Holding,
+        meter::MemoryReservation,
         plan::{Creation, Merge},
         value::Value,
     },
     DynContext, Output, Pipeline, Row, STEP_WORK, Stage, arguments,
+    context::EntityIds,
     rows::bind_path,
-    session::EntityIds,
     set::Watch,
 };
 
@@ -58,7 +58,7 @@ impl Stage {
                 Err(error) => return Err(error),
             }
         }
-        let (mut found, mut memory) = (vec![Vec::new(); keys.len()], Holding::default());
+        let (mut found, mut memory) = (vec![Vec::new(); keys.len()], MemoryReservation::default());
         let mut pipeline = Pipeline::new(&merge.plan, self.place + 1, arguments(&rows[..keys.len()]));
         while let Some(matches) = pipeline.next(&merge.plan, session).await? {
             for row in matches {

@@ -12,17 +12,16 @@
 mod aggregate;
 mod apply;
 mod batch;
-mod batches;
 mod columns;
+mod context;
 mod create;
 mod delete;
-mod detours;
 mod distinct;
 mod entities;
 mod expand;
-mod expand_many;
 mod gather;
 mod groups;
+mod in_transactions;
 mod inbox;
 mod k_shortest;
 mod keys;
@@ -39,14 +38,15 @@ mod rows;
 mod scan;
 mod schema;
 mod seek;
-mod session;
 mod set;
 mod shortest;
+mod shortest_fallback;
 mod sort;
 mod sorter;
 mod spill;
 mod subquery;
 mod update;
+mod var_length_expand;
 mod vector;
 
 use std::{collections::VecDeque, mem::take, sync::Arc};
@@ -55,15 +55,15 @@ use kotoba_base::hashed::HashSet;
 
 use self::{apply::Join, batch::Batch, inbox::Inbox, seek::Seek};
 pub(crate) use self::{
+    context::{DynContext, ExecutionContext, Run},
     gather::run_over,
     memory::rows_bytes,
     pipeline::Pipeline,
-    session::{DynContext, Run, Session},
 };
 use super::{
     error::Error,
     eval::Values,
-    meter::{Holding, Meter},
+    meter::{MemoryReservation, Meter},
     plan::{Annotation, Operator},
     search::TextCursor,
     value::NodeId,
@@ -137,7 +137,7 @@ enum State {
     Gather(gather::Gathering),
     Seek(seek::Joining),
     Expand(expand::Expanding),
-    ExpandMany(expand_many::Walking),
+    ExpandMany(var_length_expand::Walking),
     Unwind(rows::Unwinding),
     LoadCsv(Box<load_csv::Loading>),
     /// A full-text search for an input row.
@@ -151,7 +151,7 @@ enum State {
     Count(rows::Counting),
     /// The input of an operator that takes all rows first.
     Buffering(Vec<Row>),
-    Batches(Box<batches::Batching>),
+    Batches(Box<in_transactions::Batching>),
     Inner(apply::Inner),
     /// For each iteration of a quantified path pattern, the rows that it extends.
     Repeat(Vec<repeat::Iteration>),
@@ -168,7 +168,7 @@ struct Stage {
     state: State,
     /// Rows that the plan began with.
     origins: usize,
-    held: Holding,
+    held: MemoryReservation,
     satisfied: Satisfied,
     /// Rows for which an inner plan runs at a time, where that adapts to the size of their results.
     batch: Option<usize>,

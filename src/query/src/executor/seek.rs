@@ -10,7 +10,7 @@ use super::{
         error::Error,
         eval::{Environment, Items, Key},
         graph::NodeFilter,
-        meter::{Holding, Meter, VALUE_BYTES, node_bytes},
+        meter::{MemoryReservation, Meter, VALUE_BYTES, node_bytes},
         plan::{Expr, Operator, Slot},
         value::{Node, NodeId, Value},
     },
@@ -58,7 +58,7 @@ impl<K: Ord> Requests<K> {
         &mut self,
         row: usize,
         key: K,
-        held: &mut Holding,
+        held: &mut MemoryReservation,
         meter: &Meter,
     ) -> Result<bool, Error> {
         meter.tick(4 * ROW_WORK)?;

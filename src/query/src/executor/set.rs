@@ -12,7 +12,7 @@ use super::{
         value::{Map, Node, Value},
     },
     DynContext, Output, ROW_WORK, Run, Stage,
-    session::EntityIds,
+    context::EntityIds,
 };
 
 const NAME: &str = "SET";

@@ -18,8 +18,8 @@ use super::{
     },
     BATCH, DynContext, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Stage,
     expand::Matcher,
-    expand_many::put_way,
     memory::hops_bytes,
+    var_length_expand::put_way,
 };
 
 const NAME: &str = "shortestPath()";

@@ -6,7 +6,7 @@ use super::{
     ordering::{Place, RowOf, SortOrder},
     spill::{Merge, RunFile},
 };
-use crate::{error::Error, meter::Holding};
+use crate::{error::Error, meter::MemoryReservation};
 
 /// Bytes of a row's place while it is sorted.
 const PLACE_BYTES: usize = 48;
@@ -25,7 +25,7 @@ pub(super) struct Sorter {
     prune_at: usize,
     /// For each origin that has enough rows, the last one. Rows that sort behind it are not wanted.
     cutoffs: Vec<Option<Place>>,
-    memory: Holding,
+    memory: MemoryReservation,
     file: Option<RunFile>,
     output: Option<Sorted>,
 }

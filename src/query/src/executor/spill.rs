@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    meter::{BYTES_PER_UNIT, Holding, TIME_SLICE, VALUE_BYTES},
+    meter::{BYTES_PER_UNIT, MemoryReservation, TIME_SLICE, VALUE_BYTES},
     temporary::TemporaryFile,
 };
 
@@ -113,7 +113,7 @@ struct Reader {
     frames: Frames,
     frame: Batch,
     row: usize,
-    memory: Holding,
+    memory: MemoryReservation,
 }
 
 impl Merge {

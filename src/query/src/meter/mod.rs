@@ -4,11 +4,11 @@
 //!
 //! **Memory** is charged in two ways. Values are reference-counted and move freely between rows, so a *large* value that the
 //! statement builds is entered into the [`ledger`], which charges it once, for as long as anything refers to it. Everything
-//! else (small values, entities, rows, hash tables) is charged by whoever retains it: an operator through a [`Holding`], an
-//! expression through a [`Reservation`].
+//! else (small values, entities, rows, hash tables) is charged by whoever retains it: an operator through a [`MemoryReservation`], an
+//! expression through a [`ScopedReservation`].
 
-mod holding;
 mod ledger;
+mod reservation;
 mod size;
 
 use std::{
@@ -22,7 +22,7 @@ use std::{
 use self::ledger::Ledger;
 pub use self::size::map_bytes;
 pub(crate) use self::{
-    holding::{Holding, Reservation},
+    reservation::{MemoryReservation, ScopedReservation},
     size::{
         Size, VALUE_BYTES, container_address, node_bytes, relationship_bytes, shallow_bytes, value_bytes,
     },
@@ -196,8 +196,12 @@ impl Meter {
     }
 
     /// Charges the memory and the work of an allocation that is about to be made.
-    pub(crate) fn reserve<'a>(&'a self, bytes: usize, holder: &'a str) -> Result<Reservation<'a>, Error> {
-        let mut reservation = Reservation::new(self, holder);
+    pub(crate) fn reserve<'a>(
+        &'a self,
+        bytes: usize,
+        holder: &'a str,
+    ) -> Result<ScopedReservation<'a>, Error> {
+        let mut reservation = ScopedReservation::new(self, holder);
         reservation.grow(bytes)?;
         self.tick(bytes / BYTES_PER_UNIT)?;
         Ok(reservation)

@@ -6,7 +6,7 @@ use crate::{
     Direction, Error, Expansion, Map, Node, NodeFilter, Unread, Value,
     excerpt::excerpt,
     executor::DynContext,
-    meter::{Holding, node_bytes},
+    meter::{MemoryReservation, node_bytes},
 };
 
 const NAME: &str = "apoc.path.subgraphNodes";
@@ -27,7 +27,7 @@ pub(super) async fn nodes(
     let mut visited = BTreeSet::new();
     let mut level = start_nodes(&arguments[0])?;
     level.retain(|node| visited.insert(node.id));
-    let (mut rows, mut memory) = (Vec::new(), Holding::default());
+    let (mut rows, mut memory) = (Vec::new(), MemoryReservation::default());
     for depth in 0.. {
         let mut from = Vec::new();
         for node in level.drain(..) {

@@ -47,7 +47,8 @@ pub enum SearchKind {
 }
 
 impl SearchIndex {
-    pub(crate) fn new(
+    #[doc(hidden)]
+    pub fn new(
         kind: SearchKind,
         entity: EntityKind,
         labels: Vec<Arc<str>>,

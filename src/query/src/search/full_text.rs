@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Analyzer, EntityKind, Error, Map, Value,
     executor::DynContext,
-    meter::{Holding, Meter},
+    meter::{MemoryReservation, Meter},
 };
 
 /// Rows in the first page of a search without a limit, which a later `LIMIT` often makes the only one.
@@ -38,7 +38,7 @@ pub(crate) struct TextCursor {
     skip: usize,
     limit: usize,
     page: usize,
-    memory: Holding,
+    memory: MemoryReservation,
 }
 
 /// An entity that matches, with the length of each field and the frequency of each leaf.
@@ -72,7 +72,7 @@ impl TextCursor {
         let (skip, limit) = (option("skip", 0)?, option("limit", usize::MAX)?.min(needed));
         let query = lucene::parse(text, &index.properties, analyzer)?;
 
-        let (view, mut memory) = (session.graph.search_view(&index).await?, Holding::default());
+        let (view, mut memory) = (session.graph.search_view(&index).await?, MemoryReservation::default());
         let meter = &session.run.meter;
         let indexed = match &view {
             Some(view) => view.reader.matches(&query, &view.changed, &|units| meter.tick(units))?,

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     EntityKind, Error, Value,
     executor::DynContext,
-    meter::{Holding, Meter},
+    meter::{MemoryReservation, Meter},
 };
 
 /// How vectors are compared. Scores lie between 0 and 1, and equal vectors get 1.
@@ -111,8 +111,14 @@ pub(crate) async fn nearest(
     if count == 0 {
         return Ok(Vec::new());
     }
-    let mut ranking =
-        Ranking { index, similarity, query, count, best: BTreeMap::new(), memory: Holding::default() };
+    let mut ranking = Ranking {
+        index,
+        similarity,
+        query,
+        count,
+        best: BTreeMap::new(),
+        memory: MemoryReservation::default(),
+    };
     let is_served = match session.graph.search_view(&ranking.index).await? {
         Some(view) => ranking.add_indexed(view, session).await?,
         None => false,
@@ -131,7 +137,7 @@ struct Ranking {
     query: Vec<f64>,
     count: usize,
     best: BTreeMap<Candidate, Value>,
-    memory: Holding,
+    memory: MemoryReservation,
 }
 
 impl Ranking {

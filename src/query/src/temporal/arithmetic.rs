@@ -6,7 +6,7 @@ use super::{
     clock::{self, NANOSECONDS_OF_SECOND, SECONDS_OF_DAY},
     decimal::Decimal,
     duration::{self, SECONDS_OF_MONTH},
-    place::{self, Place},
+    time_zone::{self, TimeZone},
 };
 use crate::{Date, DateTime, Duration, LocalDateTime, LocalTime, Time, Value};
 
@@ -69,8 +69,8 @@ pub(super) fn later_local(local: LocalDateTime, months: i64, days: i64) -> Resul
 
 /// Months and days are those of the place, however long they are there. Seconds are as long everywhere.
 fn later_moment(instant: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
-    let place = Place::from(instant);
-    let instant = place.instant(later_local(place::local(instant), duration.months, duration.days)?)?;
+    let place = TimeZone::from(instant);
+    let instant = place.instant(later_local(time_zone::local(instant), duration.months, duration.days)?)?;
     let utc = LocalDateTime { seconds: instant.seconds, nanoseconds: instant.nanoseconds };
     let utc = clock::after(utc, duration.seconds, i64::from(duration.nanoseconds))?;
     place.tell(utc.seconds, utc.nanoseconds)

@@ -7,7 +7,7 @@ use super::{
     calendar::Civil,
     clock, duration,
     parts::Parts,
-    place::{self, Place},
+    time_zone::{self, TimeZone},
 };
 use crate::{Date, LocalDateTime, Value};
 
@@ -34,7 +34,7 @@ pub(super) fn between(unit: Unit, start: &Value, end: &Value) -> Result<Value, P
         .ok_or_else(|| Problem::Type("a duration is between two values that have a day or a time".into()))?;
     let have_days = start.date.is_some() && end.date.is_some();
     let date = start.date.or(end.date).unwrap_or(Date { days: 0 });
-    let place = start.place.clone().or_else(|| end.place.clone()).unwrap_or(Place::Offset(0));
+    let place = start.place.clone().or_else(|| end.place.clone()).unwrap_or(TimeZone::Offset(0));
     let instant = |parts: &Parts| {
         let local = clock::join(parts.date.unwrap_or(date), parts.time.unwrap_or(0))?;
         parts.place.as_ref().unwrap_or(&place).instant(local)
@@ -43,8 +43,8 @@ pub(super) fn between(unit: Unit, start: &Value, end: &Value) -> Result<Value, P
 
     let (mut months, mut days) = (0, 0);
     if have_days && unit != Unit::Seconds {
-        let from = place::local(&start);
-        let to = place::local(&place.tell(end.seconds, end.nanoseconds)?);
+        let from = time_zone::local(&start);
+        let to = time_zone::local(&place.tell(end.seconds, end.nanoseconds)?);
         if unit != Unit::Days {
             months = months_between(from, to);
         }

@@ -4,7 +4,7 @@ use super::{
     Problem,
     fields::{self, Field, Fields},
     parts::{Kind, Parts},
-    place::Place,
+    time_zone::TimeZone,
 };
 use crate::{DateTime, Map, Value, excerpt::excerpt};
 
@@ -15,7 +15,7 @@ pub(super) struct Components {
     base: Parts,
     /// What changes those.
     fields: Fields,
-    timezone: Option<Place>,
+    timezone: Option<TimeZone>,
     /// Whether a component was null.
     has_null: bool,
 }
@@ -31,18 +31,18 @@ impl Components {
                 ("date", _) if kind.has_date() => components.take_date(name, value)?,
                 ("time", _) if kind.has_time() => components.take_time(name, value)?,
                 ("datetime", _) => components.take(kind, name, value)?,
-                ("timezone", Value::String(name)) => components.timezone = Some(Place::parse(name)?),
+                ("timezone", Value::String(name)) => components.timezone = Some(TimeZone::parse(name)?),
                 ("timezone", _) => {
                     return Err(Problem::Type(
                         "timezone must be a string, such as 'Europe/Stockholm'".into(),
                     ));
                 }
                 ("epochseconds", Value::Integer(seconds)) if kind == Kind::DateTime => {
-                    components.take(kind, name, &Value::DateTime(Place::Offset(0).tell(*seconds, 0)?))?;
+                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).tell(*seconds, 0)?))?;
                 }
                 ("epochmillis", Value::Integer(milliseconds)) if kind == Kind::DateTime => {
                     let seconds = milliseconds.div_euclid(1000);
-                    components.take(kind, name, &Value::DateTime(Place::Offset(0).tell(seconds, 0)?))?;
+                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).tell(seconds, 0)?))?;
                     // As a field, so that microseconds and nanoseconds add to it.
                     components.fields.set(Field::Millisecond, milliseconds.rem_euclid(1000));
                 }

@@ -4,8 +4,8 @@ use super::{
     Problem, clock,
     components::Components,
     parts::{Kind, Parts},
-    place::Place,
     read,
+    time_zone::TimeZone,
 };
 use crate::{DateTime, Value, excerpt::excerpt};
 
@@ -29,7 +29,7 @@ pub(super) fn create(kind: Kind, argument: &Value, now: &DateTime) -> Result<Val
 pub(super) fn current(kind: Kind, place: Option<&str>, now: &DateTime) -> Result<Value, Problem> {
     let parts = Parts::from(now);
     match place {
-        Some(place) => parts.told_at(Place::parse(place)?, now)?.value(kind, now),
+        Some(place) => parts.told_at(TimeZone::parse(place)?, now)?.value(kind, now),
         None => parts.value(kind, now),
     }
 }
@@ -40,7 +40,7 @@ pub(super) fn from_epoch(seconds: i64, nanoseconds: i64) -> Result<Value, Proble
         .checked_add(nanoseconds.div_euclid(clock::NANOSECONDS_OF_SECOND))
         .ok_or_else(clock::out_of_range)?;
     let nanoseconds = nanoseconds.rem_euclid(clock::NANOSECONDS_OF_SECOND) as u32;
-    Place::Offset(0).tell(seconds, nanoseconds).map(Value::DateTime)
+    TimeZone::Offset(0).tell(seconds, nanoseconds).map(Value::DateTime)
 }
 
 pub(super) fn parse(kind: Kind, text: &str) -> Result<Parts, Problem> {

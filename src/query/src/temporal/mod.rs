@@ -18,11 +18,11 @@ mod function;
 mod order;
 mod parts;
 mod pattern;
-mod place;
 mod property;
 mod read;
 mod stored;
 mod text;
+mod time_zone;
 mod truncate;
 mod zones;
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{clock::NANOSECONDS_OF_SECOND, duration::SECONDS_OF_MONTH, place};
+use super::{clock::NANOSECONDS_OF_SECOND, duration::SECONDS_OF_MONTH, time_zone};
 use crate::{Duration, Value, Zone};
 
 /// The order of two values of one type, by the instant that they are. The same instant at two places is equal only to
@@ -26,7 +26,7 @@ pub fn compare(a: &Value, b: &Value) -> Option<Ordering> {
                     Zone::Offset(_) => None,
                     Zone::Named(name, _) => Some(name),
                 };
-                (instant.seconds, instant.nanoseconds, place::offset_of(&instant.zone), name)
+                (instant.seconds, instant.nanoseconds, time_zone::offset_of(&instant.zone), name)
             });
             a.cmp(&b)
         }

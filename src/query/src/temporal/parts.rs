@@ -2,7 +2,7 @@
 
 use super::{
     Problem, clock,
-    place::{self, Place},
+    time_zone::{self, TimeZone},
 };
 use crate::{Date, DateTime, LocalTime, Time, Value};
 
@@ -59,13 +59,13 @@ pub(super) struct Parts {
     pub(super) date: Option<Date>,
     /// Nanoseconds since midnight.
     pub(super) time: Option<i64>,
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<TimeZone>,
 }
 
 impl From<&DateTime> for Parts {
     fn from(instant: &DateTime) -> Self {
-        let (date, time) = clock::split(place::local(instant));
-        Self { date: Some(date), time: Some(time), place: Some(Place::from(instant)) }
+        let (date, time) = clock::split(time_zone::local(instant));
+        Self { date: Some(date), time: Some(time), place: Some(TimeZone::from(instant)) }
     }
 }
 
@@ -76,7 +76,7 @@ impl Parts {
             Value::Date(date) => (Some(*date), None, None),
             Value::LocalTime(time) => (None, Some(clock::of_day(time.nanoseconds)), None),
             Value::Time(time) => {
-                (None, Some(clock::of_day(time.nanoseconds)), Some(Place::Offset(time.offset_seconds)))
+                (None, Some(clock::of_day(time.nanoseconds)), Some(TimeZone::Offset(time.offset_seconds)))
             }
             Value::LocalDateTime(local) => {
                 let (date, time) = clock::split(*local);
@@ -102,14 +102,14 @@ impl Parts {
             Kind::Time => Value::Time(Time { nanoseconds: time()?, offset_seconds: self.offset(now)? }),
             Kind::LocalDateTime => Value::LocalDateTime(local()?),
             Kind::DateTime => {
-                let place = self.place.clone().unwrap_or_else(|| Place::from(now));
+                let place = self.place.clone().unwrap_or_else(|| TimeZone::from(now));
                 Value::DateTime(place.instant(local()?)?)
             }
         })
     }
 
     /// The same instant as another place tells it. Where nothing says which place tells it now, only the place changes.
-    pub(super) fn told_at(self, place: Place, now: &DateTime) -> Result<Self, Problem> {
+    pub(super) fn told_at(self, place: TimeZone, now: &DateTime) -> Result<Self, Problem> {
         let Some(source) = &self.place else {
             return Ok(Self { place: Some(place), ..self });
         };
@@ -120,15 +120,15 @@ impl Parts {
         let offset = offset_today(&place, now)?;
         let later = i64::from(offset) - i64::from(offset_today(source, now)?);
         let time = self.time.map(|time| clock::of_day(time + later * clock::NANOSECONDS_OF_SECOND));
-        Ok(Self { date: None, time, place: Some(Place::Offset(offset)) })
+        Ok(Self { date: None, time, place: Some(TimeZone::Offset(offset)) })
     }
 
     /// The offset from UTC of the time of day.
     fn offset(&self, now: &DateTime) -> Result<i32, Problem> {
         match (&self.place, self.date) {
-            (None, _) => Ok(place::offset_of(&now.zone)),
-            (Some(place @ Place::Zone(_, None)), Some(date)) => {
-                Ok(place::offset_of(&place.instant(clock::join(date, self.time.unwrap_or(0))?)?.zone))
+            (None, _) => Ok(time_zone::offset_of(&now.zone)),
+            (Some(place @ TimeZone::Zone(_, None)), Some(date)) => {
+                Ok(time_zone::offset_of(&place.instant(clock::join(date, self.time.unwrap_or(0))?)?.zone))
             }
             (Some(place), _) => offset_today(place, now),
         }
@@ -136,10 +136,10 @@ impl Parts {
 }
 
 /// The offset from UTC where no day says which one holds.
-fn offset_today(place: &Place, now: &DateTime) -> Result<i32, Problem> {
+fn offset_today(place: &TimeZone, now: &DateTime) -> Result<i32, Problem> {
     match place {
-        Place::Offset(offset) | Place::Zone(_, Some(offset)) => Ok(*offset),
-        Place::Zone(_, None) => Ok(place::offset_of(&place.tell(now.seconds, now.nanoseconds)?.zone)),
+        TimeZone::Offset(offset) | TimeZone::Zone(_, Some(offset)) => Ok(*offset),
+        TimeZone::Zone(_, None) => Ok(time_zone::offset_of(&place.tell(now.seconds, now.nanoseconds)?.zone)),
     }
 }
 

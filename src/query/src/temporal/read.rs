@@ -5,7 +5,7 @@ use super::{
     clock::{self, NANOSECONDS_OF_SECOND},
     fields::{Field, Fields},
     parts::Parts,
-    place::{self, Place},
+    time_zone::{self, TimeZone},
     zones,
 };
 use crate::{Date, excerpt::excerpt};
@@ -43,15 +43,17 @@ pub(super) fn time(text: &str) -> Result<i64, Problem> {
 }
 
 /// Reads a time of day and the place that tells it, such as `21:40:32.142+01:00[Europe/Stockholm]`.
-pub(super) fn time_and_place(text: &str) -> Result<(i64, Option<Place>), Problem> {
+pub(super) fn time_and_place(text: &str) -> Result<(i64, Option<TimeZone>), Problem> {
     let (time_of_day, place) = text.split_at(text.find(['Z', 'z', '+', '-', '[']).unwrap_or(text.len()));
     let (offset, zone) = match place.strip_suffix(']').and_then(|place| place.split_once('[')) {
-        Some((offset, zone)) => (offset, Some(Place::parse(zone)?)),
+        Some((offset, zone)) => (offset, Some(TimeZone::parse(zone)?)),
         None => (place, None),
     };
-    let offset = if offset.is_empty() { None } else { Some(Place::parse(offset)?) };
+    let offset = if offset.is_empty() { None } else { Some(TimeZone::parse(offset)?) };
     let place = match (zone, offset) {
-        (Some(Place::Zone(name, _)), Some(Place::Offset(offset))) => Some(Place::Zone(name, Some(offset))),
+        (Some(TimeZone::Zone(name, _)), Some(TimeZone::Offset(offset))) => {
+            Some(TimeZone::Zone(name, Some(offset)))
+        }
         (Some(zone), Some(offset)) if zone != offset => {
             return Err(Problem::Argument(format!(
                 "'{}' has two different time zones: remove one",
@@ -71,8 +73,8 @@ pub(super) fn date_and_time(text: &str) -> Result<Parts, Problem> {
     let (time, place) = time_and_place(clock)?;
     let date = date(day)?;
     // An offset that does not hold in the zone says that one of the two is wrong.
-    if let Some(place @ Place::Zone(name, Some(offset))) = &place
-        && place::offset_of(&place.instant(clock::join(date, time)?)?.zone) != *offset
+    if let Some(place @ TimeZone::Zone(name, Some(offset))) = &place
+        && time_zone::offset_of(&place.instant(clock::join(date, time)?)?.zone) != *offset
     {
         return Err(Problem::Argument(format!(
             "the offset in '{}' does not hold in {name} at that time (tzdata {}): remove the offset or the zone",

@@ -6,7 +6,7 @@
 use super::{
     create, duration,
     parts::Kind,
-    place::{self, Place},
+    time_zone::{self, TimeZone},
     zones::{NAME_BYTES_MAX, Rules},
 };
 use crate::{DateTime, Value, Zone};
@@ -25,7 +25,7 @@ pub fn from_text(kind: &str, text: &str) -> Option<Value> {
     };
     let parts = create::parse(kind, text).ok()?;
     match (&parts.place, parts.value(kind, &EPOCH).ok()?) {
-        (Some(Place::Offset(offset)), Value::DateTime(instant)) if is_zone_name(name) => {
+        (Some(TimeZone::Offset(offset)), Value::DateTime(instant)) if is_zone_name(name) => {
             Some(Value::DateTime(DateTime { zone: Zone::Named(name.into(), *offset), ..instant }))
         }
         _ => None,
@@ -38,9 +38,9 @@ pub fn from_external_text(kind: &str, text: &str) -> Option<Value> {
     current.ok().or_else(|| {
         from_text(kind, text).filter(|value| match value {
             // Another spelling of a known zone was not written by any release.
-            Value::DateTime(DateTime { zone: Zone::Named(name, _), .. }) => match Place::parse(name) {
-                Ok(Place::Zone(known, _)) => known == *name,
-                Ok(Place::Offset(_)) => false,
+            Value::DateTime(DateTime { zone: Zone::Named(name, _), .. }) => match TimeZone::parse(name) {
+                Ok(TimeZone::Zone(known, _)) => known == *name,
+                Ok(TimeZone::Offset(_)) => false,
                 Err(_) => true,
             },
             _ => true,
@@ -51,7 +51,8 @@ pub fn from_external_text(kind: &str, text: &str) -> Option<Value> {
 /// Whether this program's zone rules give the datetime the offset that it has.
 pub fn follows_zone_rules(instant: &DateTime) -> bool {
     let Zone::Named(name, _) = &instant.zone else { return true };
-    Rules::named(name).and_then(|rules| rules.offset(instant.seconds)) == Ok(place::offset_of(&instant.zone))
+    Rules::named(name).and_then(|rules| rules.offset(instant.seconds))
+        == Ok(time_zone::offset_of(&instant.zone))
 }
 
 /// Whether some version of the time zone database could have this name.

@@ -5,7 +5,7 @@ use std::fmt::{Display, Formatter, Result};
 use super::{
     calendar::Civil,
     clock::{self, NANOSECONDS_OF_HOUR, NANOSECONDS_OF_MINUTE, NANOSECONDS_OF_SECOND},
-    place,
+    time_zone,
 };
 use crate::{Date, DateTime, Duration, LocalDateTime, LocalTime, Time, Value, Zone};
 
@@ -34,7 +34,7 @@ pub(crate) fn to_cypher_string(value: &Value) -> Option<String> {
         Value::LocalTime(time) => with_seconds(time.nanoseconds),
         Value::Time(time) => format!("{}{}", with_seconds(time.nanoseconds), Offset(time.offset_seconds)),
         Value::LocalDateTime(value) => local(*value),
-        Value::DateTime(instant) => match (local(place::local(instant)), &instant.zone) {
+        Value::DateTime(instant) => match (local(time_zone::local(instant)), &instant.zone) {
             (local, Zone::Offset(offset)) => format!("{local}{}", Offset(*offset)),
             (local, Zone::Named(name, offset)) => format!("{local}{}[{name}]", Offset(*offset)),
         },
@@ -98,7 +98,7 @@ impl Display for LocalDateTime {
 
 impl Display for DateTime {
     fn fmt(&self, text: &mut Formatter<'_>) -> Result {
-        write!(text, "{}{}", place::local(self), Offset(place::offset_of(&self.zone)))?;
+        write!(text, "{}{}", time_zone::local(self), Offset(time_zone::offset_of(&self.zone)))?;
         match &self.zone {
             Zone::Offset(_) => Ok(()),
             Zone::Named(name, _) => write!(text, "[{name}]"),

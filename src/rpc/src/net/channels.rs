@@ -20,7 +20,7 @@ use crate::{
         path::{Path, Tunnel},
         secret::ClusterSecret,
         serve::endpoint,
-        tls::{Tls, whole_story},
+        tls::{Tls, error_chain},
     },
     types::config::NetworkTuning,
 };
@@ -116,7 +116,7 @@ impl Channels {
             return Ok(pooled.channel.clone());
         }
         let endpoint = endpoint(address, self.tls.as_ref(), &self.network).map_err(|error| {
-            let what = format!("{address} is no address of a node: {}", whole_story(&error));
+            let what = format!("{address} is no address of a node: {}", error_chain(&error));
             ClusterError::new(ErrorCode::Network, what)
         })?;
         if pool.channels.len() >= CHANNELS_MAX {

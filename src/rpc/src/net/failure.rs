@@ -17,13 +17,13 @@ pub fn from_status(status: &Status, address: &str) -> ClusterError {
     }
     let what = || format!("node {address}: {}", describe(status));
     match how_far(status) {
-        Reach::NoConnection => return ClusterError::new(ErrorCode::Unavailable, what()),
-        Reach::NoSecureConnection => return ClusterError::new(ErrorCode::Tls, what()),
-        Reach::ClosedBeforeSending => {
+        DeliveryState::NoConnection => return ClusterError::new(ErrorCode::Unavailable, what()),
+        DeliveryState::NoSecureConnection => return ClusterError::new(ErrorCode::Tls, what()),
+        DeliveryState::ClosedBeforeSending => {
             let what = format!("node {address} closed the connection before it took the request");
             return ClusterError::new(ErrorCode::Unavailable, what);
         }
-        Reach::PerhapsSent => {}
+        DeliveryState::PerhapsSent => {}
     }
     match status.code() {
         Code::InvalidArgument => ClusterError::new(ErrorCode::MalformedValue, what()),
@@ -47,7 +47,7 @@ pub fn from_status(status: &Status, address: &str) -> ClusterError {
 
 /// How far a request got that failed without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum DeliveryState {
     /// There was no connection to send it on.
     NoConnection,
     /// The other side is there, the TLS handshake with it failed.
@@ -59,19 +59,23 @@ pub enum Reach {
 }
 
 /// Reads how far the request got from the errors beneath the status. What a node answered itself has none.
-pub fn how_far(status: &Status) -> Reach {
+pub fn how_far(status: &Status) -> DeliveryState {
     let causes = || std::iter::successors(status.source(), |&cause| cause.source());
     if causes().any(|cause| cause.is::<ConnectError>()) {
-        return if causes().any(broke_off_tls) { Reach::NoSecureConnection } else { Reach::NoConnection };
+        return if causes().any(broke_off_tls) {
+            DeliveryState::NoSecureConnection
+        } else {
+            DeliveryState::NoConnection
+        };
     }
     let queued = |cause: &hyper::Error| cause.is_canceled();
     if causes().any(|cause| cause.downcast_ref().is_some_and(queued)) {
-        return Reach::ClosedBeforeSending;
+        return DeliveryState::ClosedBeforeSending;
     }
     if causes().any(|cause| broke_off_tls(cause) && is_about_a_certificate(&cause.to_string())) {
-        return Reach::NoSecureConnection;
+        return DeliveryState::NoSecureConnection;
     }
-    Reach::PerhapsSent
+    DeliveryState::PerhapsSent
 }
 
 /// Whether a TLS alert refuses this side's certificate. With TLS 1.3 it may come when requests are on
@@ -99,7 +103,7 @@ pub fn is_about_tls(status: &Status) -> bool {
 
 /// Whether a connection was there, and ended before the call had an answer.
 pub(crate) fn is_closed(status: &Status) -> bool {
-    status.source().is_some() && how_far(status) != Reach::NoConnection
+    status.source().is_some() && how_far(status) != DeliveryState::NoConnection
 }
 
 /// The TLS library reports what it cannot accept as invalid data; the system never does while connecting.

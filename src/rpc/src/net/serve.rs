@@ -61,10 +61,8 @@ pub struct Listener {
     pub(crate) listener: TcpListener,
     pub(crate) address: SocketAddr,
     /// Counts connections that were not served because there were too many.
-    #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve every connection"))]
     pub refused: Counter,
     /// Counts those that are open.
-    #[cfg_attr(madsim, expect(dead_code, reason = "nobody scrapes simulated nodes"))]
     pub open: Gauge,
 }
 

@@ -1,6 +1,6 @@
 //! The indexes and constraints of a cluster, as the meta group keeps them.
 
-use kotoba_graph::guard::Guard;
+use kotoba_graph::guard::ConstraintSet;
 use kotoba_query::{EntityKind, Index, IndexKey, SchemaChange, SearchIndex};
 use serde::{Deserialize, Serialize};
 
@@ -126,13 +126,16 @@ impl Catalogue {
     }
 
     /// What partitions have to know.
-    pub fn guard(&self) -> Guard {
+    pub fn guard(&self) -> ConstraintSet {
         let watched = self.constraints().flat_map(|rule| {
-            let label =
-                if rule.is_of_relationships { Guard::edge_label(&rule.label) } else { rule.label.clone() };
+            let label = if rule.is_of_relationships {
+                ConstraintSet::edge_label(&rule.label)
+            } else {
+                rule.label.clone()
+            };
             rule.properties.iter().map(move |name| (label.clone(), name.clone()))
         });
-        Guard { version: self.version, watched: watched.collect() }
+        ConstraintSet { version: self.version, watched: watched.collect() }
     }
 
     /// Whether nothing is left to do.

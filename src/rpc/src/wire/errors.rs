@@ -101,7 +101,7 @@ pub fn of_write(status: &Status) -> ClusterError {
 }
 
 /// Whether asking again, or another node, may help.
-pub fn is_passing(error: &ClusterError) -> bool {
+pub fn is_transient(error: &ClusterError) -> bool {
     error.code().retry() == Retry::Same && error.code() != ErrorCode::Internal
 }
 
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn a_status_that_is_not_ours_is_a_network_error_where_asking_again_helps() {
-        assert!(is_passing(&of_status(&Status::unavailable("tcp connect error"))));
-        assert!(!is_passing(&of_status(&Status::unimplemented("no such method"))));
+        assert!(is_transient(&of_status(&Status::unavailable("tcp connect error"))));
+        assert!(!is_transient(&of_status(&Status::unimplemented("no such method"))));
         let refused = of_write(&status(&ClusterError::NoLeader));
         assert_eq!(
             (refused, of_write(&Status::unimplemented("")).code()),

@@ -66,7 +66,7 @@ pub fn never_give_up() {
     NEVER_GIVES_UP.set(true);
 }
 
-/// Whether this thread was told so.
+/// Whether this thread has called `never_give_up`.
 pub fn never_gives_up() -> bool {
     NEVER_GIVES_UP.get()
 }

@@ -18,8 +18,8 @@ use kotoba_graph::{Cid, Operation, OperationDetails};
 use kotoba_node::{
     launch::{self, Loader},
     reads::{
-        neighbors::Question,
-        terms::{Terms, Wanted},
+        context::{ReadContext, ReadRequest},
+        neighbors::NeighborQuery,
     },
     writes::Session,
 };
@@ -46,8 +46,6 @@ use crate::{
     service::{Services, Serving, config::split_address},
     start::{self, NodeConfig, RunningNode},
 };
-
-/// Starts a node on a store of some type.
 
 /// One node of a cluster. It listens for the other nodes and for clients, holds its share of the
 /// data, and takes any operation: what other nodes must do, they are asked to do.
@@ -433,15 +431,15 @@ impl KotobaCluster {
     ) -> Result<Answer<QueryResult>, ClusterError> {
         let services = self.shared.services()?;
         let serving = self.shared.opened(&services).await?;
-        let wanted = Wanted::from(options);
-        let (query, terms) = match query {
-            DistributedQuery::MultiPartition { query } => (query, wanted.terms()),
+        let wanted = ReadRequest::from(options);
+        let (query, context) = match query {
+            DistributedQuery::MultiPartition { query } => (query, wanted.context()),
             DistributedQuery::SinglePartition { query } => {
                 let partition = single_partition(serving, &query)?;
-                (query, Terms { partition, ..wanted.terms() })
+                (query, ReadContext { partition, ..wanted.context() })
             }
         };
-        let value = serving.reads.query(&query, resume, 0, None, terms).await?;
+        let value = serving.reads.query(&query, resume, 0, None, context).await?;
         Ok(Answer { value, staleness: wanted.staleness() })
     }
 
@@ -486,8 +484,8 @@ impl KotobaCluster {
     ) -> Result<Answer<Option<Entity>>, ClusterError> {
         let services = self.shared.services()?;
         let reads = &self.shared.opened(&services).await?.reads;
-        let wanted = Wanted::from(options);
-        let found = reads.entity(*cid, wanted.terms()).await?;
+        let wanted = ReadRequest::from(options);
+        let found = reads.entity(*cid, wanted.context()).await?;
         Ok(Answer { value: found.map(|found| found.value), staleness: wanted.staleness() })
     }
 
@@ -500,8 +498,8 @@ impl KotobaCluster {
     pub async fn neighbors(&self, cid: &Cid) -> Result<Vec<Neighbor>, ClusterError> {
         let services = self.shared.services()?;
         let reads = &self.shared.opened(&services).await?.reads;
-        let question = Question { node: *cid, direction: Direction::Both, label: None };
-        reads.neighbors(question, Terms::default()).await
+        let question = NeighborQuery { node: *cid, direction: Direction::Both, label: None };
+        reads.neighbors(question, ReadContext::default()).await
     }
 
     /// The cluster as this node sees it.
@@ -527,7 +525,7 @@ impl KotobaCluster {
     #[must_use]
     pub fn health_problems(&self) -> Vec<kotoba_rpc::types::HealthProblem> {
         let Ok(services) = self.shared.services() else { return Vec::new() };
-        services.serving().map(|serving| serving.coordinator.handle.health_problems()).unwrap_or_default()
+        services.serving().map(|serving| serving.router.handle.health_problems()).unwrap_or_default()
     }
 
     /// What happens in the cluster from now on.
@@ -645,7 +643,7 @@ fn single_partition(serving: &Serving, query: &Query) -> Result<Option<Partition
 
 /// Fills in what this node knows of the cluster.
 fn describe(serving: &Serving, status: &mut ClusterStatus) {
-    let routing = &serving.coordinator.routing;
+    let routing = &serving.router.routing;
     let meta = routing.meta();
     let leader = routing.leader(GroupId::META);
     status.leader = leader.and_then(|peer| meta.members.get(&peer)).map(|member| member.node.clone());

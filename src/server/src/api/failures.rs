@@ -48,7 +48,7 @@ impl Shared {
 
     /// Updates the partition manager. Its plan counts a reported node as absent once gossip holds it failed.
     pub(super) fn adopt_map(&self, serving: &Serving) {
-        let (handle, open) = (&serving.coordinator.handle, self.failures.open());
+        let (handle, open) = (&serving.router.handle, self.failures.open());
         let (meta, mut absent) = (handle.meta(), handle.shared.absent());
         absent.extend(serving.failed_members().into_iter().filter(|peer| open.contains_key(peer)));
         if !self.partitioning.has_adopted(meta.map.epoch, &absent)
@@ -68,7 +68,7 @@ impl Shared {
             self.close_reports(serving);
             self.adopt_map(serving);
             for peer in self.requested().intersection(&serving.failed_members()) {
-                let meta = serving.coordinator.handle.meta();
+                let meta = serving.router.handle.meta();
                 if let Err(error) = services.request_absence(&meta.members[peer].node).await {
                     kotoba_runtime::debug!("{error}");
                 }
@@ -77,8 +77,7 @@ impl Shared {
     }
 
     fn close_reports(&self, serving: &Serving) {
-        let (absent, sightings) =
-            (serving.coordinator.handle.shared.absent(), serving.coordinator.peers.sightings());
+        let (absent, sightings) = (serving.router.handle.shared.absent(), serving.router.peers.sightings());
         // The application may know of a failure before gossip can.
         let grace =
             self.membership.failure_timeout.saturating_add(self.membership.failure_detection_interval);

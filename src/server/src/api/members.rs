@@ -9,11 +9,11 @@ use tokio::time::Instant;
 /// What is known of the other members.
 #[derive(Debug, Default)]
 pub(super) struct Members {
-    seen: BTreeMap<NodeId, Sighting>,
+    seen: BTreeMap<NodeId, MemberLiveness>,
 }
 
 #[derive(Debug)]
-struct Sighting {
+struct MemberLiveness {
     last: Instant,
     /// It was never seen since this node started.
     never: bool,
@@ -42,7 +42,7 @@ impl Members {
             stays
         });
         for (node, report) in members {
-            let sighting = self.seen.entry(node.clone()).or_insert(Sighting {
+            let sighting = self.seen.entry(node.clone()).or_insert(MemberLiveness {
                 last: now,
                 never: true,
                 heard: None,

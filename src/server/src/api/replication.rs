@@ -106,10 +106,11 @@ impl ReplicationManager {
     pub async fn get_status(&self) -> ReplicationStatus {
         let health = self.shared.health().await;
         let config = &self.shared.config;
-        let meta =
-            self.shared.services().ok().and_then(|services| {
-                services.serving().ok().map(|serving| serving.coordinator.routing.meta())
-            });
+        let meta = self
+            .shared
+            .services()
+            .ok()
+            .and_then(|services| services.serving().ok().map(|serving| serving.router.routing.meta()));
         ReplicationStatus {
             membership: self.shared.members().stats(config.replication_factor, config.partition_count),
             health,
@@ -135,7 +136,7 @@ impl ReplicationManager {
         }
         if let Ok(services) = self.shared.services()
             && let Ok(serving) = services.serving()
-            && let Some(peer) = serving.coordinator.handle.meta().active_peer(node)
+            && let Some(peer) = serving.router.handle.meta().active_peer(node)
         {
             self.shared.report_failure(serving, peer);
         }
@@ -144,7 +145,7 @@ impl ReplicationManager {
 
     /// The address of a member.
     fn check_member(&self, serving: &Serving, node: &NodeId) -> Result<String, ClusterError> {
-        let meta = serving.coordinator.routing.meta();
+        let meta = serving.router.routing.meta();
         let member = meta.active_peer(node).and_then(|peer| meta.members.get(&peer));
         member.map(|member| member.address.clone()).ok_or_else(|| {
             ClusterError::new(
@@ -160,7 +161,7 @@ impl ReplicationManager {
         node: &NodeId,
         address: &str,
     ) -> Result<v1::NodeStatus, ClusterError> {
-        let mut client = serving.coordinator.channels.cluster(address)?;
+        let mut client = serving.router.channels.cluster(address)?;
         let call = |request| async move { client.status(request).await };
         let deadline = self.shared.tuning.network.request_timeout;
         let answer = net::within(deadline, v1::StatusRequest { local: true }, call).await;
@@ -182,11 +183,11 @@ async fn wanted_indexes(
     node: &NodeId,
     within: Duration,
 ) -> Result<Vec<(GroupId, u64)>, ClusterError> {
-    let meta = serving.coordinator.routing.meta();
+    let meta = serving.router.routing.meta();
     let Some(peer) = meta.active_peer(node) else { return Ok(Vec::new()) };
     let mut rounds = JoinSet::new();
     for (group, _) in meta.map.replicas_of(peer) {
-        let barriers = Arc::clone(&serving.coordinator.barriers);
+        let barriers = Arc::clone(&serving.router.barriers);
         rounds.spawn(async move { (group, barriers.confirm(group, within).await) });
     }
     rounds.join_all().await.into_iter().map(|(group, index)| Ok((group, index?.0))).collect()

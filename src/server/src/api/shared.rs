@@ -105,7 +105,7 @@ impl Shared {
         let services = self.services()?;
         let serving = self.opened(&services).await?;
         let _work = serving.transactions.drain.admit()?;
-        let response = serving.own_session.execute(&serving.coordinator, operation, partition).await?;
+        let response = serving.own_session.execute(&serving.router, operation, partition).await?;
         receipt_from_wire(response)
     }
 
@@ -122,7 +122,7 @@ impl Shared {
         let _work = serving.transactions.drain.admit()?;
         let turn = serving.own_session.turn().await?;
         let write = Write { session: turn.session(), operation, hint: None, extras };
-        let response = serving.coordinator.execute_write(write).await;
+        let response = serving.router.execute_write(write).await;
         let change = change_from_wire(response.change());
         Ok((receipt_from_wire(response)?, change))
     }
@@ -139,7 +139,7 @@ impl Shared {
         let serving = self.opened(&services).await?;
         let _work = serving.transactions.drain.admit()?;
         let write = Write::new(session, operation, partition);
-        receipt_from_wire(serving.coordinator.execute_write(write).await)
+        receipt_from_wire(serving.router.execute_write(write).await)
     }
 
     /// What the services work with, once the node is in its cluster.
@@ -168,7 +168,7 @@ impl Shared {
     pub(super) fn counts(&self) -> (usize, usize) {
         let services = self.services().ok();
         let serving = services.as_ref().and_then(|services| services.serving().ok());
-        match serving.map(|serving| serving.coordinator.handle.meta()) {
+        match serving.map(|serving| serving.router.handle.meta()) {
             Some(meta) => (meta.replication_factor as usize, meta.map.partition_count as usize),
             None => (self.config.replication_factor, self.config.partition_count),
         }
@@ -188,7 +188,7 @@ impl Shared {
     fn has_sick_member(&self) -> bool {
         let services = self.services().ok();
         let serving = services.as_ref().and_then(|services| services.serving().ok());
-        serving.is_some_and(|serving| !serving.coordinator.handle.shared.health.borrow().sick.is_empty())
+        serving.is_some_and(|serving| !serving.router.handle.shared.health.borrow().sick.is_empty())
     }
 
     async fn replication_lag(&self) -> Option<Duration> {
@@ -235,7 +235,7 @@ impl Shared {
 
     /// Watches the members and passes the node's events on.
     async fn watch_members(&self, serving: &Serving) {
-        let handle = &serving.coordinator.handle;
+        let handle = &serving.router.handle;
         let mut events = handle.shared.events.subscribe();
         let period = self.membership.heartbeat_interval.min(OBSERVE_MAX).max(Duration::from_millis(1));
         let mut tick = interval(period);
@@ -255,12 +255,12 @@ impl Shared {
     }
 
     fn observe(&self, serving: &Serving, epoch: &mut u64) {
-        let handle = &serving.coordinator.handle;
+        let handle = &serving.router.handle;
         let meta = handle.meta();
-        let sightings = serving.coordinator.peers.sightings();
+        let sightings = serving.router.peers.sightings();
         let others = meta.active().filter(|(peer, _)| *peer != handle.shared.peer).map(|(peer, member)| {
             let sighting = sightings.get(&peer).copied().unwrap_or_default();
-            let is_connected = serving.coordinator.peers.is_connected(peer);
+            let is_connected = serving.router.peers.is_connected(peer);
             (member.node.clone(), Report { health: sighting.health, heard: sighting.heard, is_connected })
         });
         let events = self.members().observe(Instant::now(), &others.collect());

@@ -293,7 +293,7 @@ impl KotobaCluster {
         }
     }
 
-    async fn transactions(&self) -> Result<Arc<txn::Transactions>, ClusterError> {
+    async fn transactions(&self) -> Result<Arc<txn::TransactionManager>, ClusterError> {
         let services = self.shared().services()?;
         Ok(Arc::clone(&self.shared().opened(&services).await?.transactions))
     }

@@ -28,10 +28,10 @@ impl Services {
     /// Marks members that have been missing for `delay`, and clears the marks of those that are back. Never ends.
     pub(crate) async fn watch_absences(self, delay: Option<Duration>) {
         let serving = self.opened().await;
-        let handle = &serving.coordinator.handle;
+        let handle = &serving.router.handle;
         let mut detector = AbsenceDetector::new(delay);
         loop {
-            sleep_until(serving.coordinator.peers.next_tick(TICK)).await;
+            sleep_until(serving.router.peers.next_tick(TICK)).await;
             let meta = handle.meta();
             let seen = serving.observe(&meta);
             detector.tick(TICK, &seen);
@@ -47,9 +47,9 @@ impl Services {
     /// Asks the meta group's leader to mark a failed node without the delay.
     pub(crate) async fn request_absence(&self, node: &NodeId) -> Result<(), ClusterError> {
         let Some(leader) = self.meta_leader(Hop::First)? else { return self.do_mark_absent(node).await };
-        let coordinator = &self.serving()?.coordinator;
-        let address = coordinator.routing.address(leader).ok_or(ClusterError::NoLeader)?;
-        let mut client = coordinator.channels.replication(&address)?;
+        let router = &self.serving()?.router;
+        let address = router.routing.address(leader).ok_or(ClusterError::NoLeader)?;
+        let mut client = router.channels.replication(&address)?;
         let call = |request| async move { client.mark_absent(request).await };
         let answer = net::within(NODE_TIMEOUT, v1::MarkAbsentRequest { node_id: node.0.clone() }, call).await;
         answer.map(drop).map_err(|status| errors::of_write(&status))
@@ -80,7 +80,7 @@ impl Services {
         judge: impl FnOnce(&Observation<'_>) -> Result<Option<Verdict>, ClusterError>,
     ) -> Result<(), ClusterError> {
         let serving = self.serving()?;
-        if serving.coordinator.routing.level() < FeatureLevel::AVAILABILITY {
+        if serving.router.routing.level() < FeatureLevel::AVAILABILITY {
             let what = format!("rebuilding replicas needs feature level {}", FeatureLevel::AVAILABILITY);
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
@@ -111,20 +111,20 @@ impl Services {
 impl Serving {
     /// The members that gossip holds failed.
     pub(crate) fn failed_members(&self) -> BTreeSet<PeerId> {
-        let sightings = self.coordinator.peers.sightings().into_iter();
+        let sightings = self.router.peers.sightings().into_iter();
         sightings.filter(|(_, seen)| seen.health == Health::Failed).map(|(peer, _)| peer).collect()
     }
 
     /// Warnings for `status`. Only the meta group's leader has any, so that each is shown once.
     pub(super) fn absence_warnings(&self) -> Vec<String> {
-        let coordinator = &self.coordinator;
-        let (meta, failed) = (coordinator.handle.meta(), self.failed_members());
+        let router = &self.router;
+        let (meta, failed) = (router.handle.meta(), self.failed_members());
         let seen = self.observe(&meta);
         if !self.leads_meta() || (failed.is_empty() && seen.absent.is_empty()) {
             return Vec::new();
         }
-        let outstanding = coordinator.handle.shared.plan(&meta, &seen.absent).outstanding();
-        let (level, mut warnings) = (coordinator.routing.level(), Vec::new());
+        let outstanding = router.handle.shared.plan(&meta, &seen.absent).outstanding();
+        let (level, mut warnings) = (router.routing.level(), Vec::new());
         for (peer, member) in meta.active() {
             let (node, has_failed) = (&member.node, failed.contains(&peer));
             if seen.absent.contains(&peer) {
@@ -141,7 +141,7 @@ impl Serving {
                 warnings
                     .push(format!("node {node} has failed, and its replicas are not rebuilt: {obstacle}"));
             }
-            if has_failed && level < coordinator.peers.offered_level() {
+            if has_failed && level < router.peers.offered_level() {
                 warnings.push(format!(
                     "node {node} is down and holds the feature level at {level}; next: start it, or `member remove {node}`"
                 ));
@@ -151,14 +151,14 @@ impl Serving {
     }
 
     fn leads_meta(&self) -> bool {
-        self.coordinator.handle.hint(GroupId::META).is_some_and(|hint| hint.leads())
+        self.router.handle.hint(GroupId::META).is_some_and(|hint| hint.leads())
     }
 
     fn observe<'a>(&self, state: &'a MetaState) -> Observation<'a> {
-        let shared = &self.coordinator.handle.shared;
+        let shared = &self.router.handle.shared;
         let (own, sick) = (shared.peer, shared.health.borrow().sick.clone());
         let sickness = |peer| sick.get(&peer).copied();
-        let sightings = self.coordinator.peers.sightings().into_iter();
+        let sightings = self.router.peers.sightings().into_iter();
         let others = sightings.map(|(peer, seen)| (peer, Presence::of_peer(&seen, sickness(peer))));
         let presence = others.chain([(own, Presence::of(sickness(own)))]).collect();
         Observation { own, state, absent: shared.absent(), presence }

@@ -5,23 +5,23 @@ use kotoba_consensus::{
     raft::{GroupId, PeerId},
 };
 use kotoba_db_cluster_proto::v1;
-use kotoba_node::routing::{Coordinator, Routing};
+use kotoba_node::routing::{Router, Routing};
 use kotoba_rpc::error::ClusterError;
 
 use super::Services;
 
 impl Services {
     pub(super) fn cluster_config(&self) -> Result<v1::ClusterConfig, ClusterError> {
-        Ok(config_of(&self.serving()?.coordinator.routing))
+        Ok(config_of(&self.serving()?.router.routing))
     }
 }
 
 /// What one is told that is a member.
-pub(super) fn joined(coordinator: &Coordinator) -> v1::JoinResponse {
-    let routing = &coordinator.routing;
+pub(super) fn joined(router: &Router) -> v1::JoinResponse {
+    let routing = &router.routing;
     let meta = MetaGroup::new(MetaState::clone(&routing.meta()), routing.level())
         .with(0, (*routing.registers()).clone())
-        .with_absent(coordinator.handle.shared.absent());
+        .with_absent(router.handle.shared.absent());
     v1::JoinResponse { config: Some(config_of(routing)), meta_state: meta.encode().into() }
 }
 

@@ -101,9 +101,9 @@ impl Services {
         &self,
         request: &v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        member(&coordinator.routing.meta(), &request.from_node)?;
-        let groups = coordinator.handle.status().await.map_err(|error| of_request(error, PartitionId(0)))?;
+        let router = &self.serving()?.router;
+        member(&router.routing.meta(), &request.from_node)?;
+        let groups = router.handle.status().await.map_err(|error| of_request(error, PartitionId(0)))?;
         let meta = groups.iter().find(|group| group.group == GroupId::META);
         let role = match meta.map(|group| group.role) {
             Some(RoleKind::Leader) => v1::NodeRole::Leader,
@@ -126,7 +126,7 @@ impl Services {
         body: Body,
         payloads: Vec<Bytes>,
     ) -> Result<Option<Message>, ClusterError> {
-        let handle = &self.serving()?.coordinator.handle;
+        let handle = &self.serving()?.router.handle;
         let message = Message { from: ends.from, to: ends.to, term, body };
         let (reply, answer) = oneshot::channel();
         let command = Command::Consensus { group: ends.group, message, payloads, reply };
@@ -135,11 +135,11 @@ impl Services {
     }
 
     fn term(&self, group: GroupId) -> Result<u64, ClusterError> {
-        Ok(self.serving()?.coordinator.routing.term(group))
+        Ok(self.serving()?.router.routing.term(group))
     }
 
     fn ends(&self, group: u32, node: &str, ids: (u64, u64), cluster: &str) -> Result<Ends, ClusterError> {
-        let handle = &self.serving()?.coordinator.handle;
+        let handle = &self.serving()?.router.handle;
         let meta = handle.meta();
         if !cluster.is_empty() && ClusterId::from_hex(cluster) != Some(meta.cluster_id) {
             let what = format!("a message of cluster {cluster:?} came to cluster {}", meta.cluster_id);

@@ -9,10 +9,10 @@ use super::{Services, Serving};
 impl Serving {
     /// Whether a member, which may be this node, is reachable and neither sick, stopping nor leaving.
     pub(super) fn is_fit_for_clients(&self, peer: PeerId) -> bool {
-        let handle = &self.coordinator.handle;
+        let handle = &self.router.handle;
         let is_serving = match peer == handle.shared.peer {
             true => !self.transactions.drain.is_refusing(),
-            false => self.coordinator.peers.is_connected(peer),
+            false => self.router.peers.is_connected(peer),
         };
         let is_staying = handle.meta().members.get(&peer).is_some_and(|member| member.duty != Duty::Leave);
         is_serving && is_staying && handle.shared.health.borrow().is_fit(peer)
@@ -22,9 +22,7 @@ impl Serving {
 impl Services {
     /// Tells a gRPC client if it should prefer other nodes. It is not refused: only the client knows which ones it reaches.
     pub(super) fn with_fitness<T>(&self, mut response: Response<T>) -> Response<T> {
-        if self
-            .serving()
-            .is_ok_and(|serving| !serving.is_fit_for_clients(serving.coordinator.handle.shared.peer))
+        if self.serving().is_ok_and(|serving| !serving.is_fit_for_clients(serving.router.handle.shared.peer))
         {
             response.metadata_mut().insert(UNFIT_KEY, MetadataValue::from_static("1"));
         }

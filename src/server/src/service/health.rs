@@ -73,7 +73,7 @@ impl Health {
     /// Keeps the condition up to date, for ever.
     pub(crate) async fn watch(self, services: Services) {
         let mut checks = Checks { serving: services.opened().await, in_touch: None, was_ready: false };
-        let mut verdicts = checks.serving.coordinator.handle.shared.health.subscribe();
+        let mut verdicts = checks.serving.router.handle.shared.health.subscribe();
         loop {
             let condition = checks.condition(&self.condition()).await;
             let is_ready = condition == Condition::Ready;
@@ -125,11 +125,11 @@ struct Checks<'a> {
 
 impl Checks<'_> {
     async fn condition(&mut self, before: &Condition) -> Condition {
-        let Ok(Ok(groups)) = timeout(DRIVER_TIMEOUT, self.serving.coordinator.handle.status()).await else {
+        let Ok(Ok(groups)) = timeout(DRIVER_TIMEOUT, self.serving.router.handle.status()).await else {
             return Condition::Stuck;
         };
         // So it is after one of the node's threads has died.
-        let fault = self.serving.coordinator.routing.fault(GroupId::META);
+        let fault = self.serving.router.routing.fault(GroupId::META);
         if fault.is_some_and(|fault| fault.code() == ErrorCode::Internal) {
             return Condition::Stuck;
         }
@@ -140,16 +140,15 @@ impl Checks<'_> {
 
     /// Why clients are better served elsewhere. Everybody may read it, so it names no file and no data.
     async fn hindrance(&mut self, groups: &[GroupStatus], before: &Condition) -> Option<&'static str> {
-        let coordinator = &self.serving.coordinator;
-        if coordinator.handle.shared.disk_full.load(Relaxed) {
+        let router = &self.serving.router;
+        if router.handle.shared.disk_full.load(Relaxed) {
             return Some("its disk is full");
         }
-        let sickness =
-            coordinator.handle.shared.health.borrow().sick.get(&coordinator.handle.shared.peer).copied();
+        let sickness = router.handle.shared.health.borrow().sick.get(&router.handle.shared.peer).copied();
         if let Some(cause) = sickness.filter(|cause| *cause != Sickness::Isolated) {
             return Some(cause.description());
         }
-        if coordinator.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {
+        if router.barriers.confirm(GroupId::META, LEADER_TIMEOUT).await.is_err() {
             return Some("it waits for a leader of the meta group");
         }
         if let Some(cause) = sickness {
@@ -174,15 +173,15 @@ impl Checks<'_> {
 
     /// Waits until the replica here has applied what is committed now. False where that takes too long.
     async fn catch_up(&self, group: GroupId) -> bool {
-        let coordinator = &self.serving.coordinator;
-        let (meta, own) = (coordinator.routing.meta(), coordinator.handle.shared.peer);
+        let router = &self.serving.router;
+        let (meta, own) = (router.routing.meta(), router.handle.shared.peer);
         let is_arriving = meta.map.group(group).is_some_and(|group| {
             group.replica_at(own).is_some_and(|replica| group.changing.contains(&replica))
         });
-        match PartitionId::of_group(group).filter(|_| coordinator.routing.is_here(group)) {
+        match PartitionId::of_group(group).filter(|_| router.routing.is_here(group)) {
             // What moves to a node that has served does not hinder it.
             _ if is_arriving => self.was_ready,
-            Some(partition) => coordinator.barriers.fresh(partition, ReadMode::Index).await.is_ok(),
+            Some(partition) => router.barriers.fresh(partition, ReadMode::Index).await.is_ok(),
             None => true,
         }
     }

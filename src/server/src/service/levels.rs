@@ -15,7 +15,7 @@ impl Services {
         // Nobody is let in meanwhile who would then read what it cannot.
         let _turn = self.0.settling.lock().await;
         let meta = self.latest_meta().await?;
-        let own = self.serving()?.coordinator.handle.shared.peer;
+        let own = self.serving()?.router.handle.shared.peer;
         let followers: BTreeSet<_> = meta.followers().collect();
         for peer in followers.iter().filter(|peer| **peer != own) {
             self.check_able(&meta.members[peer], level).await?;
@@ -27,7 +27,7 @@ impl Services {
     }
 
     async fn check_able(&self, member: &Member, level: FeatureLevel) -> Result<(), ClusterError> {
-        let hello = self.serving()?.coordinator.peers.who_answers(&member.address).await;
+        let hello = self.serving()?.router.peers.who_answers(&member.address).await;
         let is_able = hello.is_some_and(|hello| {
             hello.incarnation == member.incarnation
                 && hello.level >= level

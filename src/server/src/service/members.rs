@@ -11,7 +11,7 @@ use kotoba_consensus::{
     placement::{
         Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
         Plan, ReplicaPlace,
-        gossip::{Health, Sighting},
+        gossip::{Health, MemberLiveness},
     },
     raft::{GroupId, PeerId, ReadMode, ReplicaId},
 };
@@ -34,7 +34,7 @@ use tonic::{
 use super::{Services, config::joined, status::NODE_TIMEOUT};
 
 /// How long it may take to deliver what it had when it was to leave.
-const QUEUE_PATIENCE: Duration = Duration::from_secs(2);
+const QUEUE_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a node that is to leave is asked what it has to deliver.
 const QUEUE_LOOK: Duration = Duration::from_millis(50);
 /// Metadata of a request that a node passed on, and that is not passed on again.
@@ -81,14 +81,14 @@ impl Services {
         request: v1::JoinRequest,
         hop: Hop,
     ) -> Result<v1::JoinResponse, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
+        let router = &self.serving()?.router;
         let node = request
             .node
             .as_ref()
             .ok_or_else(|| errors::malformed("the joining node does not say who it is"))?;
         let node_id = NodeId(node.id.clone());
-        if coordinator.routing.meta().active_peer(&node_id).is_some() {
-            return Ok(joined(coordinator));
+        if router.routing.meta().active_peer(&node_id).is_some() {
+            return Ok(joined(router));
         }
         let duty = duty_from_wire(request.duty)?;
         let address = address_of(node);
@@ -103,7 +103,7 @@ impl Services {
         let _turn = self.0.settling.lock().await;
         let what = format!("node {node_id} cannot be announced at {address}");
         self.command(MetaCommand::AnnounceNode { node_id, address, duty }, &what).await?;
-        Ok(joined(coordinator))
+        Ok(joined(router))
     }
 
     pub(super) async fn do_leave(
@@ -146,7 +146,7 @@ impl Services {
     ) -> Result<v1::RepairReplicaResponse, ClusterError> {
         let group = match meta_replica {
             Some(_) => GroupId::META,
-            None => self.serving()?.coordinator.checked_partition(request.partition)?.group(),
+            None => self.serving()?.router.checked_partition(request.partition)?.group(),
         };
         if let Some(peer) = self.meta_leader(hop)? {
             let repair = |mut client: ClusterClient, mut request: Request<_>| async move {
@@ -215,12 +215,12 @@ impl Services {
 
     /// What a node says of itself, if it answers.
     async fn status_at(&self, peer: PeerId) -> Option<v1::NodeStatus> {
-        let coordinator = &self.serving().ok()?.coordinator;
+        let router = &self.serving().ok()?.router;
         let request = v1::StatusRequest { local: true };
-        let told = if peer == coordinator.handle.shared.peer {
+        let told = if peer == router.handle.shared.peer {
             self.do_status(request).await.ok()?.into_inner()
         } else {
-            let mut client = coordinator.channels.cluster(&coordinator.routing.address(peer)?).ok()?;
+            let mut client = router.channels.cluster(&router.routing.address(peer)?).ok()?;
             let call = |request| async move { client.status(request).await };
             let told = timeout(NODE_TIMEOUT, net::within(NODE_TIMEOUT, request, call)).await;
             told.ok()?.ok()?.into_inner()
@@ -231,7 +231,7 @@ impl Services {
     async fn assign(&self, node: &NodeId, duty: Duty, copies_min: u32) -> Result<(), ClusterError> {
         let _turn = self.0.settling.lock().await;
         let meta = self.latest_meta().await?;
-        let absent = self.serving()?.coordinator.handle.shared.absent();
+        let absent = self.serving()?.router.handle.shared.absent();
         let what = match meta.voting().find(|(peer, other)| absent.contains(peer) && other.node != *node) {
             Some((_, other)) => format!("node {node} cannot {duty} (node {} is absent)", other.node),
             None => format!("node {node} cannot {duty}"),
@@ -276,7 +276,7 @@ impl Services {
                     told.refused
                 ));
             }
-            if began.elapsed() >= QUEUE_PATIENCE {
+            if began.elapsed() >= QUEUE_DRAIN_TIMEOUT {
                 let why = match told.queue_fault.as_str() {
                     "" if !is_starting => format!("it has {} writes to deliver", told.queued),
                     "" => "it is starting, nobody knows what it has to deliver".to_owned(),
@@ -298,12 +298,12 @@ impl Services {
         what: &str,
     ) -> Result<(), ClusterError> {
         let answering = self.answering()?;
-        let (mut after, absent) = (meta.clone(), self.serving()?.coordinator.handle.shared.absent());
+        let (mut after, absent) = (meta.clone(), self.serving()?.router.handle.shared.absent());
         if !matches!(after.apply_with_absent(command.clone(), &absent), MetaOutcome::Done) {
             // The meta group says why.
             return Ok(());
         }
-        let plan = self.serving()?.coordinator.handle.shared.plan(&after, &absent);
+        let plan = self.serving()?.router.handle.shared.plan(&after, &absent);
         let concerned =
             meta.map.partitions().filter(|group| group.replicas.iter().any(|place| place.peer == peer));
         for group in concerned {
@@ -332,23 +332,22 @@ impl Services {
 
     /// This node, and those it is connected with.
     fn answering(&self) -> Result<BTreeSet<PeerId>, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        let own = coordinator.handle.shared.peer;
-        Ok(coordinator.peers.connected().into_iter().chain([own]).collect())
+        let router = &self.serving()?.router;
+        let own = router.handle.shared.peer;
+        Ok(router.peers.connected().into_iter().chain([own]).collect())
     }
 
     pub(super) async fn do_list_members(&self) -> Result<Response<v1::ListMembersResponse>, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        let index = coordinator.barriers.confirm(GroupId::META, coordinator.deadline).await?;
-        let applied = coordinator.handle.wait_applied(GroupId::META, index);
-        match timeout(coordinator.deadline, applied).await {
+        let router = &self.serving()?.router;
+        let index = router.barriers.confirm(GroupId::META, router.deadline).await?;
+        let applied = router.handle.wait_applied(GroupId::META, index);
+        match timeout(router.deadline, applied).await {
             Ok(applied) => applied.map_err(|error| unavailable(&error))?,
             Err(_) => return Err(unavailable("this node is behind the meta group")),
         };
-        let (meta, absent) = (coordinator.handle.meta(), coordinator.handle.shared.absent());
-        let plan = coordinator.handle.shared.plan(&meta, &absent);
-        let mut answer =
-            Response::new(list_of(&meta, &plan, &self.answering()?, &coordinator.peers.sightings()));
+        let (meta, absent) = (router.handle.meta(), router.handle.shared.absent());
+        let plan = router.handle.shared.plan(&meta, &absent);
+        let mut answer = Response::new(list_of(&meta, &plan, &self.answering()?, &router.peers.sightings()));
         for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
             absence::append(answer.metadata_mut(), &member.node);
         }
@@ -359,7 +358,7 @@ impl Services {
 
     /// The node that leads the meta group; `None`: this one.
     pub(super) fn meta_leader(&self, hop: Hop) -> Result<Option<PeerId>, ClusterError> {
-        match self.serving()?.coordinator.routing.route(GroupId::META, 0) {
+        match self.serving()?.router.routing.route(GroupId::META, 0) {
             Route::Here => Ok(None),
             Route::Peer(peer) if hop == Hop::First => Ok(Some(peer)),
             Route::Peer(_) | Route::Nobody => Err(unavailable("nobody leads the meta group")),
@@ -373,20 +372,20 @@ impl Services {
         message: M,
         call: impl FnOnce(ClusterClient, Request<M>) -> F,
     ) -> Result<A, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        let address = coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
-        let client = coordinator.channels.cluster(&address)?;
+        let router = &self.serving()?.router;
+        let address = router.routing.address(peer).ok_or(ClusterError::NoLeader)?;
+        let client = router.channels.cluster(&address)?;
         let call = |mut request: Request<M>| {
             request.metadata_mut().insert(FORWARDED_KEY, MetadataValue::from_static("1"));
             call(client, request)
         };
-        let answer = net::within(coordinator.deadline, message, call).await;
+        let answer = net::within(router.deadline, message, call).await;
         answer.map(Response::into_inner).map_err(|status| errors::of_write(&status))
     }
 
     /// The meta group's state, with everything that was decided before the call.
     pub(super) async fn latest_meta(&self) -> Result<Arc<MetaState>, ClusterError> {
-        let handle = &self.serving()?.coordinator.handle;
+        let handle = &self.serving()?.router.handle;
         let read = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| unavailable(&error))?;
         Ok(handle.meta())
@@ -394,7 +393,7 @@ impl Services {
 
     /// Has the meta group, which this node leads, decide.
     pub(super) async fn decide(&self, entry: Vec<u8>) -> Result<MetaOutcome, ClusterError> {
-        let handle = &self.serving()?.coordinator.handle;
+        let handle = &self.serving()?.router.handle;
         let applied = handle.propose(GroupId::META, entry.into()).await.map_err(|error| {
             let what = format!("whether the members changed is not known: {error:?}");
             ClusterError::new(ErrorCode::UnknownOutcome, what)
@@ -434,7 +433,7 @@ fn list_of(
     meta: &MetaState,
     plan: &Plan<'_>,
     answering: &BTreeSet<PeerId>,
-    sightings: &BTreeMap<PeerId, Sighting>,
+    sightings: &BTreeMap<PeerId, MemberLiveness>,
 ) -> v1::ListMembersResponse {
     let outstanding = plan.outstanding();
     let member = |(peer, member): (PeerId, &Member)| {

@@ -39,7 +39,7 @@ impl Services {
         hop: Hop,
     ) -> Result<v1::JoinResponse, ClusterError> {
         let serving = self.serving()?;
-        let (routing, handle) = (&serving.coordinator.routing, &serving.coordinator.handle);
+        let (routing, handle) = (&serving.router.routing, &serving.router.handle);
         if request.incarnation.is_empty() && request.cluster_id.is_empty() {
             return self.announce(request, hop).await;
         }
@@ -51,16 +51,16 @@ impl Services {
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
         match joiner.standing(&handle.meta())? {
-            Standing::Member if joiner.is_in_its_zone(&handle.meta()) => {
-                return Ok(joined(&serving.coordinator));
+            JoinStatus::Member if joiner.is_in_its_zone(&handle.meta()) => {
+                return Ok(joined(&serving.router));
             }
             // What this node has not applied yet the meta group's leader may have.
-            Standing::Member | Standing::Unknown | Standing::Replacement(_) | Standing::Moved(_) => {}
+            JoinStatus::Member | JoinStatus::Unknown | JoinStatus::Replacement(_) | JoinStatus::Moved(_) => {}
         }
         match self.meta_leader(hop)? {
             None => {
                 self.settle(&joiner).await?;
-                Ok(joined(&serving.coordinator))
+                Ok(joined(&serving.router))
             }
             Some(peer) => {
                 let join =
@@ -76,12 +76,12 @@ impl Services {
         let _turn = self.0.settling.lock().await;
         let meta = self.latest_meta().await?;
         let command = match joiner.standing(&meta)? {
-            Standing::Member if joiner.is_in_its_zone(&meta) => return Ok(()),
-            Standing::Member => {
+            JoinStatus::Member if joiner.is_in_its_zone(&meta) => return Ok(()),
+            JoinStatus::Member => {
                 let zone = joiner.zone.clone().unwrap_or_default();
                 MetaCommand::AssignZone { node_id: joiner.node.clone(), zone }
             }
-            Standing::Unknown
+            JoinStatus::Unknown
                 if self.serving()?.users.exist() && !meta.announced.contains_key(&joiner.node) =>
             {
                 let Joiner { node, address, .. } = joiner;
@@ -90,7 +90,7 @@ impl Services {
                 );
                 return Err(ClusterError::new(ErrorCode::Unavailable, what));
             }
-            Standing::Unknown => {
+            JoinStatus::Unknown => {
                 self.check_reached(joiner).await?;
                 MetaCommand::AddNode {
                     node_id: joiner.node.clone(),
@@ -98,16 +98,16 @@ impl Services {
                     incarnation: joiner.incarnation,
                 }
             }
-            Standing::Moved(peer) => {
+            JoinStatus::Moved(peer) => {
                 self.check_moved(joiner, &meta, peer).await?;
                 MetaCommand::UpdateAddress { peer, address: joiner.address.clone() }
             }
-            Standing::Replacement(old) if joiner.is_tie_breaker && !old.is_tie_breaker() => {
+            JoinStatus::Replacement(old) if joiner.is_tie_breaker && !old.is_tie_breaker() => {
                 let what =
                     format!("node {} is a member with data: a tie-breaker needs another id", joiner.node);
                 return Err(ClusterError::new(ErrorCode::NodeIdMismatch, what));
             }
-            Standing::Replacement(old) => {
+            JoinStatus::Replacement(old) => {
                 self.check_gone(joiner, &meta, old).await?;
                 MetaCommand::ReplaceNode {
                     node_id: joiner.node.clone(),
@@ -117,7 +117,7 @@ impl Services {
             }
         };
         let lets_in = matches!(command, MetaCommand::AddNode { .. } | MetaCommand::ReplaceNode { .. });
-        let needed = self.serving()?.coordinator.routing.level();
+        let needed = self.serving()?.router.routing.level();
         if lets_in && joiner.level < needed {
             let what = format!(
                 "node {} at {} cannot join: {}",
@@ -147,7 +147,7 @@ impl Services {
 
     /// A new node must be where it says it is: what moves to it could not arrive elsewhere.
     async fn check_reached(&self, joiner: &Joiner) -> Result<(), ClusterError> {
-        let found = self.serving()?.coordinator.peers.who_answers(&joiner.address).await;
+        let found = self.serving()?.router.peers.who_answers(&joiner.address).await;
         if found.is_some_and(|hello| hello.incarnation == joiner.incarnation) {
             return Ok(());
         }
@@ -160,10 +160,10 @@ impl Services {
 
     /// A name has one living node: the data directory that is to be replaced must not answer.
     async fn check_gone(&self, joiner: &Joiner, meta: &MetaState, old: PeerId) -> Result<(), ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
+        let router = &self.serving()?.router;
         let member = meta.members.get(&old).ok_or_else(|| joiner.refused(MetaRefusal::UnknownNode))?;
-        let lives = old == coordinator.handle.shared.peer
-            || coordinator
+        let lives = old == router.handle.shared.peer
+            || router
                 .peers
                 .who_answers(&member.address)
                 .await
@@ -171,7 +171,7 @@ impl Services {
         if lives {
             return Err(joiner.twin_at(&member.address));
         }
-        if coordinator.peers.is_connected(old) {
+        if router.peers.is_connected(old) {
             // It answers nobody, but it was not seen to end either. Its connection will break.
             let what = format!(
                 "node {} at {} cannot join now: the one at {} is still connected",
@@ -184,12 +184,12 @@ impl Services {
 
     /// A data directory has one living node: no copy of it must answer where it was.
     async fn check_moved(&self, joiner: &Joiner, meta: &MetaState, peer: PeerId) -> Result<(), ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
+        let router = &self.serving()?.router;
         let member = meta.members.get(&peer).ok_or_else(|| joiner.refused(MetaRefusal::UnknownPeer))?;
-        let stays = if peer == coordinator.handle.shared.peer {
+        let stays = if peer == router.handle.shared.peer {
             (self.address() != joiner.address).then(|| self.address().to_owned())
         } else {
-            let answers = coordinator.peers.who_answers(&member.address).await;
+            let answers = router.peers.who_answers(&member.address).await;
             // The same node may answer at both addresses.
             answers
                 .filter(|hello| hello.incarnation == joiner.incarnation && hello.address != joiner.address)
@@ -276,8 +276,8 @@ struct Joiner {
     is_tie_breaker: bool,
 }
 
-/// What a joiner is to the cluster, as far as this node knows.
-enum Standing {
+/// A joining node's status in the cluster, as far as this node knows.
+enum JoinStatus {
     /// A member already, with this data directory and at this address.
     Member,
     /// This member, which is known by another address.
@@ -342,7 +342,7 @@ impl Joiner {
         }
     }
 
-    fn standing(&self, meta: &MetaState) -> Result<Standing, ClusterError> {
+    fn standing(&self, meta: &MetaState) -> Result<JoinStatus, ClusterError> {
         match meta.member_by_incarnation(self.incarnation) {
             Some((_, member)) if member.node != self.node => {
                 Err(self.refused(MetaRefusal::OtherNodesDirectory))
@@ -353,9 +353,9 @@ impl Joiner {
             Some((_, member)) if member.status == MemberStatus::Removed => {
                 Err(self.refused(MetaRefusal::Removed))
             }
-            Some((peer, member)) if member.address != self.address => Ok(Standing::Moved(peer)),
-            Some(_) => Ok(Standing::Member),
-            None => Ok(meta.active_peer(&self.node).map_or(Standing::Unknown, Standing::Replacement)),
+            Some((peer, member)) if member.address != self.address => Ok(JoinStatus::Moved(peer)),
+            Some(_) => Ok(JoinStatus::Member),
+            None => Ok(meta.active_peer(&self.node).map_or(JoinStatus::Unknown, JoinStatus::Replacement)),
         }
     }
 
@@ -414,11 +414,11 @@ mod tests {
     #[test]
     fn a_joiner_is_told_apart_by_its_name_and_directory() {
         let mut state = state();
-        assert!(matches!(joiner("a", 1).standing(&state), Ok(Standing::Moved(PeerId(1)))));
-        assert!(matches!(joiner("a", 9).standing(&state), Ok(Standing::Replacement(PeerId(1)))));
-        assert!(matches!(joiner("d", 9).standing(&state), Ok(Standing::Unknown)));
+        assert!(matches!(joiner("a", 1).standing(&state), Ok(JoinStatus::Moved(PeerId(1)))));
+        assert!(matches!(joiner("a", 9).standing(&state), Ok(JoinStatus::Replacement(PeerId(1)))));
+        assert!(matches!(joiner("d", 9).standing(&state), Ok(JoinStatus::Unknown)));
         let at_home = Joiner { address: "127.0.0.1:8001".into(), ..joiner("a", 1) };
-        assert!(matches!(at_home.standing(&state), Ok(Standing::Member)));
+        assert!(matches!(at_home.standing(&state), Ok(JoinStatus::Member)));
         let stolen = joiner("b", 1).standing(&state).err().map(|error| error.code());
         assert_eq!(stolen, Some(ErrorCode::NodeIdMismatch));
         let incarnation = Incarnation([9; 16]);
@@ -427,7 +427,7 @@ mod tests {
             address: "127.0.0.1:9000".into(),
             incarnation,
         });
-        assert!(matches!(joiner("a", 9).standing(&state), Ok(Standing::Member)));
+        assert!(matches!(joiner("a", 9).standing(&state), Ok(JoinStatus::Member)));
         let old = joiner("a", 1).standing(&state).err().map(|error| error.code());
         assert_eq!(old, Some(ErrorCode::Superseded));
     }

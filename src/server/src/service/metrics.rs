@@ -54,19 +54,17 @@ struct Sight {
 }
 
 impl Sight {
-    async fn of(
-        Serving { coordinator, queue, transactions, usage, .. }: &Serving,
-    ) -> Result<Self, ClusterError> {
-        let groups = coordinator.handle.status().await;
+    async fn of(Serving { router, queue, transactions, usage, .. }: &Serving) -> Result<Self, ClusterError> {
+        let groups = router.handle.status().await;
         let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
-        let (shared, routing) = (&coordinator.handle.shared, &coordinator.routing);
-        let history = usage.get(coordinator).await;
+        let (shared, routing) = (&router.handle.shared, &router.routing);
+        let history = usage.get(router).await;
         Ok(Self {
             own: shared.peer,
             meta: routing.meta(),
             absent: shared.absent().len(),
             groups,
-            connected: coordinator.peers.connected(),
+            connected: router.peers.connected(),
             health: shared.health.borrow().clone(),
             disk_full: shared.disk_full.load(Relaxed),
             queued: queue.counts(),
@@ -74,7 +72,7 @@ impl Sight {
             log_segments: shared.log.newest_segment.load(Relaxed) - shared.log.oldest_segment.load(Relaxed)
                 + 1,
             store: shared.metrics.store.figures(),
-            peers: coordinator.peers.counters(),
+            peers: router.peers.counters(),
             history,
             is_erasure_pending: transactions.scrubbed() < transactions.retention()?.erased,
         })
@@ -293,7 +291,7 @@ impl Services {
         let resources =
             resources.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
         let mut registry = Registry::with_prefix(PREFIX);
-        serving.coordinator.handle.shared.metrics.register(&mut registry);
+        serving.router.handle.shared.metrics.register(&mut registry);
         if let Some(time) = process::cpu_time() {
             registry.register(
                 "process_cpu_seconds",
@@ -304,7 +302,7 @@ impl Services {
         registry.register_collector(Box::new(Sight::of(serving).await?));
         registry.register_collector(Box::new(Program {
             node: self.node_id().0.clone(),
-            level: serving.coordinator.routing.level(),
+            level: serving.router.routing.level(),
             is_ready: health.condition() == Condition::Ready,
             expiries: self.0.access.exposure.expiries(),
             resources,

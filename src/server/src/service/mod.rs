@@ -9,12 +9,11 @@ mod access;
 mod backup;
 #[cfg(not(madsim))]
 pub mod bolt;
-pub(crate) mod comparing;
 pub(crate) mod config;
 mod consensus;
+pub(crate) mod consistency_checker;
 mod fairness;
 mod fitness;
-pub(crate) mod healing;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod http;
@@ -23,6 +22,7 @@ mod members;
 pub(crate) mod membership;
 pub(crate) mod metrics;
 mod reads_service;
+pub(crate) mod replica_repair;
 mod replication;
 mod scrubber;
 mod slow;
@@ -53,7 +53,7 @@ use kotoba_node::{
     handle::calls::{Call, Ending},
     queue::Queue,
     reads::Reads,
-    routing::Coordinator,
+    routing::Router,
     state::views::VerifyViews,
     users::Users,
     writes::OwnSession,
@@ -62,7 +62,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors::status as refused,
 };
-use kotoba_session::Transactions;
+use kotoba_session::TransactionManager;
 use tokio::{sync::Notify, time::Instant};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
@@ -77,11 +77,11 @@ type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// What a node's services need once it is in a cluster.
 #[derive(Debug)]
 pub struct Serving {
-    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) router: Arc<Router>,
     pub(crate) reads: Reads,
     pub(crate) verify: Arc<dyn VerifyViews>,
     pub(crate) queue: Queue,
-    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) transactions: Arc<TransactionManager>,
     /// Of writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
     users: Arc<Users>,
@@ -92,16 +92,16 @@ pub struct Serving {
 
 impl Serving {
     pub(crate) fn new(
-        coordinator: Arc<Coordinator>,
+        router: Arc<Router>,
         own_session: Arc<OwnSession>,
         verify: Arc<dyn VerifyViews>,
         queue: Queue,
-        transactions: Arc<Transactions>,
+        transactions: Arc<TransactionManager>,
     ) -> Self {
-        let reads = Reads::new(Arc::clone(&coordinator));
+        let reads = Reads::new(Arc::clone(&router));
         let users = Arc::clone(&transactions.users);
         Self {
-            coordinator,
+            router,
             reads,
             verify,
             queue,
@@ -204,7 +204,7 @@ impl Services {
     /// Where drivers reach this node now.
     pub fn bolt_address(&self, serving: &Serving) -> Option<String> {
         if serving.users.exist() {
-            return serving.coordinator.peers.bolt_address(serving.coordinator.handle.shared.peer);
+            return serving.router.peers.bolt_address(serving.router.handle.shared.peer);
         }
         self.0.access.local_bolt.map(|address| address.to_string())
     }

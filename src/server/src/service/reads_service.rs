@@ -15,8 +15,8 @@ use kotoba_graph::Kind;
 use kotoba_node::{
     handle::{ReadUntil, calls::Call},
     reads::{
-        neighbors::{Place, Question},
-        terms::{Terms, Wanted},
+        context::{ReadContext, ReadRequest},
+        neighbors::{NeighborCursor, NeighborQuery},
     },
     state::local,
 };
@@ -46,7 +46,7 @@ impl Services {
         request: v1::GetEntityRequest,
     ) -> Result<v1::GetEntityResponse, ClusterError> {
         let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.entity(cid, wanted.terms()).await?;
+        let found = self.serving()?.reads.entity(cid, wanted.context()).await?;
         let staleness = wanted.staleness_to_wire();
         let Some(found) = found else {
             let (partition, index) = wanted.missing_from().unwrap_or((PartitionId(0), Index::ZERO));
@@ -58,7 +58,7 @@ impl Services {
             });
         };
         Ok(v1::GetEntityResponse {
-            number: self.serving()?.coordinator.handle.shared.known().0,
+            number: self.serving()?.router.handle.shared.known().0,
             found: true,
             entity: Some(entity_to_wire(found.value)),
             partition: found.partition.0,
@@ -73,7 +73,7 @@ impl Services {
         &self,
         requests: Streaming<v1::GetEntityRequest>,
     ) -> Result<Answers<v1::GetEntityResponse>, ClusterError> {
-        let commands = self.serving()?.coordinator.handle.commands.clone();
+        let commands = self.serving()?.router.handle.commands.clone();
         let services = self.clone();
         // A client that keeps its stream open does not keep the node from stopping.
         let requests = requests.take_until(async move { commands.closed().await });
@@ -103,7 +103,7 @@ impl Services {
         request: v1::GetBlockRequest,
     ) -> Result<v1::GetBlockResponse, ClusterError> {
         let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.block(cid, wanted.terms()).await?;
+        let found = self.serving()?.reads.block(cid, wanted.context()).await?;
         Ok(v1::GetBlockResponse {
             found: found.is_some(),
             block: found.map(|found| found.value).unwrap_or_default(),
@@ -116,7 +116,7 @@ impl Services {
         request: v1::HistoryRequest,
     ) -> Result<v1::HistoryResponse, ClusterError> {
         let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.history(cid, request.skip, wanted.terms()).await?;
+        let found = self.serving()?.reads.history(cid, request.skip, wanted.context()).await?;
         let staleness = wanted.staleness_to_wire();
         let Some(found) = found else {
             return Ok(v1::HistoryResponse { staleness, ..v1::HistoryResponse::default() });
@@ -138,12 +138,12 @@ impl Services {
             0 => ANSWER_NEIGHBORS_MAX,
             limit => limit.min(ANSWER_NEIGHBORS_MAX),
         };
-        let from = Place::from_bytes(&request.resume)?;
-        let question = Question { node: cid, direction, label };
-        let page = self.serving()?.reads.neighbors_page(question, from, limit, wanted.terms()).await?;
+        let from = NeighborCursor::from_bytes(&request.resume)?;
+        let question = NeighborQuery { node: cid, direction, label };
+        let page = self.serving()?.reads.neighbors_page(question, from, limit, wanted.context()).await?;
         Ok(v1::NeighborsResponse {
             neighbors: page.neighbors.into_iter().map(neighbor_to_wire).collect(),
-            resume: page.resume.as_ref().map(Place::to_bytes).unwrap_or_default(),
+            resume: page.resume.as_ref().map(NeighborCursor::to_bytes).unwrap_or_default(),
             staleness: wanted.staleness_to_wire(),
         })
     }
@@ -155,10 +155,10 @@ impl Services {
         let query = request.query.ok_or_else(|| errors::malformed("the query is empty"))?;
         let (query, wanted) = (query_from_wire(query)?, self.wanted(request.options)?);
         let (resume, limit) = (request.resume, request.limit as usize);
-        let terms = wanted.terms();
+        let context = wanted.context();
         // Whoever asks does not wait for ever. What is asked of another node takes a part of that.
-        let patience = Some(if terms.forwarded { SEARCH_MAX / 2 } else { SEARCH_MAX });
-        let result = self.serving()?.reads.query(&query, &resume, limit, patience, terms).await?;
+        let patience = Some(if context.forwarded { SEARCH_MAX / 2 } else { SEARCH_MAX });
+        let result = self.serving()?.reads.query(&query, &resume, limit, patience, context).await?;
         let neighbors = result.neighbors.into_iter().map(neighbor_to_wire);
         let (neighbors, cut) = fill(neighbors, ANSWER_NEIGHBORS_MAX, Message::encoded_len);
         Ok(v1::QueryResponse {
@@ -173,7 +173,7 @@ impl Services {
     pub(super) async fn do_scan(&self, request: v1::ScanRequest) -> Result<v1::ScanResponse, ClusterError> {
         let wanted = self.wanted(request.options)?;
         let serving = self.serving()?;
-        let partition = serving.coordinator.checked_partition(request.partition)?;
+        let partition = serving.router.checked_partition(request.partition)?;
         let kind = match request.kind.as_str() {
             "" => None,
             name => {
@@ -182,11 +182,11 @@ impl Services {
         };
         let limit = request.limit as usize;
         let which = match kind {
-            _ if !request.keys.is_empty() => local::Wanted::Keys(request.keys.into_iter().collect()),
-            Some(kind) => local::Wanted::Kind(kind),
-            None => local::Wanted::All,
+            _ if !request.keys.is_empty() => local::ScanFilter::Keys(request.keys.into_iter().collect()),
+            Some(kind) => local::ScanFilter::Kind(kind),
+            None => local::ScanFilter::All,
         };
-        let page = serving.reads.page(partition, which, request.resume, limit, wanted.terms()).await?;
+        let page = serving.reads.page(partition, which, request.resume, limit, wanted.context()).await?;
         Ok(v1::ScanResponse {
             entities: page.entities.into_iter().map(entity_to_wire).collect(),
             marks: page
@@ -208,11 +208,11 @@ impl Services {
         if request.groups.len() > GROUPS_PER_NODE_MAX {
             return Err(errors::malformed("more groups than a node has are to be confirmed"));
         }
-        let coordinator = &self.serving()?.coordinator;
+        let router = &self.serving()?.router;
         let mut rounds = JoinSet::new();
         for (place, &group) in request.groups.iter().enumerate() {
-            let handle = coordinator.handle.clone();
-            let leads = coordinator.routing.leads(GroupId(group));
+            let handle = router.handle.clone();
+            let leads = router.routing.leads(GroupId(group));
             rounds.spawn(async move {
                 let read = handle.read(GroupId(group), ReadMode::Index, ReadUntil::Applied);
                 let index = if leads { read.await.ok() } else { None };
@@ -231,7 +231,7 @@ impl Services {
                 Some(index) => confirmations[place].index = index.0,
                 None => {
                     let group = GroupId(confirmations[place].group);
-                    confirmations[place].leader_address = coordinator.routing.leader_address(group);
+                    confirmations[place].leader_address = router.routing.leader_address(group);
                 }
             }
         }
@@ -247,23 +247,23 @@ impl Services {
             return Err(ClusterError::new(ErrorCode::TooLarge, what));
         }
         let serving = self.serving()?;
-        let partition = serving.coordinator.checked_partition(request.partition)?;
+        let partition = serving.router.checked_partition(request.partition)?;
         let wanted = self.wanted(request.options)?;
-        let terms = Terms { forwarded: true, ..wanted.terms() };
+        let context = ReadContext { forwarded: true, ..wanted.context() };
         let cids = request.cids.iter().map(|text| convert::cid(text)).collect::<Result<Vec<_>, _>>()?;
-        let mut generations = serving.reads.generations(partition, &cids, terms).await?;
+        let mut generations = serving.reads.generations(partition, &cids, context).await?;
         if !request.numbers.is_empty() {
             // The replica is here, and fresh by now.
             let targets: Vec<_> = cids.into_iter().zip(request.numbers).collect();
-            generations = serving.coordinator.reads.target_lives(partition, &targets)?;
+            generations = serving.router.reads.target_lives(partition, &targets)?;
         }
         Ok(v1::LookupResponse { generations, staleness: wanted.staleness_to_wire() })
     }
 
     /// What a request says about how it is to be read.
-    fn wanted(&self, options: Option<v1::ReadOptions>) -> Result<Wanted, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        Wanted::of_wire(options, |partition| coordinator.checked_partition(partition))
+    fn wanted(&self, options: Option<v1::ReadOptions>) -> Result<ReadRequest, ClusterError> {
+        let router = &self.serving()?.router;
+        ReadRequest::of_wire(options, |partition| router.checked_partition(partition))
     }
 }
 

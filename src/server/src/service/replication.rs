@@ -30,8 +30,8 @@ impl ReplicationService for Services {
 impl Serving {
     /// The longest time for which any replica has lacked a committed entry. Nodes that do not answer are left out.
     pub(crate) async fn replication_lag(&self) -> Duration {
-        let shared = &self.coordinator.handle.shared;
-        let mut peers = self.coordinator.peers.connected();
+        let shared = &self.router.handle.shared;
+        let mut peers = self.router.peers.connected();
         peers.retain(|peer| !shared.health.borrow().silent.contains(peer));
         let calls =
             peers.into_iter().chain([shared.peer]).map(|peer| timeout(NODE_TIMEOUT, self.lag_at(peer)));
@@ -39,17 +39,17 @@ impl Serving {
     }
 
     async fn lag_at(&self, peer: PeerId) -> Option<Duration> {
-        let coordinator = &self.coordinator;
-        if peer == coordinator.handle.shared.peer {
+        let router = &self.router;
+        if peer == router.handle.shared.peer {
             return self.local_lag().await;
         }
-        let mut client = coordinator.channels.replication(&coordinator.routing.address(peer)?).ok()?;
+        let mut client = router.channels.replication(&router.routing.address(peer)?).ok()?;
         let call = |request| async move { client.get_lag(request).await };
         let lag = net::within(NODE_TIMEOUT, v1::GetLagRequest {}, call).await.ok()?;
         Some(Duration::from_millis(lag.into_inner().millis))
     }
 
     async fn local_lag(&self) -> Option<Duration> {
-        self.coordinator.handle.status().await.ok()?.iter().map(|group| group.replication_lag).max()
+        self.router.handle.status().await.ok()?.iter().map(|group| group.replication_lag).max()
     }
 }

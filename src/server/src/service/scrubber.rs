@@ -11,12 +11,12 @@ use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
 use kotoba_node::{
     handle::{ReadUntil, of_request},
     queue::Queue,
-    routing::Coordinator,
+    routing::Router,
     state::graph_dir,
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, tasks};
-use kotoba_session::Transactions;
+use kotoba_session::TransactionManager;
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
@@ -29,8 +29,8 @@ const REPORT: Duration = Duration::from_secs(30);
 const GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Scrubber {
-    pub(crate) coordinator: Arc<Coordinator>,
-    pub(crate) transactions: Weak<Transactions>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) transactions: Weak<TransactionManager>,
     pub(crate) queue: Queue,
     pub(crate) data_dir: PathBuf,
 }
@@ -40,13 +40,13 @@ impl Scrubber {
     pub(crate) async fn run(self) {
         tokio::select! {
             biased;
-            () = self.coordinator.handle.commands.closed() => {}
+            () = self.router.handle.commands.closed() => {}
             _ = self.follow_erasures() => {}
         }
     }
 
     async fn follow_erasures(&self) -> Option<()> {
-        let shared = &self.coordinator.handle.shared;
+        let shared = &self.router.handle.shared;
         let mut registers = shared.registers.subscribe();
         loop {
             registers.mark_unchanged();
@@ -69,7 +69,7 @@ impl Scrubber {
         if self.with_files(read_marker).await? >= Some(erased) {
             return Ok(());
         }
-        let (Coordinator { handle, reads, .. }, began) = (&*self.coordinator, Instant::now());
+        let (Router { handle, reads, .. }, began) = (&*self.router, Instant::now());
         let stopping = |error| of_request(error, PartitionId(0));
         self.catch_up().await?;
         let (mut reported, readers) =
@@ -107,7 +107,7 @@ impl Scrubber {
 
     /// Waits until this node's replicas have applied the erasure.
     async fn catch_up(&self) -> Result<(), ClusterError> {
-        let Coordinator { handle, routing, .. } = &*self.coordinator;
+        let Router { handle, routing, .. } = &*self.router;
         let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
         let held = partitions.filter(|partition| routing.is_here(partition.group()));
         let reading = held.map(|partition| async move {

@@ -50,13 +50,13 @@ impl Services {
         let reports;
         (response.nodes, reports) = nodes.into_iter().unzip();
         fill_lags(&mut response.nodes);
-        for problem in serving.coordinator.handle.health_problems() {
+        for problem in serving.router.handle.health_problems() {
             if let Some(node) = response.nodes.iter_mut().find(|node| node.id == problem.nodes()[0].0) {
                 node.warnings.push(problem.to_warning());
             }
         }
         // It may have risen while the others answered.
-        response.feature_level = serving.coordinator.routing.level().number();
+        response.feature_level = serving.router.routing.level().number();
         response.serving = waiting_for.is_empty();
         response.waiting_for = waiting_for;
         Ok(projection::attach(response, &reports))
@@ -77,10 +77,10 @@ impl Services {
     }
 
     async fn local_status(&self, serving: &Serving) -> Result<v1::StatusResponse, ClusterError> {
-        let coordinator = &serving.coordinator;
-        let groups = coordinator.handle.status().await;
+        let router = &serving.router;
+        let groups = router.handle.status().await;
         let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
-        let meta = coordinator.routing.meta();
+        let meta = router.routing.meta();
         let queue = &self.serving()?.queue;
         let (queued, refused) = queue.counts();
         let mut node = v1::NodeStatus {
@@ -90,21 +90,21 @@ impl Services {
             queued_for_millis: u64::try_from(queue.oldest().as_millis()).unwrap_or(u64::MAX),
             id: self.node_id().0.clone(),
             address: self.address().to_owned(),
-            state: state_of(&coordinator.handle.shared, &groups).into(),
-            feature_level: coordinator.peers.offered_level().number(),
-            fsyncs: coordinator.handle.shared.log.syncs.load(Ordering::Relaxed),
+            state: state_of(&router.handle.shared, &groups).into(),
+            feature_level: router.peers.offered_level().number(),
+            fsyncs: router.handle.shared.log.syncs.load(Ordering::Relaxed),
             warnings: self.0.access.warnings(),
             bolt: self.bolt_address(serving).unwrap_or_default(),
             ..v1::NodeStatus::default()
         };
-        let is_tie_breaker = coordinator.handle.shared.peer.is_tie_breaker();
+        let is_tie_breaker = router.handle.shared.peer.is_tie_breaker();
         for group in groups {
             let partition = PartitionId::of_group(group.group);
             let unhealed = group.fault.as_ref().and_then(|_| self.why_unhealed(group.group));
             let mut status = group_status(&meta, group);
             if is_tie_breaker && partition.is_some() {
                 status.digest.clear();
-                status.feature_level = coordinator.routing.level().number();
+                status.feature_level = router.routing.level().number();
                 if status.role == "follower" {
                     status.role = "tie-breaker".into();
                 }
@@ -123,7 +123,7 @@ impl Services {
             );
         }
         node.warnings.extend(serving.absence_warnings());
-        let leader = coordinator.routing.leader(GroupId::META);
+        let leader = router.routing.leader(GroupId::META);
         Ok(v1::StatusResponse {
             cluster_id: meta.cluster_id.to_string(),
             serving: false,
@@ -133,7 +133,7 @@ impl Services {
             partition_count: meta.map.partition_count,
             replication_factor: meta.replication_factor,
             waiting_for: Vec::new(),
-            feature_level: coordinator.routing.level().number(),
+            feature_level: router.routing.level().number(),
         })
     }
 
@@ -155,9 +155,9 @@ impl Services {
 
 /// Every other member, asked at once.
 async fn other_nodes(serving: &Serving) -> Vec<(v1::NodeStatus, Option<ProjectionReport>)> {
-    let coordinator = &serving.coordinator;
-    let own = coordinator.handle.shared.peer;
-    let meta = coordinator.routing.meta();
+    let router = &serving.router;
+    let own = router.handle.shared.peer;
+    let meta = router.routing.meta();
     let cluster_id = meta.cluster_id.to_string();
     let mut asked = JoinSet::new();
     for (peer, member) in meta.active() {
@@ -165,7 +165,7 @@ async fn other_nodes(serving: &Serving) -> Vec<(v1::NodeStatus, Option<Projectio
             continue;
         }
         let (id, address, cluster_id) = (member.node.0.clone(), member.address.clone(), cluster_id.clone());
-        let client = coordinator.channels.cluster(&address);
+        let client = router.channels.cluster(&address);
         asked.spawn(async move {
             let answer = match client {
                 Ok(mut client) => {
@@ -200,13 +200,12 @@ fn told_of(answer: v1::StatusResponse, id: &str, cluster_id: &str) -> Option<v1:
 
 /// The groups that have no leader that answers, in order.
 pub(super) async fn silent_groups(serving: &Serving) -> Vec<GroupId> {
-    let coordinator = &serving.coordinator;
-    let groups: Vec<GroupId> =
-        coordinator.routing.meta().map.groups.iter().map(|group| group.group).collect();
+    let router = &serving.router;
+    let groups: Vec<GroupId> = router.routing.meta().map.groups.iter().map(|group| group.group).collect();
     let until = Instant::now() + LEADER_TIMEOUT;
     let mut rounds = JoinSet::new();
     for group in groups {
-        let barriers = std::sync::Arc::clone(&coordinator.barriers);
+        let barriers = std::sync::Arc::clone(&router.barriers);
         rounds.spawn(async move {
             let within = until.saturating_duration_since(Instant::now());
             (group, barriers.confirm(group, within).await.is_ok())
@@ -242,14 +241,13 @@ async fn awaited(serving: &Serving) -> Vec<String> {
 /// A new cluster begins at the first level, which has no Cypher, and leaving it takes all members. Until then the loss of one
 /// node would stop all statements.
 fn is_raising_first_level(serving: &Serving) -> bool {
-    let (coordinator, offered) = (&serving.coordinator, serving.coordinator.peers.offered_level());
-    let is_older = |peer| {
-        coordinator.peers.can_do(peer, FeatureLevel::FIRST) && !coordinator.peers.can_do(peer, offered)
-    };
-    coordinator.routing.level() == FeatureLevel::FIRST
+    let (router, offered) = (&serving.router, serving.router.peers.offered_level());
+    let is_older =
+        |peer| router.peers.can_do(peer, FeatureLevel::FIRST) && !router.peers.can_do(peer, offered);
+    router.routing.level() == FeatureLevel::FIRST
         && offered > FeatureLevel::FIRST
         && serving.began.elapsed() < FIRST_RAISE_MAX
-        && !coordinator.routing.meta().followers().any(is_older)
+        && !router.routing.meta().followers().any(is_older)
 }
 
 /// How far each replica is behind its leader, where the leader's node told its commit index.

@@ -46,7 +46,7 @@ impl Drop for Stopwatch<'_> {
 impl Services {
     pub(super) fn stopwatch(&self, call: Call) -> Result<Stopwatch<'_>, Status> {
         let serving = self.serving().map_err(|error| errors::status(&error))?;
-        Ok(Stopwatch::start(&serving.coordinator.handle.shared, call))
+        Ok(Stopwatch::start(&serving.router.handle.shared, call))
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) struct StatementClock {
 
 impl StatementClock {
     pub(super) fn new(serving: &Serving, call: Call) -> Self {
-        let shared = Arc::clone(&serving.coordinator.handle.shared);
+        let shared = Arc::clone(&serving.router.handle.shared);
         Self {
             shared,
             call,

@@ -31,26 +31,26 @@ impl Services {
         request: v1::StartVerifyRequest,
     ) -> Result<v1::StartVerifyResponse, ClusterError> {
         let serving = self.serving()?;
-        let coordinator = &serving.coordinator;
-        let partition = coordinator.checked_partition(request.partition)?;
-        if coordinator.routing.route(partition.group(), 0) == Route::Here || request.forwarded {
+        let router = &serving.router;
+        let partition = router.checked_partition(request.partition)?;
+        if router.routing.route(partition.group(), 0) == Route::Here || request.forwarded {
             let mut id = [0; 8];
             random::fill(&mut id)
                 .map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))?;
             let id = VerifyId(u64::from_le_bytes(id).max(BACKGROUND.0 + 1));
             let marker = Command::Verify(id).encode();
-            let applied = coordinator.handle.propose(partition.group(), marker).await;
+            let applied = router.handle.propose(partition.group(), marker).await;
             let Applied { index, .. } = applied.map_err(|error| of_request(error, partition))?;
             return Ok(v1::StartVerifyResponse { log_index: index.0 });
         }
         let request = v1::StartVerifyRequest { forwarded: true, ..request };
-        coordinator
+        router
             .ask(partition, |address| {
-                let client = coordinator.channels.cluster(&address);
+                let client = router.channels.cluster(&address);
                 async move {
                     let mut client = client?;
                     let call = |request| async move { client.start_verify(request).await };
-                    let answer = net::within(coordinator.deadline, request, call).await;
+                    let answer = net::within(router.deadline, request, call).await;
                     answer.map(tonic::Response::into_inner).map_err(|status| errors::of_status(&status))
                 }
             })
@@ -95,8 +95,8 @@ impl Services {
     /// The state kept at a marker; none, as long as this node has not applied the log up to it.
     fn view(&self, partition: u32, index: u64) -> Result<Option<Arc<dyn VerifyView>>, ClusterError> {
         let serving = self.serving()?;
-        let routing = &serving.coordinator.routing;
-        let partition: PartitionId = serving.coordinator.checked_partition(partition)?;
+        let routing = &serving.router.routing;
+        let partition: PartitionId = serving.router.checked_partition(partition)?;
         let (group, index) = (partition.group(), Index(index));
         if let Some(fault) = routing.fault(group) {
             return Err(fault);

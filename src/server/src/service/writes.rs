@@ -29,20 +29,19 @@ const ANSWERS_WAITING_MAX: usize = 1024;
 
 impl Services {
     pub(super) async fn do_execute(&self, request: ClientRequest) -> Result<ClientResponse, ClusterError> {
-        let Serving { coordinator, own_session, queue, transactions, .. } = self.serving()?;
+        let Serving { router, own_session, queue, transactions, .. } = self.serving()?;
         let _work = transactions.drain.admit()?;
         if is_eventual(&request) {
             return Ok(Box::pin(queue.take(request)).await);
         }
         if !request.client_id.is_empty() {
-            return Ok(coordinator.execute(request).await);
+            return Ok(router.execute(request).await);
         }
         // A client that does not repeat requests needs no session: it goes under the node's own.
         let turn = own_session.turn().await?;
         let Session { client_id, request_id, acked_below } = turn.session();
-        let prepared =
-            coordinator.prepare(ClientRequest { client_id, request_id, acked_below, ..request })?;
-        Ok(coordinator.execute_prepared(prepared).await)
+        let prepared = router.prepare(ClientRequest { client_id, request_id, acked_below, ..request })?;
+        Ok(router.execute_prepared(prepared).await)
     }
 
     pub(super) fn do_execute_stream(
@@ -50,12 +49,12 @@ impl Services {
         requests: Streaming<ClientRequest>,
     ) -> Result<Answers<ClientResponse>, ClusterError> {
         let serving = self.serving()?;
-        let (coordinator, queue) = (Arc::clone(&serving.coordinator), serving.queue.clone());
+        let (router, queue) = (Arc::clone(&serving.router), serving.queue.clone());
         // A node that stops takes nothing more, and does not wait for clients that have nothing to say.
         let work = serving.transactions.drain.admit()?;
         let requests = requests.take_until(serving.transactions.drain.begun());
-        let shared = Arc::clone(&coordinator.handle.shared);
-        let pipeline = Pipeline::new(coordinator).counted_as(Call::ExecuteStream);
+        let shared = Arc::clone(&router.handle.shared);
+        let pipeline = Pipeline::new(router).counted_as(Call::ExecuteStream);
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
         kotoba_runtime::spawn(run_stream(shared, pipeline, queue, requests, answers).map(|()| drop(work)));
         Ok(Box::pin(ReceiverStream::new(stream)))

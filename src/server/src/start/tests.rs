@@ -66,7 +66,7 @@ async fn is_not_live_after(blow: impl FnOnce(&NodeHandle) -> Command) {
     let (directory, patience) = (tempfile::tempdir().unwrap(), Duration::from_secs(60));
     let node = start(alone_in(directory.path()), default_loader()).await.unwrap();
     timeout(patience, until_probes(node.address, "200", ServingStatus::Serving)).await.expect("ready");
-    let handle = &node.services.serving().unwrap().coordinator.handle;
+    let handle = &node.services.serving().unwrap().router.handle;
     handle.send(blow(handle)).await.unwrap();
     timeout(patience, until_probes(node.address, "503", ServingStatus::NotServing)).await.expect("not live");
     node.stop().await.unwrap();

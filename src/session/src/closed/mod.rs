@@ -29,8 +29,8 @@ use tokio::{
 };
 
 use super::{
-    Access, Locality, Transaction, Transactions, projection::Snapshot, statement::options::BeginOptions,
-    supervision::activity::Activity,
+    Access, Locality, Transaction, TransactionManager, projection::Snapshot,
+    statement::options::BeginOptions, supervision::activity::Activity,
 };
 
 /// How long a reader waits for a round, and then for a timestamp of its own.
@@ -76,7 +76,7 @@ impl State {
 }
 
 impl ClosingService {
-    pub(super) fn start(transactions: &Arc<Transactions>) {
+    pub(super) fn start(transactions: &Arc<TransactionManager>) {
         kotoba_runtime::spawn(rounds::run(
             Arc::downgrade(transactions),
             Arc::clone(&transactions.closing.wanted),
@@ -100,7 +100,7 @@ struct Candidate {
     age: Option<Duration>,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Begins a session or eventual transaction.
     pub(super) async fn begin_weak(
         self: &Arc<Self>,
@@ -119,7 +119,7 @@ impl Transactions {
             return strong.unwrap_or_else(|_| Err(too_stale(&options)));
         };
         self.closing.update(|state| state.served = state.served.max(timestamp));
-        self.coordinator.handle.shared.metrics.weak_reads.inc();
+        self.router.handle.shared.metrics.weak_reads.inc();
         let mut reader =
             Transaction { access: Access::ReadOnly, staleness: age, ..self.at(activity, timestamp, None) };
         if is_closed {
@@ -142,7 +142,7 @@ impl Transactions {
 
     /// A lone node is its own majority, and earlier feature levels have no change rows.
     fn has_closed_timestamps(&self) -> bool {
-        self.coordinator.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.is_alone()
+        self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.is_alone()
     }
 
     async fn await_candidate(&self, options: &QueryOptions) -> Option<Candidate> {
@@ -247,7 +247,7 @@ impl Transactions {
     }
 
     fn is_isolated(&self) -> bool {
-        self.coordinator.handle.shared.health.borrow().sick.get(&self.peer()) == Some(&Sickness::Isolated)
+        self.router.handle.shared.health.borrow().sick.get(&self.peer()) == Some(&Sickness::Isolated)
     }
 }
 

@@ -7,21 +7,21 @@ use kotoba_consensus::{placement::PartitionId, raft::PeerId};
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Transactions,
+    TransactionManager,
     calls::{Call, Reply},
     read::transport::ADMISSION,
 };
 
-impl Transactions {
+impl TransactionManager {
     /// Whether this node has a replica that follows its log. One that is arriving, retired or replaying may be far behind.
     pub(crate) fn holds(&self, partition: PartitionId) -> bool {
-        let (group, routing) = (partition.group(), &self.coordinator.routing);
+        let (group, routing) = (partition.group(), &self.router.routing);
         let is_placed = routing.meta().map.group(group).is_some_and(|placed| {
             placed.replica_at(self.peer()).is_some_and(|replica| !placed.changing.contains(&replica))
         });
         is_placed
             && routing.keeps_up(group)
-            && self.coordinator.handle.hint(group).is_some_and(|hint| !hint.is_replaying())
+            && self.router.handle.hint(group).is_some_and(|hint| !hint.is_replaying())
     }
 
     /// This node if it holds the partition, else the nearest replica. Further attempts go through the others.
@@ -30,11 +30,11 @@ impl Transactions {
         if own.is_some() && attempt == 0 {
             return own;
         }
-        let (group, routing) = (partition.group(), &self.coordinator.routing);
+        let (group, routing) = (partition.group(), &self.router.routing);
         let (meta, leader, mut others) = (routing.meta(), routing.leader(group), routing.replicas(group));
         let zone = |peer: PeerId| meta.zones.get(&meta.members.get(&peer)?.node);
-        let health = self.coordinator.handle.shared.health.borrow();
-        others.retain(|peer| self.coordinator.peers.is_connected(*peer) && !health.silent.contains(peer));
+        let health = self.router.handle.shared.health.borrow();
+        others.retain(|peer| self.router.peers.is_connected(*peer) && !health.silent.contains(peer));
         others.sort_by_key(|&peer| {
             (!health.is_fit(peer), zone(peer) != zone(self.peer()), Some(peer) != leader)
         });
@@ -43,12 +43,12 @@ impl Transactions {
 
     /// The closed timestamp of this node's replica, if it holds the partition.
     pub(crate) fn closed_here(&self, partition: PartitionId) -> Option<Timestamp> {
-        let reads = &self.coordinator.reads;
+        let reads = &self.router.reads;
         self.holds(partition).then(|| reads.closed(partition, Timestamp(u64::MAX)).ok()).flatten()
     }
 
     pub(crate) fn serve_closed(&self, partitions: &[u32]) -> Vec<Option<Timestamp>> {
-        let closed = |partition: &u32| self.closed_here(self.coordinator.checked_partition(*partition).ok()?);
+        let closed = |partition: &u32| self.closed_here(self.router.checked_partition(*partition).ok()?);
         partitions.iter().map(closed).collect()
     }
 

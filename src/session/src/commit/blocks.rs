@@ -12,7 +12,7 @@ use kotoba_graph::{
     Cid, EdgeBlock, Generation, Marks, NodeBlock, VersionBlock,
     mvcc::Identity,
     numeric_id,
-    transaction::{Place, Write},
+    transaction::{RowKey, Write},
 };
 use kotoba_query::{Map, Node, NodeId, Relationship, RelationshipId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -75,7 +75,7 @@ impl Transaction {
     /// A key that tells otherwise equal entities apart, and carries the numeric id.
     async fn fresh_key(&self) -> Result<String, ClusterError> {
         if self.has_allocated_ids() {
-            return Ok(numeric_id::generated_key(self.shell.allocate_numeric_id().await?, random_bytes()?));
+            return Ok(numeric_id::generated_key(self.manager.allocate_numeric_id().await?, random_bytes()?));
         }
         Ok(data_encoding::BASE32_NOPAD.encode(&random_bytes::<15>()?).to_ascii_lowercase())
     }
@@ -119,28 +119,28 @@ impl Transaction {
         self.make_deferred_reads().await?;
         self.read_bases().await?;
         let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
-        let copied_max = if self.shell.can_stage() { COMMIT_COPIES * COPIED_BYTES_MAX } else { usize::MAX };
+        let copied_max = if self.manager.can_stage() { COMMIT_COPIES * COPIED_BYTES_MAX } else { usize::MAX };
         let mut charge = |write: &Write| {
             memory.add(if memory.bytes() < copied_max { COMMIT_COPIES * write.size() } else { write.size() })
         };
         for (identity, changed) in &self.write_set.nodes {
             let cid = Cid::from_digest(*identity);
             let now = changed.now.as_ref().map(|node| (&node.properties, Some(&node.labels)));
-            let write = self.write(cid, &Place::node(cid), changed.first.as_ref(), changed.is_first, now)?;
+            let write = self.write(cid, &RowKey::node(cid), changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
                 charge(&write)?;
-                writes.entry(self.shell.partition_of_node(&cid)).or_default().push(write);
+                writes.entry(self.manager.partition_of_node(&cid)).or_default().push(write);
             }
         }
         for (identity, changed) in &self.write_set.edges {
             let Some((source, label)) = &changed.place else { continue };
             let (cid, source) = (Cid::from_digest(*identity), Cid::from_digest(*source));
             let now = changed.now.as_ref().map(|edge| (&edge.properties, None));
-            let place = Place::edge(source, label, cid);
+            let place = RowKey::edge(source, label, cid);
             let write = self.write(cid, &place, changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
                 charge(&write)?;
-                writes.entry(self.shell.partition_of_node(&source)).or_default().push(write);
+                writes.entry(self.manager.partition_of_node(&source)).or_default().push(write);
             }
         }
         // In the order of their rows, so that each chunk reads and writes one range of the store.
@@ -176,7 +176,7 @@ impl Transaction {
     fn write(
         &self,
         identity: Cid,
-        place: &Place,
+        place: &RowKey,
         first: Option<&Bytes>,
         is_first: bool,
         now: Option<(&Map, Option<&BTreeSet<Arc<str>>>)>,

@@ -13,13 +13,13 @@ use kotoba_graph::{
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::{sync::Mutex, time::timeout};
 
-use crate::Transactions;
+use crate::TransactionManager;
 
 /// What is left of the node's latest range. A restart loses it.
 #[derive(Debug, Default)]
 pub(crate) struct IdAllocator(Mutex<Range<i64>>);
 
-impl Transactions {
+impl TransactionManager {
     pub(super) async fn allocate_numeric_id(&self) -> Result<i64, ClusterError> {
         if let Some(id) = self.id_allocator.0.try_lock().ok().and_then(|mut ids| ids.next()) {
             return Ok(id);
@@ -40,7 +40,7 @@ impl Transactions {
                 format!("no ids for new entities can be claimed: {why}"),
             )
         };
-        match Box::pin(timeout(self.coordinator.deadline, refill)).await {
+        match Box::pin(timeout(self.router.deadline, refill)).await {
             Ok(id) => id.map_err(|error: ClusterError| unavailable(&error.what().to_string())),
             Err(_) => Err(unavailable("the meta group or a partition does not answer")),
         }
@@ -49,7 +49,7 @@ impl Transactions {
     /// A range that no other node has. It is empty if some of its ids are in use.
     async fn claim_ids(&self) -> Result<Range<i64>, ClusterError> {
         let claim = self.claim_register_version().await?;
-        let ids = numeric_id::claimed_range(&self.coordinator.routing.meta().cluster_id.to_string(), claim);
+        let ids = numeric_id::claimed_range(&self.router.routing.meta().cluster_id.to_string(), claim);
         let (question, until) = (ReadOp::NumericIds(IdQuery::AnyIn(ids.clone())), self.deadline());
         let reads = self.partitions().map(|partition| self.read_latest(partition, question.clone(), until));
         let is_free = try_join_all(reads).await?.iter().all(|response| response.found.is_empty());

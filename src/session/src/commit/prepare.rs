@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
 use kotoba_base::{level::FeatureLevel, limits::TRANSACTION_BYTES_MAX};
 use kotoba_consensus::placement::PartitionId;
-use kotoba_graph::{Cid, guard::Terms, transaction::Write};
+use kotoba_graph::{Cid, guard::CommitHeader, transaction::Write};
 use kotoba_query::{Error, Failure, Monitor as _};
 use kotoba_rpc::error::{ClusterError, ErrorCode, of_statement};
-use kotoba_txn::{Plan, Reach, Timestamp};
+use kotoba_txn::{Plan, Timestamp, WriteScope};
 
 use super::two_phase::TwoPhaseCommit;
 use crate::{
-    Transaction, Transactions,
+    Transaction, TransactionManager,
     read::read_set::Reads,
     statement::graph::failure,
     supervision::reservation::{Purpose, Reservation},
@@ -64,7 +64,7 @@ impl From<CommitError> for ClusterError {
 /// A write set that is checked and encoded.
 struct Prepared {
     writes: BTreeMap<PartitionId, Vec<Write>>,
-    terms: Terms,
+    terms: CommitHeader,
     _memory: Reservation,
 }
 
@@ -78,15 +78,15 @@ impl Transaction {
         let activity = Arc::clone(&self.activity);
         let Some(prepared) = activity.within(pin!(self.prepare())).await? else { return Ok(()) };
         // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
-        let _work = self.shell.drain.guard();
+        let _work = self.manager.drain.guard();
         activity.begin_commit()?;
-        let (shell, writes) = (Arc::clone(&self.shell), prepared.writes.values().map(Vec::len).sum());
+        let (manager, writes) = (Arc::clone(&self.manager), prepared.writes.values().map(Vec::len).sum());
         let committed = self.commit_writes(prepared.writes, prepared.terms).await;
         if committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict) {
             activity.reopen();
         }
         committed?;
-        shell.await_projection(writes).await;
+        manager.await_projection(writes).await;
         Ok(())
     }
 
@@ -109,14 +109,14 @@ impl Transaction {
             return Ok(None);
         }
         self.lock_for_commit().await?;
-        let catalogue = self.shell.catalogue()?;
+        let catalogue = self.manager.catalogue()?;
         self.check(&catalogue).await?;
         let mut memory = Reservation::new(&self.activity, Purpose::Commit);
         let writes = self.writes(&mut memory).await?;
         memory.before_use()?;
-        self.activity.reauthorize(&self.shell.users);
+        self.activity.reauthorize(&self.manager.users);
         self.activity.check()?;
-        let terms = Terms { version: catalogue.version, operations: Vec::new() };
+        let terms = CommitHeader { version: catalogue.version, operations: Vec::new() };
         Ok(Some(Prepared { writes, terms, _memory: memory }))
     }
 
@@ -124,12 +124,12 @@ impl Transaction {
     pub(crate) async fn commit_writes(
         mut self,
         writes: BTreeMap<PartitionId, Vec<Write>>,
-        terms: Terms,
+        terms: CommitHeader,
     ) -> Result<(), ClusterError> {
         if writes.is_empty() {
             return Ok(());
         }
-        let can_stage = self.shell.can_stage();
+        let can_stage = self.manager.can_stage();
         for (partition, writes) in writes.iter().filter(|_| !can_stage) {
             let bytes: usize = writes.iter().map(Write::size).sum();
             if bytes > TRANSACTION_BYTES_MAX {
@@ -146,7 +146,7 @@ impl Transaction {
             writes.iter().max_by_key(|(_, writes)| writes.len()).map(|(partition, _)| partition.group());
         let primary = primary.expect("there is a partition with writes");
         let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
-        let changes = if is_of_edges { Reach::Edges } else { Reach::All };
+        let changes = if is_of_edges { WriteScope::Edges } else { WriteScope::All };
         let properties = self.activity.properties_read();
         let plan = Plan {
             attempt: self.attempt,
@@ -160,11 +160,11 @@ impl Transaction {
             return Ok(());
         }
         self.make_deferred_reads().await?;
-        let (shell, empty) =
-            (Arc::clone(&self.shell), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
+        let (manager, empty) =
+            (Arc::clone(&self.manager), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
         let reads = Arc::new(std::mem::replace(&mut self.reads, empty));
         let commit = TwoPhaseCommit {
-            shell,
+            manager,
             activity: Arc::downgrade(&self.activity),
             terms,
             changes,
@@ -181,19 +181,19 @@ impl Transaction {
     }
 
     fn on_committed(&self, timestamp: Timestamp) {
-        self.shell.coordinator.handle.shared.learn_timestamp(timestamp);
+        self.manager.router.handle.shared.learn_timestamp(timestamp);
         self.activity.contention.release();
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// The partition that a node with this CID lies in.
     pub(crate) fn partition_of_node(&self, node: &kotoba_graph::Cid) -> PartitionId {
-        self.coordinator.routing.meta().map.partition_of(&node.to_bytes())
+        self.router.routing.meta().map.partition_of(&node.to_bytes())
     }
 
     /// All partitions.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        self.coordinator.routing.partitions()
+        self.router.routing.partitions()
     }
 }

@@ -16,13 +16,13 @@ use kotoba_node::{
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
-use kotoba_txn::{Outcome, Reach};
+use kotoba_txn::{Outcome, WriteScope};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
 };
 
-use crate::{Transactions, backoff, supervision::reservation::LARGE_ENCODED_BYTES};
+use crate::{TransactionManager, backoff, supervision::reservation::LARGE_ENCODED_BYTES};
 
 /// How long to wait for one response.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);
@@ -31,10 +31,10 @@ pub(crate) const ANSWER: Duration = Duration::from_secs(2);
 /// successor may have many chunks to apply.
 const LARGE_STEP_FACTOR: u32 = 6;
 
-impl Transactions {
+impl TransactionManager {
     /// The deadline of a large commit's step that begins now.
     pub(crate) fn large_step_deadline(&self) -> Instant {
-        Instant::now() + self.coordinator.deadline * LARGE_STEP_FACTOR
+        Instant::now() + self.router.deadline * LARGE_STEP_FACTOR
     }
 
     /// Reserves a request number in the session.
@@ -55,7 +55,7 @@ impl Transactions {
         Step::of(entry)
             .run(
                 partition.group(),
-                self.propose(partition, in_session(&turn.session(), entry), Reach::All, until),
+                self.propose(partition, in_session(&turn.session(), entry), WriteScope::All, until),
             )
             .await
     }
@@ -65,19 +65,19 @@ impl Transactions {
         &self,
         partition: PartitionId,
         bytes: bytes::Bytes,
-        changes: Reach,
+        changes: WriteScope,
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
-        let mut leaders = self.coordinator.handle.shared.changes.subscribe();
+        let mut leaders = self.router.handle.shared.changes.subscribe();
         let began = Instant::now();
         for attempt in 0.. {
             leaders.mark_unchanged();
-            let route = self.coordinator.route(partition.group(), attempt);
+            let route = self.router.route(partition.group(), attempt);
             let answer = async {
                 match route {
                     Route::Here => {
                         match self
-                            .coordinator
+                            .router
                             .handle
                             .enter(partition.group(), bytes.clone(), changes, None)
                             .await
@@ -94,7 +94,7 @@ impl Transactions {
             };
             let moved = async {
                 while leaders.changed().await.is_ok() {
-                    if self.coordinator.route(partition.group(), attempt) != route {
+                    if self.router.route(partition.group(), attempt) != route {
                         return;
                     }
                 }
@@ -139,11 +139,11 @@ impl Transactions {
         entry: bytes::Bytes,
     ) -> Option<kotoba_graph::transaction::Answer> {
         let (to, mut answers) = mpsc::unbounded_channel();
-        self.coordinator.peers.forward_with(peer, partition.0, entry, ForwardResponder { id: 0, to });
+        self.router.peers.forward_with(peer, partition.0, entry, ForwardResponder { id: 0, to });
         let (_, answer) = answers.recv().await?;
         let answer = answer.ok()?;
         if !answer.success {
-            self.coordinator.routing.learn(partition.group(), &answer.leader_address);
+            self.router.routing.learn(partition.group(), &answer.leader_address);
             return None;
         }
         parse_answer(&answer.transaction)

@@ -1,7 +1,7 @@
 //! Single-node commit: one entry, in a one-node cluster. [`SingleNodeCommit`] has the rules.
 
 use kotoba_graph::{
-    guard::Terms,
+    guard::CommitHeader,
     transaction::{Seen, Write, staging},
 };
 use kotoba_node::{
@@ -10,7 +10,7 @@ use kotoba_node::{
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
-use kotoba_txn::{Entry, Outcome, Plan, Reach, SingleNodeCommit, Timestamp};
+use kotoba_txn::{Entry, Outcome, Plan, SingleNodeCommit, Timestamp, WriteScope};
 use tokio::time::timeout;
 
 use super::proposal::in_session;
@@ -21,14 +21,14 @@ impl Transaction {
     pub(crate) async fn commit_on_single_node(
         &self,
         plan: &Plan<Write, Seen>,
-        terms: &Terms,
-        changes: Reach,
+        terms: &CommitHeader,
+        changes: WriteScope,
     ) -> Result<Option<Timestamp>, ClusterError> {
-        let (shell, handle) = (&self.shell, &self.shell.coordinator.handle);
-        let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && shell.is_alone();
+        let (manager, handle) = (&self.manager, &self.manager.router.handle);
+        let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && manager.is_alone();
         let Some(since) = self.since.filter(|_| is_fit) else { return Ok(None) };
         let writes = &plan.writes[&plan.primary];
-        if shell.can_stage()
+        if manager.can_stage()
             && writes.len() > 1
             && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes
         {
@@ -42,8 +42,8 @@ impl Transaction {
         if !single_node.holds(*handle.shared.append_counts()) {
             return Ok(None);
         }
-        let (until, writes) = (shell.deadline(), writes.clone());
-        let turn = shell.turn(until).await?;
+        let (until, writes) = (manager.deadline(), writes.clone());
+        let turn = manager.turn(until).await?;
         let entry =
             in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
         let read = self.reads.keys.partitions().collect();

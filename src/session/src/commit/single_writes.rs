@@ -10,8 +10,8 @@ use std::{
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{
     Cid,
-    guard::{Deferred, DeferredEdge, Terms},
-    transaction::{Place, Write, staging},
+    guard::{CommitHeader, Deferred, DeferredEdge},
+    transaction::{RowKey, Write, staging},
 };
 use kotoba_node::routing::hooks::{Reply, TransactionHook};
 use kotoba_rpc::{
@@ -22,7 +22,7 @@ use kotoba_rpc::{
 use tokio::sync::mpsc;
 
 use crate::{
-    Transaction, Transactions, conflict,
+    Transaction, TransactionManager, conflict,
     schema::violation::{Subject, unique},
     statement::values,
 };
@@ -41,7 +41,7 @@ struct Waiting {
 
 /// Runs hooks as long as the node runs. Hooks that arrive meanwhile are batched.
 pub(crate) async fn run(
-    transactions: Weak<Transactions>,
+    transactions: Weak<TransactionManager>,
     mut asked: mpsc::UnboundedReceiver<(TransactionHook, Reply)>,
 ) {
     let (ended, mut endings) = mpsc::unbounded_channel();
@@ -124,7 +124,7 @@ fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError
     replies.into_iter().for_each(|reply| _ = reply.send(done.clone()));
 }
 
-impl Transactions {
+impl TransactionManager {
     /// A memory error rejects a queued write for good, so a write gets one only if it fails alone, on a node with memory to spare.
     async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<Waiting>) {
         let mut batches = vec![batch];
@@ -164,8 +164,8 @@ impl Transactions {
             let Deferred { operation, block } = waiting.deferred.clone();
             let identity = Cid::from_digest(operation.identity);
             let place = match &waiting.edge {
-                Some(edge) => Place::edge(Cid::from_digest(edge.source), &edge.label, identity),
-                None => Place::node(identity),
+                Some(edge) => RowKey::edge(Cid::from_digest(edge.source), &edge.label, identity),
+                None => RowKey::node(identity),
             };
             writes.push(Write { place, block, then: None });
             operations.push(operation);
@@ -175,7 +175,7 @@ impl Transactions {
             return Ok(());
         }
         transaction.make_deferred_reads().await?;
-        let terms = Terms { version: catalogue.version, operations };
+        let terms = CommitHeader { version: catalogue.version, operations };
         transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
     }
 }
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn a_batch_is_measured_as_the_coordinator_measures_its_chunks() {
         let write = |bytes| Write {
-            place: Place::node(Cid::from_digest([0; 32])),
+            place: RowKey::node(Cid::from_digest([0; 32])),
             block: vec![0; bytes],
             then: None,
         };

@@ -12,7 +12,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
-    guard::Terms,
+    guard::CommitHeader,
     transaction::{Seen, Write, staging},
 };
 use kotoba_node::{
@@ -22,13 +22,13 @@ use kotoba_node::{
 use kotoba_rpc::error::{ClusterError, Effect, ErrorCode};
 use kotoba_runtime::sleep_until;
 use kotoba_txn::{
-    Attempt, Coordinator, Entry, Outcome, Output, Plan, PropertySet, Reach, Request, Timestamp,
+    Attempt, Coordinator, Entry, Outcome, Output, Plan, PropertySet, Request, Timestamp, WriteScope,
 };
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{cleanup_schedule::Commit, proposal::in_session};
 use crate::{
-    Transactions, conflict,
+    TransactionManager, conflict,
     locks::resolver::{lock_timeout, partition_of},
     read::read_set::{ReadValidation, Reads},
     supervision::{activity::Activity, reservation::LARGE_ENCODED_BYTES},
@@ -44,11 +44,11 @@ type CommitResult = Result<Timestamp, ClusterError>;
 
 /// What a commit needs beside its plan.
 pub(crate) struct TwoPhaseCommit {
-    pub(crate) shell: Arc<Transactions>,
+    pub(crate) manager: Arc<TransactionManager>,
     /// Weak: the transaction and its advisory lock end with their client, not with the cleanup.
     pub(crate) activity: Weak<Activity>,
-    pub(crate) terms: Terms,
-    pub(crate) changes: Reach,
+    pub(crate) terms: CommitHeader,
+    pub(crate) changes: WriteScope,
     pub(crate) reads: Arc<Reads>,
     pub(crate) properties: PropertySet,
 }
@@ -63,7 +63,7 @@ enum Completion<'a> {
 impl TwoPhaseCommit {
     /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would block other transactions.
     pub(crate) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
-        let ((client, result), work) = (oneshot::channel(), self.shell.drain.guard());
+        let ((client, result), work) = (oneshot::channel(), self.manager.drain.guard());
         kotoba_runtime::spawn(async move {
             let mut client = Some(client);
             self.drive(plan, can_stage, &mut |result| {
@@ -73,7 +73,7 @@ impl TwoPhaseCommit {
             .await;
             drop(work);
             if self.reads.size() > UNRENEWED_ENTITIES_MAX {
-                self.shell.scheduler.discard(self.reads);
+                self.manager.scheduler.discard(self.reads);
             }
         });
         result
@@ -100,22 +100,25 @@ impl TwoPhaseCommit {
         let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
         let (mut renewal, mut is_answered) = (next_renewal(), false);
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
-        let mut stalled_at = Some(self.shell.deadline());
+        let mut stalled_at = Some(self.manager.deadline());
         let is_contended = self.activity.upgrade().is_some_and(|activity| activity.contention.has_lock());
-        let mut schedule = self.shell.cleanup_schedule.begin(is_long || is_contended);
+        let mut schedule = self.manager.cleanup_schedule.begin(is_long || is_contended);
         let error: ClusterError = loop {
             while let Some(output) = coordinator.poll_output() {
                 match output {
                     Output::Propose(request) => {
                         let turn = turns.remove(&request.number);
-                        let until =
-                            if is_large { self.shell.large_step_deadline() } else { self.shell.deadline() };
+                        let until = if is_large {
+                            self.manager.large_step_deadline()
+                        } else {
+                            self.manager.deadline()
+                        };
                         let interval = self.before_proposal(attempt, &request.entry, &mut schedule);
                         in_flight.push(self.propose(attempt, request, turn, until, interval).boxed());
                     }
                     Output::AllocateTimestamp => {
                         let allocating = Step::CommitTimestamp
-                            .run(GroupId::META, self.shell.allocate_timestamp(self.shell.deadline()));
+                            .run(GroupId::META, self.manager.allocate_timestamp(self.manager.deadline()));
                         in_flight.push(async { allocating.await.map(Completion::Timestamp) }.boxed());
                     }
                     Output::Validate(at) => {
@@ -125,7 +128,7 @@ impl TwoPhaseCommit {
                             ReadValidation { reads, start_ts, properties, committing: Some(attempt) };
                         let on_round = || has_validated_more.store(true, Relaxed);
                         let validating =
-                            Step::Validation.run(primary, validation.holds_at(&self.shell, at, on_round));
+                            Step::Validation.run(primary, validation.holds_at(&self.manager, at, on_round));
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
                     Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
@@ -152,7 +155,7 @@ impl TwoPhaseCommit {
             match completion.expect("a coordinator that has not ended waits for something") {
                 Ok(Completion::Outcome { number, outcome, turn, is_renewal }) => {
                     if !is_renewal {
-                        stalled_at = Some(self.shell.deadline());
+                        stalled_at = Some(self.manager.deadline());
                     }
                     kotoba_runtime::debug!(?attempt, number, ?outcome, "a step of a commit");
                     coordinator.on_outcome(number, outcome);
@@ -189,7 +192,7 @@ impl TwoPhaseCommit {
             activity.contention.release();
         }
         if entry.ends_another(attempt) {
-            self.shell.cleanup_schedule.on_intent_met();
+            self.manager.cleanup_schedule.on_intent_met();
             return None;
         }
         schedule.interval_for(entry)
@@ -204,19 +207,19 @@ impl TwoPhaseCommit {
         mut until: Instant,
         interval: Option<Duration>,
     ) -> Result<Completion<'a>, ClusterError> {
-        let shell = &*self.shell;
+        let manager = &*self.manager;
         if let Some(interval) = interval {
-            tokio::time::sleep_until(shell.coordinator.peers.next_tick(interval)).await;
+            tokio::time::sleep_until(manager.router.peers.next_tick(interval)).await;
             until += interval;
         }
         let turn = match turn {
             Some(turn) => turn,
-            None => shell.turn(until).await?,
+            None => manager.turn(until).await?,
         };
-        let changes = if entry.ends_another(attempt) { Reach::All } else { self.changes };
+        let changes = if entry.ends_another(attempt) { WriteScope::All } else { self.changes };
         let terms = match entry {
             Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => self.terms.clone(),
-            _ => Terms { version: self.terms.version, operations: Vec::new() },
+            _ => CommitHeader { version: self.terms.version, operations: Vec::new() },
         };
         let is_slow_to_encode = match &entry {
             Entry::Lock { writes, .. }
@@ -229,16 +232,17 @@ impl TwoPhaseCommit {
         };
         let (session, step) = (turn.session(), Step::of(&entry));
         let is_renewal = matches!(entry, Entry::Renew { .. });
-        let bytes = shell.step(is_slow_to_encode, move || terms.before(in_session(&session, &entry))).await?;
+        let bytes =
+            manager.step(is_slow_to_encode, move || terms.before(in_session(&session, &entry))).await?;
         if matches!(step, Step::Commit | Step::OnePhaseCommit) {
             probe::trace(Event::Proposed { attempt, entry: &bytes });
         }
-        let outcome = step.run(to, shell.propose(partition_of(to)?, bytes, changes, until)).await?;
+        let outcome = step.run(to, manager.propose(partition_of(to)?, bytes, changes, until)).await?;
         Ok(Completion::Outcome { number, outcome, turn, is_renewal })
     }
 
     fn aborted(&self, coordinator: &Coordinator<Write, Seen>) -> ClusterError {
-        self.shell.coordinator.handle.shared.metrics.conflicts.inc();
+        self.manager.router.handle.shared.metrics.conflicts.inc();
         if !coordinator.is_preempted() {
             return conflict();
         }

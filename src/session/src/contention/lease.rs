@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::LockRequest;
-use crate::{Transactions, locks::resolver::lock_timeout, supervision::activity::Activity};
+use crate::{TransactionManager, locks::resolver::lock_timeout, supervision::activity::Activity};
 
 /// After this long a waiter goes on without its lock, so that a holder which never ends blocks nobody for ever.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ struct Acquisition {
     granted: oneshot::Sender<bool>,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Waits for the lock on a footprint, which replaces the activity's earlier one. Returns whether its snapshot is probably
     /// stale. Without a lock table the transaction goes on at once.
     pub(super) async fn lock(

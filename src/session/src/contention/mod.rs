@@ -22,7 +22,9 @@ use kotoba_txn::{Attempt, Footprint};
 
 use self::lease::Lease;
 pub(super) use self::service::{LockRequest, LockService, read_hot_keys, write_hot_keys};
-use super::{Transaction, Transactions, conflict, read::read_set::Reads, supervision::activity::Activity};
+use super::{
+    Transaction, TransactionManager, conflict, read::read_set::Reads, supervision::activity::Activity,
+};
 
 /// The contention state of a client's transaction, across its retries.
 #[derive(Debug, Default)]
@@ -69,7 +71,7 @@ impl Contention {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Queues for the footprint of the attempt that lost a conflict, if one did.
     pub(super) async fn lock_for_retry(self: &Arc<Self>, activity: &Arc<Activity>) {
         let lost = activity.contention.state().lost.take();
@@ -86,7 +88,7 @@ impl Transaction {
     /// A conflict, if the server can repeat the transaction and has waited for a writer of what it read.
     pub(super) async fn lock_for_commit(&mut self) -> Result<(), ClusterError> {
         let Some(footprint) = self.hot_footprint() else { return Ok(()) };
-        let is_stale = Box::pin(self.shell.lock(&self.activity, self.attempt, footprint, false)).await;
+        let is_stale = Box::pin(self.manager.lock(&self.activity, self.attempt, footprint, false)).await;
         if is_stale && self.is_autocommit() { Err(conflict()) } else { Ok(()) }
     }
 
@@ -100,13 +102,13 @@ impl Transaction {
         self.activity.contention.state().lost = Some((self.attempt, footprint.clone()));
         let has_several_statements = !self.is_autocommit() && self.statements > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
-        let shell = Arc::clone(&self.shell);
-        kotoba_runtime::spawn(async move { shell.send_lock_request(report).await });
+        let manager = Arc::clone(&self.manager);
+        kotoba_runtime::spawn(async move { manager.send_lock_request(report).await });
     }
 
     /// The footprint to lock, if the transaction has no lock and has touched a hot key.
     fn hot_footprint(&self) -> Option<Footprint> {
-        let hot = self.shell.locks.hot_keys().filter(|_| !self.activity.contention.has_lock())?;
+        let hot = self.manager.locks.hot_keys().filter(|_| !self.activity.contention.has_lock())?;
         let writes_hot_key =
             keys::writes(&self.write_set).any(|(keys, _)| keys.iter().any(|key| hot.0.contains_key(key)));
         if !writes_hot_key

@@ -28,7 +28,7 @@ impl Transaction {
         parameters: &Map,
     ) -> Result<Option<Buffer>, Error> {
         self.statements += 1;
-        let Some(hot) = self.shell.locks.hot_keys() else { return Ok(None) };
+        let Some(hot) = self.manager.locks.hot_keys() else { return Ok(None) };
         let may_queue =
             !statement.is_read_only() || hot.0.values().any(|is_read_for_update| *is_read_for_update);
         if !may_queue
@@ -70,7 +70,7 @@ impl Transaction {
         }
         self.write_set.set_savepoint();
         self.reads.roll_back_to(reads);
-        self.shell.lock(&activity, self.attempt, footprint, false).await;
+        self.manager.lock(&activity, self.attempt, footprint, false).await;
         self.refresh_snapshot().await.map_err(failure)?;
         Ok(None)
     }
@@ -81,15 +81,15 @@ impl Transaction {
     /// A conflict, if the read set has changed since the old start timestamp.
     async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
         self.make_deferred_reads().await?;
-        let shell = Arc::clone(&self.shell);
-        let since = Some(*shell.coordinator.handle.shared.append_counts());
-        let timestamp = shell.allocate_timestamp(shell.deadline()).await?;
+        let manager = Arc::clone(&self.manager);
+        let since = Some(*manager.router.handle.shared.append_counts());
+        let timestamp = manager.allocate_timestamp(manager.deadline()).await?;
         // All properties count: earlier writes are whole versions, which will follow those of the new snapshot.
         let properties = &if mutant!(M335) { self.activity.properties_read() } else { PropertySet::All };
         let validation =
             ReadValidation { reads: &self.reads, start_ts: self.timestamp, properties, committing: None };
-        if !mutant!(M296) && !validation.holds_at(&shell, timestamp, || ()).await? {
-            shell.coordinator.handle.shared.metrics.conflicts.inc();
+        if !mutant!(M296) && !validation.holds_at(&manager, timestamp, || ()).await? {
+            manager.router.handle.shared.metrics.conflicts.inc();
             self.report_conflict(&self.reads);
             return Err(conflict());
         }

@@ -17,7 +17,8 @@ use tokio::{
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::{
-    Transactions, commit::proposal::ANSWER, locks::resolver::lock_timeout, read::pushdown::RemoteRequest,
+    TransactionManager, commit::proposal::ANSWER, locks::resolver::lock_timeout,
+    read::pushdown::RemoteRequest,
 };
 
 /// The metadata of a timestamp's response. The released message can get no new field.
@@ -90,10 +91,10 @@ impl LockService {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// `None`: the request has no status, or the meta group's leader is away or of an earlier version.
     pub(super) async fn send_lock_request(&self, request: LockRequest) -> Option<LockStatus> {
-        match self.coordinator.route(GroupId::META, 0) {
+        match self.router.route(GroupId::META, 0) {
             Route::Here => self.serve_lock_request(request).await,
             Route::Peer(peer) => self.send_at_any_level(peer, &RemoteRequest::Lock(request), ANSWER).await?,
             Route::Nobody => None,

@@ -12,14 +12,14 @@ use kotoba_graph::{
     Cid,
     history::HistoryEntry,
     mvcc::{Found, HistoryQuery, Identity, ReadOp},
-    transaction::Place,
+    transaction::RowKey,
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    Transaction, Transactions,
+    Transaction, TransactionManager,
     calls::{Call, Reply},
     read::requests::{NAMED_MAX, PartitionRead},
     supervision::activity::{Abort, Activity},
@@ -61,7 +61,7 @@ impl ProjectionReaders {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Erases entities, and unless their current versions stay, the edges of the nodes among them.
     pub(super) async fn erase(
         self: &Arc<Self>,
@@ -116,14 +116,14 @@ impl Transactions {
         found: &[Found],
         keeps_current: bool,
     ) -> Result<(), ClusterError> {
-        let mut places = BTreeMap::<PartitionId, Vec<Place>>::new();
+        let mut places = BTreeMap::<PartitionId, Vec<RowKey>>::new();
         for entity in found {
             let identity = Cid::from_digest(entity.identity);
             let source = entity.edge.as_ref().map_or(identity, |edge| Cid::from_digest(edge.source));
             let place = entity
                 .edge
                 .as_ref()
-                .map_or_else(|| Place::node(identity), |edge| Place::edge(source, &edge.label, identity));
+                .map_or_else(|| RowKey::node(identity), |edge| RowKey::edge(source, &edge.label, identity));
             places.entry(self.partition_of_node(&source)).or_default().push(place);
         }
         let erasing = places.iter().map(|(partition, places)| async move {
@@ -139,7 +139,7 @@ impl Transactions {
         self: &Arc<Self>,
         activity: &Arc<Activity>,
         partition: PartitionId,
-        places: &[Place],
+        places: &[RowKey],
         keeps_current: bool,
     ) -> Result<(), ClusterError> {
         let until = self.large_step_deadline();
@@ -159,8 +159,7 @@ impl Transactions {
 
     /// Waits until all members have removed erased data from their files. Returns those that have not.
     pub(super) async fn await_scrubbed(&self, wait: Duration) -> Result<Vec<String>, ClusterError> {
-        let (erased, began, meta) =
-            (self.retention()?.erased, Instant::now(), self.coordinator.handle.meta());
+        let (erased, began, meta) = (self.retention()?.erased, Instant::now(), self.router.handle.meta());
         let waiting = meta.active().map(|(peer, member)| async move {
             let mut heard = began;
             loop {
@@ -189,7 +188,7 @@ impl Transactions {
 
     /// The last erasure that this node has removed from its files.
     pub fn scrubbed(&self) -> Timestamp {
-        Timestamp(self.coordinator.handle.shared.scrubbed.load(Ordering::Acquire))
+        Timestamp(self.router.handle.shared.scrubbed.load(Ordering::Acquire))
     }
 
     async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {

@@ -15,7 +15,7 @@ use kotoba_txn::Timestamp;
 
 use super::point_in_time::{self, PointInTime};
 use crate::{
-    Transaction, Transactions, locks::resolver::partition_of, read::requests::PartitionRead,
+    Transaction, TransactionManager, locks::resolver::partition_of, read::requests::PartitionRead,
     statement::values, supervision::activity::Activity,
 };
 
@@ -32,7 +32,7 @@ pub struct FeedReader {
     pub position: FeedPosition,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Where a consumer begins. Without a point in time, that is the earliest change which all partitions have.
     pub fn feed_start(
         self: &Arc<Self>,

@@ -22,15 +22,15 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{RequestId, history::HistoryEntry, mvcc::Found};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_txn::{Outcome, Reach};
+use kotoba_txn::{Outcome, WriteScope};
 
-use crate::{Transaction, Transactions, read::requests::PartitionRead};
+use crate::{Transaction, TransactionManager, read::requests::PartitionRead};
 
 fn refusal(what: impl Into<String>) -> ClusterError {
     ClusterError::new(ErrorCode::Statement, what)
 }
 
-impl Transactions {
+impl TransactionManager {
     async fn await_history(&self) -> Result<(), ClusterError> {
         self.await_level(FeatureLevel::CHANGE_ROWS, self.deadline()).await
     }
@@ -44,8 +44,13 @@ impl Transactions {
         let turn = self.turn(until).await?;
         let session = turn.session();
         let (request, acked_below) = (RequestId(session.request_id), RequestId(session.acked_below));
-        self.propose(partition, entry.encode(&session.client_id, request, acked_below), Reach::All, until)
-            .await
+        self.propose(
+            partition,
+            entry.encode(&session.client_id, request, acked_below),
+            WriteScope::All,
+            until,
+        )
+        .await
     }
 }
 

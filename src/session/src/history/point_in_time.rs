@@ -17,7 +17,7 @@ use kotoba_txn::Timestamp;
 use tokio::time::timeout;
 
 use super::refusal;
-use crate::Transactions;
+use crate::TransactionManager;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 const CURSOR: &str = "cursor";
@@ -154,9 +154,9 @@ pub(super) const fn integer(timestamp: Timestamp) -> Value {
     Value::Integer(timestamp.0.cast_signed())
 }
 
-impl Transactions {
+impl TransactionManager {
     pub fn cluster_id(&self) -> String {
-        self.coordinator.handle.meta().cluster_id.to_string()
+        self.router.handle.meta().cluster_id.to_string()
     }
 
     pub fn point_in_time(&self, value: &Value) -> Result<PointInTime, ClusterError> {
@@ -166,11 +166,11 @@ impl Transactions {
     /// The anchors of all timestamps that were issued before the call, or without a meta leader those that are known.
     pub fn anchors(&self) -> BoxFuture<'_, Arc<TimeAnchors>> {
         Box::pin(async move {
-            let handle = &self.coordinator.handle;
+            let handle = &self.router.handle;
             // Times are approximate anyway.
             drop(
                 timeout(
-                    self.coordinator.deadline / 4,
+                    self.router.deadline / 4,
                     handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied),
                 )
                 .await,
@@ -213,7 +213,7 @@ impl Transactions {
         let Unreadable::Expired(horizon) = why else {
             return refusal(format!("timestamp {snapshot} is in the future"));
         };
-        let time = self.coordinator.handle.shared.anchors().time_of(horizon.0);
+        let time = self.router.handle.shared.anchors().time_of(horizon.0);
         let time = time.map(|micros| format!(" ({})", text_of(micros))).unwrap_or_default();
         ClusterError::new(
             ErrorCode::Expired,

@@ -50,32 +50,32 @@ impl Transaction {
         arguments: &[Value],
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
-        let shell = Arc::clone(&self.shell);
-        shell.await_history().await?;
+        let manager = Arc::clone(&self.manager);
+        manager.await_history().await?;
         let items = match procedure {
             HistoryProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
             HistoryProcedure::Changes => return self.changes(arguments, after).await,
             HistoryProcedure::Timestamp => {
                 vec![vec![
                     integer(self.timestamp),
-                    point_in_time::time_of(self.timestamp, &*shell.anchors().await),
+                    point_in_time::time_of(self.timestamp, &*manager.anchors().await),
                 ]]
             }
             HistoryProcedure::Revert => {
                 let [is_dry_run] = options(&arguments[2], ["dryRun"])?;
-                let from = shell.snapshot_at(shell.point_in_time(&arguments[0])?).await?;
+                let from = manager.snapshot_at(manager.point_in_time(&arguments[0])?).await?;
                 let to = self.end_of_range(&arguments[1]).await?;
                 Box::pin(self.revert(from, to, flag("dryRun", is_dry_run)?)).await?
             }
             HistoryProcedure::Erase => self.erase(arguments).await?,
             HistoryProcedure::Retention => {
-                shell.latest_registers().await?;
-                retention_rows(&shell.retention()?, &*shell.anchors().await)
+                manager.latest_registers().await?;
+                retention_rows(&manager.retention()?, &*manager.anchors().await)
             }
             HistoryProcedure::SetRetention | HistoryProcedure::Hold | HistoryProcedure::Release => {
                 self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
                 self.change_retention(procedure, arguments).await?;
-                retention_rows(&shell.retention()?, &*shell.anchors().await)
+                retention_rows(&manager.retention()?, &*manager.anchors().await)
             }
         };
         Ok(Page { items, resume: None })
@@ -86,7 +86,7 @@ impl Transaction {
         if *value == Value::Null {
             return Ok(self.timestamp);
         }
-        Ok(self.shell.snapshot_at(self.shell.point_in_time(value)?).await?.min(self.timestamp))
+        Ok(self.manager.snapshot_at(self.manager.point_in_time(value)?).await?.min(self.timestamp))
     }
 
     async fn versions(
@@ -102,13 +102,13 @@ impl Transaction {
             ..PartitionRead::new(partition, Arc::clone(&question))
         };
         let likeliest = resume.as_ref().map_or_else(
-            || self.shell.partition_of_node(&Cid::from_digest(identity)),
+            || self.manager.partition_of_node(&Cid::from_digest(identity)),
             |resume| PartitionId(resume.partition),
         );
         // An edge may be in any partition.
         let others =
-            Vec::from_iter(self.shell.partitions().filter(|other| *other != likeliest && resume.is_none()));
-        let mut reader = self.shell.reader_at(&self.activity, self.timestamp);
+            Vec::from_iter(self.manager.partitions().filter(|other| *other != likeliest && resume.is_none()));
+        let mut reader = self.manager.reader_at(&self.activity, self.timestamp);
         for partitions in [vec![likeliest], others] {
             let responses = reader.ask(partitions.iter().copied().map(read).collect()).await?;
             let mut responses = partitions.into_iter().zip(responses);
@@ -116,7 +116,7 @@ impl Transaction {
             else {
                 continue;
             };
-            let (anchors, mut items) = (self.shell.anchors().await, Vec::new());
+            let (anchors, mut items) = (self.manager.anchors().await, Vec::new());
             let mut was_live = resume.as_ref().is_some_and(|resume| resume.was_live);
             for mut version in response.found {
                 let change = version.take_change()?;
@@ -152,25 +152,25 @@ impl Transaction {
         arguments: &[Value],
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
-        let shell = Arc::clone(&self.shell);
+        let manager = Arc::clone(&self.manager);
         let resume = after.and_then(|after| postcard::from_bytes::<(FeedPosition, Timestamp)>(after).ok());
         let (from, end) = if let Some(resume) = resume {
             resume
         } else {
             let from =
-                (arguments[0] != Value::Null).then(|| shell.point_in_time(&arguments[0])).transpose()?;
-            (shell.feed_start(from).await?, self.end_of_range(&arguments[1]).await?)
+                (arguments[0] != Value::Null).then(|| manager.point_in_time(&arguments[0])).transpose()?;
+            (manager.feed_start(from).await?, self.end_of_range(&arguments[1]).await?)
         };
         // The feed of the previous page has read ahead. Another call of the statement may have replaced it.
         let mut feed = match self.feed.take().filter(|feed| (feed.0.position, feed.1) == (from, end)) {
             Some(feed) => feed.0,
-            None => shell.open_feed(&self.activity, from, end).await,
+            None => manager.open_feed(&self.activity, from, end).await,
         };
         let events = feed.next_page().await?;
         if events.is_empty() {
             return Ok(Page { items: Vec::new(), resume: None });
         }
-        let (cluster, anchors) = (shell.cluster_id(), shell.anchors().await);
+        let (cluster, anchors) = (manager.cluster_id(), manager.anchors().await);
         let items =
             events.iter().map(|event| change_row(event, &cluster, &anchors)).collect::<Result<_, _>>()?;
         let resume = postcard::to_allocvec(&(feed.position, end)).expect("plain data always encodes");
@@ -192,8 +192,8 @@ impl Transaction {
         }
         let keeps_current = flag("historyOnly", history_only)?;
         self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
-        let erased = Box::pin(self.shell.erase(&self.activity, entities, keeps_current)).await?;
-        let pending = self.shell.await_scrubbed(wait).await?;
+        let erased = Box::pin(self.manager.erase(&self.activity, entities, keeps_current)).await?;
+        let pending = self.manager.await_scrubbed(wait).await?;
         let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
         let list = |items: Vec<Value>| Value::List(Arc::new(items));
         Ok(vec![vec![
@@ -209,13 +209,13 @@ impl Transaction {
         procedure: HistoryProcedure,
         arguments: &[Value],
     ) -> Result<(), ClusterError> {
-        let shell = &self.shell;
+        let manager = &self.manager;
         if procedure == HistoryProcedure::SetRetention {
             let period = (arguments[0] != Value::Null).then(|| duration(&arguments[0])).transpose()?;
             if period.is_some_and(|period| period < PERIOD_MIN) {
                 return Err(refusal("a retention is at least one second, or null to keep history for ever"));
             }
-            return shell
+            return manager
                 .change_retention(|retention, _| {
                     retention.period = period.map(micros);
                     Ok(())
@@ -228,19 +228,20 @@ impl Transaction {
         };
         if procedure == HistoryProcedure::Release {
             let missing = || ClusterError::new(ErrorCode::Statement, format!("there is no hold {name:?}"));
-            return shell
+            return manager
                 .change_retention(|retention, _| retention.release(name).then_some(()).ok_or_else(missing))
                 .await;
         }
         let lasts = micros(duration(&arguments[1])?);
-        let point = (arguments[2] != Value::Null).then(|| shell.point_in_time(&arguments[2])).transpose()?;
-        let timestamp = shell
+        let point =
+            (arguments[2] != Value::Null).then(|| manager.point_in_time(&arguments[2])).transpose()?;
+        let timestamp = manager
             .snapshot_at(point.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
             .await?;
-        shell
+        manager
             .change_retention(|retention, now| {
                 let hold = Hold { timestamp, expires: Timestamp(now.0.saturating_add(lasts)) };
-                retention.hold(name, hold, now).map_err(|why| shell.unreadable(timestamp, why))?;
+                retention.hold(name, hold, now).map_err(|why| manager.unreadable(timestamp, why))?;
                 let too_many = || refusal(format!("there are {HOLDS_MAX} holds already: release one"));
                 (retention.holds().len() <= HOLDS_MAX).then_some(()).ok_or_else(too_many)
             })

@@ -15,7 +15,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::{Instant, sleep};
 
-use crate::Transactions;
+use crate::TransactionManager;
 
 /// How often a node looks for work, and the longest pause between two rises of the horizon.
 const TICK: Duration = Duration::from_secs(1);
@@ -23,10 +23,10 @@ const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
 /// The horizon rises so many times in a retention period.
 const ADVANCES_PER_PERIOD: u64 = 10;
 
-impl Transactions {
+impl TransactionManager {
     /// The policy as of the last timestamp that this node has allocated, or a later one.
     pub fn retention(&self) -> Result<Retention, ClusterError> {
-        decode(self.coordinator.handle.shared.registers().get(Register::Retention))
+        decode(self.router.handle.shared.registers().get(Register::Retention))
     }
 
     /// `change` also gets an issued timestamp, and is called again after a concurrent change.
@@ -45,12 +45,12 @@ impl Transactions {
 
     /// Collects a partition up to the horizon, with one entry in flight. Returns whether nothing is left.
     async fn collect(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
-        let reads = Arc::clone(&self.coordinator.reads);
+        let reads = Arc::clone(&self.router.reads);
         if !self.step(true, move || reads.is_collectable(partition, horizon)).await?? {
             return Ok(true);
         }
         while self.propose_history(partition, &HistoryEntry::Collect(horizon)).await? == Outcome::Unfinished
-            && self.coordinator.routing.leads(partition.group())
+            && self.router.routing.leads(partition.group())
         {}
         // A lock may have held it back.
         Ok(false)
@@ -63,21 +63,21 @@ fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
 }
 
 /// Raises the horizon while this node leads the meta group.
-pub(crate) async fn advance(weak: Weak<Transactions>) {
+pub(crate) async fn advance(weak: Weak<TransactionManager>) {
     let mut advanced = Instant::now();
-    while let Some((shell, retention)) =
+    while let Some((manager, retention)) =
         tick(&weak, |retention| retention.period.is_some() || !retention.holds().is_empty()).await
     {
         let interval = Duration::from_micros(retention.period.unwrap_or(u64::MAX) / ADVANCES_PER_PERIOD);
         if advanced.elapsed() >= interval.min(ADVANCE_INTERVAL_MAX)
-            && shell.coordinator.routing.leads(GroupId::META)
+            && manager.router.routing.leads(GroupId::META)
         {
             advanced = Instant::now();
-            let advancing = shell.change_retention(|retention, now| {
+            let advancing = manager.change_retention(|retention, now| {
                 retention.advance(now);
                 Ok(())
             });
-            if let Some(Err(error)) = unless_stopped(&shell, advancing).await {
+            if let Some(Err(error)) = unless_stopped(&manager, advancing).await {
                 kotoba_runtime::debug!(%error, "the horizon was not raised");
             }
         }
@@ -85,18 +85,19 @@ pub(crate) async fn advance(weak: Weak<Transactions>) {
 }
 
 /// Collects the partitions that this node leads.
-pub(crate) async fn collect(weak: Weak<Transactions>) {
+pub(crate) async fn collect(weak: Weak<TransactionManager>) {
     let mut collected = BTreeMap::<PartitionId, Timestamp>::new();
-    while let Some((shell, retention)) = tick(&weak, |retention| retention.horizon() > Timestamp::ZERO).await
+    while let Some((manager, retention)) =
+        tick(&weak, |retention| retention.horizon() > Timestamp::ZERO).await
     {
         let horizon = retention.horizon();
         for partition in
-            shell.partitions().filter(|partition| shell.coordinator.routing.leads(partition.group()))
+            manager.partitions().filter(|partition| manager.router.routing.leads(partition.group()))
         {
             if collected.get(&partition) >= Some(&horizon) {
                 continue;
             }
-            match unless_stopped(&shell, shell.collect(partition, horizon)).await {
+            match unless_stopped(&manager, manager.collect(partition, horizon)).await {
                 Some(Ok(true)) => _ = collected.insert(partition, horizon),
                 Some(Err(error)) => kotoba_runtime::debug!(%partition, %error, "history was not collected"),
                 Some(Ok(false)) => {}
@@ -108,10 +109,10 @@ pub(crate) async fn collect(weak: Weak<Transactions>) {
 
 /// Returns after a pause, once the policy gives work. `None`: the node has stopped.
 async fn tick(
-    weak: &Weak<Transactions>,
+    weak: &Weak<TransactionManager>,
     has_work: fn(&Retention) -> bool,
-) -> Option<(Arc<Transactions>, Retention)> {
-    let mut registers = weak.upgrade()?.coordinator.handle.shared.registers.subscribe();
+) -> Option<(Arc<TransactionManager>, Retention)> {
+    let mut registers = weak.upgrade()?.router.handle.shared.registers.subscribe();
     loop {
         let retention = decode(registers.borrow_and_update().get(Register::Retention));
         if let Some(retention) = retention.ok().filter(has_work) {
@@ -123,10 +124,10 @@ async fn tick(
 }
 
 /// A stopped node must not be kept alive by retries.
-async fn unless_stopped<T>(shell: &Transactions, work: impl Future<Output = T>) -> Option<T> {
+async fn unless_stopped<T>(manager: &TransactionManager, work: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
-        () = shell.coordinator.handle.commands.closed() => None,
+        () = manager.router.handle.commands.closed() => None,
         done = Box::pin(work) => Some(done),
     }
 }

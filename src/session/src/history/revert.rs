@@ -100,9 +100,9 @@ impl Transaction {
             return Revert::new(self, from, to).run().await;
         }
         let mut scratch =
-            Transaction { access: Access::Writing, ..self.shell.at(&self.activity, self.timestamp, None) };
+            Transaction { access: Access::Writing, ..self.manager.at(&self.activity, self.timestamp, None) };
         let rows = Revert::new(&mut scratch, from, to).run().await?;
-        scratch.check(&self.shell.catalogue()?).await.map(|()| rows)
+        scratch.check(&self.manager.catalogue()?).await.map(|()| rows)
     }
 
     /// The live edges of nodes, in both directions.
@@ -112,7 +112,7 @@ impl Transaction {
             let mut by_partition = BTreeMap::<PartitionId, Vec<Identity>>::new();
             for node in nodes {
                 by_partition
-                    .entry(self.shell.partition_of_node(&Cid::from_digest(*node)))
+                    .entry(self.manager.partition_of_node(&Cid::from_digest(*node)))
                     .or_default()
                     .push(*node);
             }
@@ -138,7 +138,7 @@ fn by_identity(found: Vec<Found>) -> BTreeMap<Identity, Found> {
 
 impl<'t> Revert<'t> {
     fn new(now: &'t mut Transaction, from: Timestamp, to: Timestamp) -> Self {
-        let [before, after] = [from, to].map(|timestamp| now.shell.reader_at(&now.activity, timestamp));
+        let [before, after] = [from, to].map(|timestamp| now.manager.reader_at(&now.activity, timestamp));
         let (edges, deleted_nodes, conflicts, rows) = Default::default();
         Self { before, after, memory: now.page_memory(), now, edges, deleted_nodes, conflicts, rows }
     }
@@ -175,9 +175,9 @@ impl<'t> Revert<'t> {
     async fn changed_nodes(&mut self) -> Result<BTreeSet<Identity>, ClusterError> {
         let (from, mut nodes) = (FeedPosition::at(self.before.timestamp), BTreeSet::new());
         // Erasure removes an entity's changes from the range. Only the version that it has kept tells, which may be later.
-        let has_erasure = self.now.shell.retention()?.erased > from.timestamp;
+        let has_erasure = self.now.manager.retention()?.erased > from.timestamp;
         let end = if has_erasure { self.now.timestamp } else { self.after.timestamp };
-        let mut feed = self.now.shell.open_feed(&self.now.activity, from, end).await;
+        let mut feed = self.now.manager.open_feed(&self.now.activity, from, end).await;
         loop {
             let events = feed.next_page().await?;
             if events.is_empty() {
@@ -348,7 +348,7 @@ impl Transaction {
             .filter_map(|(id, edge)| Some((id, edge.edge.as_ref()?)))
         {
             by_partition
-                .entry(self.shell.partition_of_node(&Cid::from_digest(ends.source)))
+                .entry(self.manager.partition_of_node(&Cid::from_digest(ends.source)))
                 .or_default()
                 .push(*id);
         }

@@ -6,9 +6,9 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
 use super::point_in_time::PointInTime;
-use crate::{Access, Locality, ReadTime, Transaction, Transactions, supervision::activity::Activity};
+use crate::{Access, Locality, ReadTime, Transaction, TransactionManager, supervision::activity::Activity};
 
-impl Transactions {
+impl TransactionManager {
     /// Begins a read-only transaction at a past point in time.
     pub(crate) async fn begin_past(
         self: &Arc<Self>,
@@ -45,7 +45,7 @@ impl Transactions {
 impl Transaction {
     /// Has one statement read the past. [`Self::return_to_present`] ends that.
     pub(crate) async fn begin_historical_read(&mut self, point: PointInTime) -> Result<(), ClusterError> {
-        let past = Transaction { scope: self.scope, ..self.shell.begin_past(&self.activity, point).await? };
+        let past = Transaction { scope: self.scope, ..self.manager.begin_past(&self.activity, point).await? };
         let present = Box::new(std::mem::replace(self, past));
         self.read_time = ReadTime::Historical(Some(present));
         Ok(())

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::resolver::partition_of;
-use crate::Transactions;
+use crate::TransactionManager;
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -41,12 +41,12 @@ struct Cleanup {
 }
 
 /// Scans the partitions that this node leads, as long as it runs.
-pub(crate) async fn run(transactions: Weak<Transactions>) {
+pub(crate) async fn run(transactions: Weak<TransactionManager>) {
     let mut cleanups = BTreeMap::<(PartitionId, Leftover), Cleanup>::new();
     loop {
         sleep(SCAN_INTERVAL).await;
         let Some(transactions) = transactions.upgrade() else { return };
-        if transactions.coordinator.handle.shared.level() < FeatureLevel::TRANSACTIONS {
+        if transactions.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
             continue;
         }
         let mut before = std::mem::take(&mut cleanups);
@@ -71,13 +71,11 @@ pub(crate) async fn run(transactions: Weak<Transactions>) {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     fn leftovers(&self) -> Vec<(PartitionId, Leftover)> {
         let mut leftovers = Vec::new();
-        for partition in
-            self.partitions().filter(|partition| self.coordinator.routing.leads(partition.group()))
-        {
-            let Ok((records, holders)) = self.coordinator.reads.left_of_transactions(partition) else {
+        for partition in self.partitions().filter(|partition| self.router.routing.leads(partition.group())) {
+            let Ok((records, holders)) = self.router.reads.left_of_transactions(partition) else {
                 continue;
             };
             for (attempt, record) in records {

@@ -16,7 +16,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Attempt, Holder, LockAction, LockResolver, Outcome, Reader, Record, Timestamp};
 use tokio::time::{Instant, sleep};
 
-use crate::{LOCK_TIMEOUT_MS, Transactions, backoff, conflict};
+use crate::{LOCK_TIMEOUT_MS, TransactionManager, backoff, conflict};
 
 /// How long the locks of a silent coordinator are respected.
 const ORPHAN_TIMEOUT: Duration = Duration::from_millis(250);
@@ -51,12 +51,12 @@ impl LockResolutions {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// How long a transaction may keep rows locked before others abort it.
     pub(crate) fn lock_timeout(&self, attempt: Attempt) -> Duration {
         let is_coordinator =
             |peer: &PeerId| coordinator_id(*peer, attempt.coordinator) == attempt.coordinator;
-        let is_orphan = self.coordinator.handle.shared.health.borrow().silent.iter().any(is_coordinator);
+        let is_orphan = self.router.handle.shared.health.borrow().silent.iter().any(is_coordinator);
         if is_orphan { ORPHAN_TIMEOUT } else { lock_timeout() }
     }
 
@@ -69,7 +69,7 @@ impl Transactions {
         timestamp: Timestamp,
         resolutions: &mut LockResolutions,
     ) -> Result<(), ClusterError> {
-        let until = Instant::now() + self.coordinator.deadline;
+        let until = Instant::now() + self.router.deadline;
         let record = self.record(holder, until).await?;
         let (resolver, since) =
             resolutions.of.entry(holder.attempt).or_insert((LockResolver::default(), resolutions.begun));

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::{
-    Transactions,
+    TransactionManager,
     calls::{Call, Reply},
     read::transport::{ADMISSION, Replicas},
 };
@@ -49,7 +49,7 @@ pub(crate) struct RoundAdmission {
     pub(super) is_fenced: bool,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Admits a round without a fence. At or below the safe timestamp that needs no leader.
     pub(crate) async fn admit_any_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
         match timestamp <= self.safe_timestamp() {
@@ -62,7 +62,7 @@ impl Transactions {
     pub(super) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
         let is_unchanged = |partition: &PartitionId| {
             self.closed_here(*partition) >= Some(timestamp)
-                && self.coordinator.reads.is_unchanged(*partition, since)
+                && self.router.reads.is_unchanged(*partition, since)
         };
         let changed =
             self.partitions().filter(|partition| !is_unchanged(partition)).map(PartitionId::group).collect();
@@ -92,7 +92,7 @@ impl Transactions {
                 return self.serve_admission(request).await;
             }
             let calling = self.call(peer, || Call::Admission(request), 2 * ADMISSION);
-            match self.coordinator.unless_silent(peer, calling).await {
+            match self.router.unless_silent(peer, calling).await {
                 Ok(Some(Reply::Admission(positions))) => positions,
                 failed => {
                     kotoba_runtime::debug!(%peer, ?failed, "a round was not admitted, so it reads these partitions");
@@ -108,7 +108,7 @@ impl Transactions {
                 if let Some(position) = position {
                     admitted.insert(group, position.admitted);
                 } else if let Some(refused) = *leader {
-                    self.coordinator.routing.try_next(group, refused);
+                    self.router.routing.try_next(group, refused);
                 }
                 if !position.is_some_and(|position| position.is_unchanged) {
                     changed.push(group);
@@ -122,11 +122,11 @@ impl Transactions {
     pub(crate) async fn serve_admission(&self, request: AdmissionRequest) -> Vec<Option<Position>> {
         let AdmissionRequest { timestamp, since, window, fence, partitions } = request;
         self.window.hear(window);
-        let new = |partition| Some((self.coordinator.checked_partition(partition).ok()?, Index::ZERO));
+        let new = |partition| Some((self.router.checked_partition(partition).ok()?, Index::ZERO));
         let Some(partitions) = partitions.into_iter().map(new).collect::<Option<Vec<_>>>() else {
             return Vec::new();
         };
-        let handle = &self.coordinator.handle;
+        let handle = &self.router.handle;
         // Below that level this node could not ask for a barrier.
         let is_fenced = match fence.filter(|_| handle.shared.level() >= FeatureLevel::CHANGE_ROWS) {
             Some(index) => {
@@ -136,7 +136,7 @@ impl Transactions {
             None => false,
         };
         let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
-        let reads = Arc::clone(&self.coordinator.reads);
+        let reads = Arc::clone(&self.router.reads);
         let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
         let position = move |((partition, _), admitted): (_, Result<Index, _>)| {
             Some(Position {

@@ -1,4 +1,4 @@
-//! The task that owns the projection: it drives the [`Feed`], builds indexes, and publishes snapshots.
+//! The task that owns the projection: it drives the [`ProjectionRefresher`], builds indexes, and publishes snapshots.
 
 use std::{
     mem::take,
@@ -14,7 +14,7 @@ use kotoba_consensus::{
 };
 use kotoba_graph::{
     Cid, Generation,
-    feed::{Expired, Feed, Request},
+    feed::{Expired, ProjectionRefresher, Request},
     mvcc::{Found, Identity, ReadResponse},
 };
 use kotoba_node::handle::fence::FenceCommand;
@@ -36,7 +36,7 @@ use super::{
     sink::ProjectionSink,
 };
 use crate::{
-    Transactions,
+    TransactionManager,
     locks::resolver::partition_of,
     read::{
         requests::{PartitionRead, View},
@@ -83,7 +83,7 @@ impl From<ClusterError> for Interruption {
 #[derive(Default)]
 struct Builder {
     /// `None` before the first round, and while another thread has it.
-    feed: Option<Box<Feed<ProjectionSink>>>,
+    feed: Option<Box<ProjectionRefresher<ProjectionSink>>>,
     latest: Option<Arc<Snapshot>>,
     versions: u64,
     /// The sink's count of changes at the latest snapshot.
@@ -97,7 +97,7 @@ struct Builder {
     fenced_at: Option<Instant>,
 }
 
-pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<Demand>) {
+pub(super) async fn run(manager: Weak<TransactionManager>, mut demand: watch::Receiver<Demand>) {
     let (mut builder, mut written) = (Builder::default(), 0);
     loop {
         let is_watching = builder.latest.is_some() && demand.borrow().is_recent();
@@ -105,41 +105,41 @@ pub(super) async fn run(shell: Weak<Transactions>, mut demand: watch::Receiver<D
             true => timeout(REFRESH, demand.changed()).await.ok(),
             false => Some(demand.changed().await),
         };
-        let Some(shell) = shell.upgrade() else { return };
+        let Some(manager) = manager.upgrade() else { return };
         let mut timestamp = demand.borrow_and_update().timestamp;
         // Not every entry counts: closing rounds log some too.
         if asked.is_none()
             && is_watching
-            && std::mem::replace(&mut written, shell.coordinator.reads.versions_written()) != written
+            && std::mem::replace(&mut written, manager.router.reads.versions_written()) != written
         {
-            timestamp = shell.allocate_timestamp(shell.deadline()).await.unwrap_or(timestamp);
+            timestamp = manager.allocate_timestamp(manager.deadline()).await.unwrap_or(timestamp);
         }
         // A stopped node must not be kept alive by retries.
         let pause = tokio::select! {
             biased;
-            pause = Box::pin(builder.serve(&shell, timestamp)) => pause,
-            () = shell.coordinator.handle.commands.closed() => return,
+            pause = Box::pin(builder.serve(&manager, timestamp)) => pause,
+            () = manager.router.handle.commands.closed() => return,
         };
         if let Some(pause) = pause {
-            let weak = Arc::downgrade(&shell);
-            drop(shell);
+            let weak = Arc::downgrade(&manager);
+            drop(manager);
             sleep(pause).await;
-            let Some(shell) = weak.upgrade() else { return };
-            shell.projection.status.send_if_modified(|status| take(&mut status.is_too_large));
+            let Some(manager) = weak.upgrade() else { return };
+            manager.projection.status.send_if_modified(|status| take(&mut status.is_too_large));
         }
     }
 }
 
 impl Builder {
     /// Does what statements have asked for. Returns a pause, after which to try again.
-    async fn serve(&mut self, shell: &Arc<Transactions>, timestamp: Timestamp) -> Option<Duration> {
-        let (status, began) = (&shell.projection.status, Instant::now());
+    async fn serve(&mut self, manager: &Arc<TransactionManager>, timestamp: Timestamp) -> Option<Duration> {
+        let (status, began) = (&manager.projection.status, Instant::now());
         // Nobody has to be woken for this.
         status.send_if_modified(|status| status.busy_since.replace(began).is_some());
-        let interruption = self.catch_up(shell, timestamp).await.err();
+        let interruption = self.catch_up(manager, timestamp).await.err();
         if interruption.is_some() {
             // The next try waits for a statement. Those that are waiting ask again.
-            shell.projection.demand.send_if_modified(|demand| {
+            manager.projection.demand.send_if_modified(|demand| {
                 demand.timestamp = Timestamp::ZERO;
                 false
             });
@@ -154,26 +154,26 @@ impl Builder {
                     .as_ref()
                     .is_none_or(|feed| feed.through().is_none() || feed.sink.damage.is_some())
                 {
-                    self.discard(shell);
+                    self.discard(manager);
                 }
-                let pause = if errors::is_passing(&error) { RETRY } else { 10 * RETRY + began.elapsed() };
+                let pause = if errors::is_transient(&error) { RETRY } else { 10 * RETRY + began.elapsed() };
                 Some(pause.min(REBUILD / 2))
             }
             Some(Interruption::Vetoed) => {
-                self.discard(shell);
+                self.discard(manager);
                 None
             }
             Some(Interruption::Expired) => {
-                self.discard(shell);
+                self.discard(manager);
                 Some(RETRY)
             }
             Some(Interruption::TooLarge) => {
                 kotoba_runtime::warn!(
                     "the graph does not fit in the projection's {} MiB, so statements read the store; next: raise \
                      --projection-memory",
-                    shell.budget.projection_bytes >> 20
+                    manager.budget.projection_bytes >> 20
                 );
-                self.discard(shell);
+                self.discard(manager);
                 self.overflows += 1;
                 Some(REBUILD * (1 << self.overflows.min(10)) / 2)
             }
@@ -183,43 +183,44 @@ impl Builder {
             (status.busy_since, status.has_failed, status.is_too_large) = (None, has_failed, is_too_large);
             pause.is_some()
         });
-        let metrics = &shell.coordinator.handle.shared.metrics.projection;
+        let metrics = &manager.router.handle.shared.metrics.projection;
         let bytes = self.feed.as_ref().map_or_else(ProjectionBytes::default, |feed| feed.sink.editor.bytes());
-        metrics.set_bytes([bytes.topology, bytes.columns, bytes.indexes, self.retained.charge(shell)]);
+        metrics.set_bytes([bytes.topology, bytes.columns, bytes.indexes, self.retained.charge(manager)]);
         pause
     }
 
     /// The readers that wait come first: a fence takes a timestamp and a round of its own.
     async fn catch_up(
         &mut self,
-        shell: &Arc<Transactions>,
+        manager: &Arc<TransactionManager>,
         timestamp: Timestamp,
     ) -> Result<(), Interruption> {
-        self.advance(shell, timestamp, None).await?;
-        self.add_indexes(shell).await?;
-        match self.prepare_fence(shell).await {
-            Some((fence, fresh)) => self.advance(shell, fresh, Some(fence)).await,
+        self.advance(manager, timestamp, None).await?;
+        self.add_indexes(manager).await?;
+        match self.prepare_fence(manager).await {
+            Some((fence, fresh)) => self.advance(manager, fresh, Some(fence)).await,
             None => Ok(()),
         }
     }
 
-    fn discard(&mut self, shell: &Transactions) {
-        shell.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
-        shell.scheduler.discard((self.feed.take(), self.latest.take()));
+    fn discard(&mut self, manager: &TransactionManager) {
+        manager.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
+        manager.scheduler.discard((self.feed.take(), self.latest.take()));
         (self.published_changes, self.catalogue) = (0, None);
     }
 
     /// Brings the projection to a timestamp, and gives open transactions their snapshots on the way.
     async fn advance(
         &mut self,
-        shell: &Arc<Transactions>,
+        manager: &Arc<TransactionManager>,
         timestamp: Timestamp,
         fence: Option<StandingFence>,
     ) -> Result<(), Interruption> {
-        if shell.projection.status.borrow().veto.is_some() {
+        if manager.projection.status.borrow().veto.is_some() {
             return Err(Interruption::Vetoed);
         }
-        let feed = self.feed.get_or_insert_with(|| Box::new(Feed::new(ProjectionSink::default())));
+        let feed =
+            self.feed.get_or_insert_with(|| Box::new(ProjectionRefresher::new(ProjectionSink::default())));
         let (since, lowest) = (feed.through(), feed.target());
         let timestamp = timestamp.max(lowest);
         if since.unwrap_or_default() >= timestamp {
@@ -227,13 +228,13 @@ impl Builder {
         }
         let began = Instant::now();
         let fence_index = fence.as_ref().map(|standing| standing.fence.index());
-        let is_closed = timestamp <= shell.safe_timestamp();
+        let is_closed = timestamp <= manager.safe_timestamp();
         let RoundAdmission { admitted, changed, is_fenced } = match is_closed {
-            true => shell.closed_round(timestamp, since.unwrap_or_default()),
-            false => shell.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
+            true => manager.closed_round(timestamp, since.unwrap_or_default()),
+            false => manager.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
         };
-        if admitted.len() == shell.partitions().count() {
-            shell.projection.status.send_if_modified(|status| {
+        if admitted.len() == manager.partitions().count() {
+            manager.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
                 if !is_closed {
                     status.round_trip =
@@ -243,51 +244,51 @@ impl Builder {
             });
         }
         let changed =
-            if since.is_some() { changed } else { shell.partitions().map(PartitionId::group).collect() };
+            if since.is_some() { changed } else { manager.partitions().map(PartitionId::group).collect() };
         let mut stops: Vec<_> = match changed.is_empty() {
             true => Vec::new(),
-            false => shell.projection.open_from(lowest).iter().map(|slot| slot.timestamp).collect(),
+            false => manager.projection.open_from(lowest).iter().map(|slot| slot.timestamp).collect(),
         };
         stops.retain(|stop| Some(*stop) > since && *stop < timestamp);
         for stop in stops.into_iter().take(bound!(STOPS_MAX)).chain([timestamp]) {
             // An admission that a stop's reads make up for does not hold for later timestamps.
             let mut admitted = admitted.clone();
-            self.round(shell, stop, &changed, &mut admitted).await?;
+            self.round(manager, stop, &changed, &mut admitted).await?;
             if since.is_none() && self.latest.is_none() {
-                self.build_declared_indexes(shell).await?;
+                self.build_declared_indexes(manager).await?;
                 let seconds = began.elapsed().as_secs_f32();
                 let mib = self.feed().sink.editor.bytes().total() >> 20;
                 kotoba_runtime::debug!("the projection is built: {mib} MiB in {seconds:.1} s");
             }
-            self.publish(shell, admitted, false);
+            self.publish(manager, admitted, false);
         }
         if let Some(fence) = fence.filter(|_| is_fenced && (changed.is_empty() || mutant!(M361))) {
-            shell.projection.status.send_modify(|status| status.fence = Some(Arc::new(fence)));
+            manager.projection.status.send_modify(|status| status.fence = Some(Arc::new(fence)));
         }
         self.overflows = 0;
         Ok(())
     }
 
     /// A fence for another round, if readers want one and the graph is quiet, and a timestamp that was requested after it.
-    async fn prepare_fence(&mut self, shell: &Transactions) -> Option<(StandingFence, Timestamp)> {
-        let (latest, service) = (self.latest.as_ref()?, &shell.projection);
+    async fn prepare_fence(&mut self, manager: &TransactionManager) -> Option<(StandingFence, Timestamp)> {
+        let (latest, service) = (self.latest.as_ref()?, &manager.projection);
         let is_due = latest.through.0 - latest.from.0 >= bound!(QUIET_MICROS, 10_000)
             && self.fenced_at.is_none_or(|at| at.elapsed() >= RETRY)
             && service.wants_fence.swap(false, Relaxed)
             && service.status.borrow().fence.is_none()
-            && !shell.is_alone();
+            && !manager.is_alone();
         if !is_due {
             return None;
         }
         self.fenced_at = Some(Instant::now());
-        let (fence, voters) = shell.coordinator.handle.ask_fence(FenceCommand::Create).await?;
-        let timestamp = shell.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
+        let (fence, voters) = manager.router.handle.ask_fence(FenceCommand::Create).await?;
+        let timestamp = manager.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
         Some((StandingFence { fence, voters }, timestamp))
     }
 
     async fn round(
         &mut self,
-        shell: &Arc<Transactions>,
+        manager: &Arc<TransactionManager>,
         timestamp: Timestamp,
         changed: &[GroupId],
         admitted: &mut GroupMap<Index>,
@@ -299,14 +300,14 @@ impl Builder {
             if batch.responses.is_empty() {
                 let requests = self
                     .feed()
-                    .next_requests(|node| shell.partition_of_node(&Cid::from_digest(*node)).group());
+                    .next_requests(|node| manager.partition_of_node(&Cid::from_digest(*node)).group());
                 if requests.is_empty() {
                     return Ok(());
                 }
-                batch = read(shell, requests, timestamp, admitted, known.as_deref()).await?;
+                batch = read(manager, requests, timestamp, admitted, known.as_deref()).await?;
             }
-            let reading = read(shell, self.feed().requests_ahead(), timestamp, admitted, known.as_deref());
-            let (applied, next) = join(self.apply(shell, batch), reading).await;
+            let reading = read(manager, self.feed().requests_ahead(), timestamp, admitted, known.as_deref());
+            let (applied, next) = join(self.apply(manager, batch), reading).await;
             batch = applied.and(next.map_err(Interruption::Failed))?;
             if left(report).is_zero() {
                 report += REPORT;
@@ -318,13 +319,13 @@ impl Builder {
         }
     }
 
-    async fn apply(&mut self, shell: &Transactions, batch: Batch) -> Result<(), Interruption> {
+    async fn apply(&mut self, manager: &TransactionManager, batch: Batch) -> Result<(), Interruption> {
         let found = || batch.responses.iter().flat_map(|(_, response)| &response.found);
         // A deleted node may take many edges with it.
         let is_large =
             found().count() > ENTITIES_IN_PLACE || found().any(|found| found.deleted && found.edge.is_none());
-        let bytes_max = shell.budget.projection_bytes;
-        let apply = move |feed: &mut Feed<ProjectionSink>| {
+        let bytes_max = manager.budget.projection_bytes;
+        let apply = move |feed: &mut ProjectionRefresher<ProjectionSink>| {
             feed.sink.allocated_ids.extend(batch.allocated_ids);
             for (request, response) in batch.responses {
                 feed.on_response(request, response).map_err(|Expired| Interruption::Expired)?;
@@ -337,55 +338,55 @@ impl Builder {
             let bytes_max = bytes_max.saturating_sub(feed.bytes());
             if feed.sink.editor.shrink_to(bytes_max) { Ok(()) } else { Err(Interruption::TooLarge) }
         };
-        self.with_feed(shell, is_large, apply).await?
+        self.with_feed(manager, is_large, apply).await?
     }
 
-    async fn add_indexes(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+    async fn add_indexes(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
         // After a failed round the feed is between two snapshots.
         let Some(latest) = self.latest.clone().filter(|latest| latest.through == self.feed().target()) else {
             return Ok(());
         };
         let mut wanted = Vec::new();
-        shell.projection.demand.send_if_modified(|demand| {
+        manager.projection.demand.send_if_modified(|demand| {
             wanted.extend(take(&mut demand.indexes));
             false
         });
-        if self.build_declared_indexes(shell).await? | self.build_indexes(shell, wanted).await? {
-            self.publish(shell, latest.admitted.clone(), true);
+        if self.build_declared_indexes(manager).await? | self.build_indexes(manager, wanted).await? {
+            self.publish(manager, latest.admitted.clone(), true);
         }
         Ok(())
     }
 
-    async fn build_declared_indexes(&mut self, shell: &Transactions) -> Result<bool, ClusterError> {
-        let version = shell.coordinator.handle.shared.registers().version();
+    async fn build_declared_indexes(&mut self, manager: &TransactionManager) -> Result<bool, ClusterError> {
+        let version = manager.router.handle.shared.registers().version();
         if self.catalogue.replace(version) == Some(version) {
             return Ok(false);
         }
-        let keys = shell.catalogue()?.rules.iter().filter_map(Rule::sorted_index).collect();
-        self.build_indexes(shell, keys).await
+        let keys = manager.catalogue()?.rules.iter().filter_map(Rule::sorted_index).collect();
+        self.build_indexes(manager, keys).await
     }
 
     /// Returns whether the projection has gained an index.
     async fn build_indexes(
         &mut self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         mut keys: Vec<IndexKey>,
     ) -> Result<bool, ClusterError> {
-        let bytes_max = shell.budget.projection_bytes.saturating_sub(self.feed().bytes());
+        let bytes_max = manager.budget.projection_bytes.saturating_sub(self.feed().bytes());
         keys.retain(|key| self.feed().sink.editor.can_add_index(key, bytes_max));
         if keys.is_empty() {
             return Ok(false);
         }
-        let build = move |feed: &mut Feed<ProjectionSink>| {
+        let build = move |feed: &mut ProjectionRefresher<ProjectionSink>| {
             for key in &keys {
                 feed.sink.editor.add_index(key, bytes_max);
             }
         };
-        self.with_feed(shell, true, build).await.map(|()| true)
+        self.with_feed(manager, true, build).await.map(|()| true)
     }
 
     /// Publishes the state after a complete round.
-    fn publish(&mut self, shell: &Transactions, admitted: GroupMap<Index>, has_new_index: bool) {
+    fn publish(&mut self, manager: &TransactionManager, admitted: GroupMap<Index>, has_new_index: bool) {
         let (through, total) = (self.feed().target(), self.feed().sink.changes);
         let changes = total - std::mem::replace(&mut self.published_changes, total);
         let same = self.latest.take().filter(|_| changes == 0);
@@ -403,28 +404,28 @@ impl Builder {
             self.retained.add(&snapshot, changes);
         }
         let snapshot = self.latest.insert(Arc::new(snapshot));
-        let open = shell.projection.open_from(from);
+        let open = manager.projection.open_from(from);
         open.iter().take_while(|slot| slot.timestamp <= through).for_each(|slot| slot.fill(snapshot));
-        shell
+        manager
             .projection
             .status
             .send_modify(|status| (status.snapshot, status.has_failed) = (Some(Arc::clone(snapshot)), false));
     }
 
-    fn feed(&mut self) -> &mut Feed<ProjectionSink> {
+    fn feed(&mut self) -> &mut ProjectionRefresher<ProjectionSink> {
         self.feed.as_mut().expect("a round has created the feed")
     }
 
     /// Works on the feed, on another thread if the step is large. After an error the feed is gone.
     async fn with_feed<T: Send + 'static>(
         &mut self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         is_large: bool,
-        step: impl FnOnce(&mut Feed<ProjectionSink>) -> T + Send + 'static,
+        step: impl FnOnce(&mut ProjectionRefresher<ProjectionSink>) -> T + Send + 'static,
     ) -> Result<T, ClusterError> {
         let lost = || ClusterError::new(ErrorCode::Internal, "the projection is lost");
         let mut feed = self.feed.take().ok_or_else(lost)?;
-        let (result, feed) = shell.step(is_large, move || (step(&mut feed), feed)).await?;
+        let (result, feed) = manager.step(is_large, move || (step(&mut feed), feed)).await?;
         self.feed = Some(feed);
         Ok(result)
     }
@@ -432,7 +433,7 @@ impl Builder {
 
 /// The ids of the nodes in `known` are not read again.
 async fn read(
-    shell: &Transactions,
+    manager: &TransactionManager,
     requests: Vec<Request>,
     timestamp: Timestamp,
     admitted: &mut GroupMap<Index>,
@@ -443,8 +444,8 @@ async fn read(
         Ok(PartitionRead { after: after.clone(), limit: *limit, ..read })
     };
     let reads: Vec<_> = requests.iter().map(read).collect::<Result<_, ClusterError>>()?;
-    let activity = &shell.internal_activity();
-    let responses = shell.ask(&reads, View { activity, timestamp, committing: None, admitted }).await?;
+    let activity = &manager.internal_activity();
+    let responses = manager.ask(&reads, View { activity, timestamp, committing: None, admitted }).await?;
     // A node of a later generation may be removed and added again.
     let is_known = |found: &Found| {
         found.edge.is_none()
@@ -455,6 +456,6 @@ async fn read(
     let later = found.filter(|found| !found.deleted && found.version != found.identity && !is_known(found));
     let later = later.map(|found| (found.identity, found.edge.as_ref().map(|edge| edge.source))).collect();
     let allocated_ids =
-        shell.allocated_ids(later, View { activity, timestamp, committing: None, admitted }).await?;
+        manager.allocated_ids(later, View { activity, timestamp, committing: None, admitted }).await?;
     Ok(Batch { responses: requests.into_iter().zip(responses).collect(), allocated_ids })
 }

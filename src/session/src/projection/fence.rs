@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use crate::{
-    Access, Transaction, Transactions, backoff,
+    Access, Transaction, TransactionManager, backoff,
     calls::{self, Call, Reply},
     commit::proposal::ANSWER,
     supervision::activity::Activity,
@@ -40,7 +40,7 @@ pub(super) struct StandingFence {
     pub(super) voters: Vec<PeerId>,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Begins a read-only transaction at the projection's timestamp, if nothing was written since. `after` is from a bookmark.
     /// A far node may begin one at a fresh timestamp instead.
     pub(crate) async fn begin_fenced(
@@ -54,7 +54,7 @@ impl Transactions {
             return None;
         }
         // The latest state covers every bookmark that was issued. Only the oracle can refuse another.
-        let reserved = Timestamp(self.coordinator.handle.shared.reserved.load(Relaxed));
+        let reserved = Timestamp(self.router.handle.shared.reserved.load(Relaxed));
         if after > Some(reserved) {
             return None;
         }
@@ -75,7 +75,7 @@ impl Transactions {
         let mut reader =
             Transaction { access: Access::ReadOnly, ..self.at(activity, snapshot.through, None) };
         reader.pin_snapshot(&snapshot);
-        self.coordinator.handle.shared.metrics.projection.fenced_reads.inc();
+        self.router.handle.shared.metrics.projection.fenced_reads.inc();
         Some(reader)
     }
 
@@ -105,7 +105,7 @@ impl Transactions {
     /// The voters to ask: healthy ones, in this node's zone first. A voter begins with itself and goes on in order, and other
     /// nodes take turns, so that all are asked equally often.
     fn quorum_of(&self, standing: &StandingFence) -> Vec<PeerId> {
-        let (own, handle, mut voters) = (self.peer(), &self.coordinator.handle, standing.voters.clone());
+        let (own, handle, mut voters) = (self.peer(), &self.router.handle, standing.voters.clone());
         let (meta, health) = (handle.meta(), handle.shared.health.borrow().clone());
         let zone = |peer: PeerId| meta.zones.get(&meta.members.get(&peer)?.node);
         voters.sort_unstable();
@@ -114,7 +114,7 @@ impl Transactions {
             .unwrap_or((self.next.load(Relaxed) % voters.len().max(1) as u64) as usize);
         voters.rotate_left(first);
         voters.sort_by_cached_key(|&peer| {
-            let is_healthy = peer == own || health.is_fit(peer) && self.coordinator.peers.is_connected(peer);
+            let is_healthy = peer == own || health.is_fit(peer) && self.router.peers.is_connected(peer);
             (!is_healthy, zone(peer) != zone(own))
         });
         voters.truncate(standing.fence.quorum());
@@ -123,7 +123,7 @@ impl Transactions {
 
     async fn log_end_at(&self, peer: PeerId, within: Duration) -> Result<Option<LogEnd>, ClusterError> {
         if peer == self.peer() {
-            return Ok(self.coordinator.handle.ask_fence(FenceCommand::LogEnd).await);
+            return Ok(self.router.handle.ask_fence(FenceCommand::LogEnd).await);
         }
         match self.call(peer, || Call::LogEnd, within).await? {
             Some(Reply::LogEnd(end)) => Ok(end),
@@ -134,17 +134,17 @@ impl Transactions {
 
     /// Returns a committed index of the meta group above `fence`, if this node leads that group.
     pub(crate) async fn serve_barrier(&self, fence: Index) -> Option<Index> {
-        let handle = &self.coordinator.handle;
+        let handle = &self.router.handle;
         let applied = handle.hint(GroupId::META)?.applied();
         if applied > fence { Some(applied) } else { log_barrier(handle).await }
     }
 
     async fn request_barrier(&self, fence: Index, attempt: u32) -> Option<Index> {
-        match self.coordinator.route(GroupId::META, attempt) {
+        match self.router.route(GroupId::META, attempt) {
             Route::Here => tokio::time::timeout(ANSWER, self.serve_barrier(fence)).await.ok()?,
             Route::Peer(peer) => {
                 let calling = self.call(peer, || Call::Barrier(fence), ANSWER);
-                match self.coordinator.unless_silent(peer, calling).await {
+                match self.router.unless_silent(peer, calling).await {
                     Ok(Some(Reply::Barrier(index))) => index,
                     _ => None,
                 }
@@ -155,16 +155,16 @@ impl Transactions {
 }
 
 /// Gets a barrier for each fence that holds back a write on this node.
-pub(super) async fn lift_fences(shell: Weak<Transactions>, mut blocking: watch::Receiver<Index>) {
+pub(super) async fn lift_fences(manager: Weak<TransactionManager>, mut blocking: watch::Receiver<Index>) {
     while blocking.changed().await.is_ok() {
         let (fence, began) = (*blocking.borrow_and_update(), Instant::now());
         for attempt in 0.. {
-            let Some(shell) = shell.upgrade() else { return };
-            let handle = &shell.coordinator.handle;
+            let Some(manager) = manager.upgrade() else { return };
+            let handle = &manager.router.handle;
             // A stopped node must not be kept alive by retries.
             let barrier = tokio::select! {
                 biased;
-                barrier = shell.request_barrier(fence, attempt) => barrier,
+                barrier = manager.request_barrier(fence, attempt) => barrier,
                 () = handle.commands.closed() => return,
             };
             if let Some(index) = barrier.filter(|index| *index > fence) {
@@ -172,7 +172,7 @@ pub(super) async fn lift_fences(shell: Weak<Transactions>, mut blocking: watch::
                 let _ = handle.send(Command::Fence(FenceCommand::Lift(index))).await;
                 break;
             }
-            drop(shell);
+            drop(manager);
             sleep(backoff::polling(began.elapsed())).await;
         }
     }

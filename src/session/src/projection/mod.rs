@@ -43,7 +43,7 @@ use tokio::{
 };
 
 use self::{fence::StandingFence, single_flight::SingleFlight};
-use super::{Locality, Transaction, Transactions, supervision::activity::Activity};
+use super::{Locality, Transaction, TransactionManager, supervision::activity::Activity};
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
 const SHORT_WAIT: Duration = Duration::from_millis(20);
@@ -152,11 +152,11 @@ impl Drop for Slot {
 
 impl ProjectionService {
     /// Starts the builder, which does nothing until a statement wants the projection.
-    pub(super) fn start(transactions: &Arc<Transactions>) {
+    pub(super) fn start(transactions: &Arc<TransactionManager>) {
         let demand = transactions.projection.demand.subscribe();
         kotoba_runtime::spawn(builder::run(Arc::downgrade(transactions), demand));
         kotoba_runtime::spawn(policy::run(Arc::downgrade(transactions)));
-        let blocking = transactions.coordinator.handle.shared.blocking_fence.subscribe();
+        let blocking = transactions.router.handle.shared.blocking_fence.subscribe();
         kotoba_runtime::spawn(fence::lift_fences(Arc::downgrade(transactions), blocking));
     }
 
@@ -246,7 +246,7 @@ impl ProjectionService {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Backpressure: a large commit waits a little for a projection that is in use. Else the next readers would, or would read
     /// the store.
     pub(crate) async fn await_projection(&self, writes: usize) {
@@ -276,7 +276,7 @@ impl Transaction {
             return;
         }
         let slot = Arc::downgrade(self.projection.insert(self.empty_slot()));
-        let mut open = self.shell.projection.open();
+        let mut open = self.manager.projection.open();
         if open.len() == open.capacity() {
             open.retain(|slot| slot.strong_count() > 0);
             let kept = open.len();
@@ -317,21 +317,21 @@ impl Transaction {
             self.projection = None;
             return;
         }
-        let (shell, benefit) = (Arc::clone(&self.shell), statement.benefit());
+        let (manager, benefit) = (Arc::clone(&self.manager), statement.benefit());
         if benefit < Benefit::Small || !self.can_use_projection() {
             return;
         }
         let latest = match self.snapshot() {
             Some(_) => None,
             None if self.locality == Locality::Closed => {
-                shell.projection.reach_closed(self.timestamp, benefit).await
+                manager.projection.reach_closed(self.timestamp, benefit).await
             }
-            None => shell.projection.reach(self.timestamp, benefit).await,
+            None => manager.projection.reach(self.timestamp, benefit).await,
         };
-        let metrics = &shell.coordinator.handle.shared.metrics.projection;
+        let metrics = &manager.router.handle.shared.metrics.projection;
         // Batches may replace every page of their input's snapshot, and must not be aborted for that.
         let can_keep = |snapshot: &Arc<Snapshot>| {
-            !statement.commits_in_batches() || snapshot.bytes <= shell.budget.query_bytes / 8
+            !statement.commits_in_batches() || snapshot.bytes <= manager.budget.query_bytes / 8
         };
         let snapshot = self.snapshot().cloned().or(latest).filter(can_keep);
         let Some(snapshot) = snapshot.filter(|snapshot| self.move_to(snapshot, benefit)) else {
@@ -353,8 +353,8 @@ impl Transaction {
     fn can_use_projection(&self) -> bool {
         self.reads.repeated.is_none()
             && !self.reads_past()
-            && self.shell.budget.projection_bytes > 0
-            && (self.snapshot().is_some() || self.shell.projection.status.borrow().veto.is_none())
+            && self.manager.budget.projection_bytes > 0
+            && (self.snapshot().is_some() || self.manager.projection.status.borrow().veto.is_none())
     }
 
     /// A projection at the start timestamp or a later one, without the transaction's writes, if it has an index.
@@ -362,7 +362,7 @@ impl Transaction {
         if !self.can_use_projection() {
             return None;
         }
-        let service = &self.shell.projection;
+        let service = &self.manager.projection;
         let snapshot = service.reach(self.timestamp, Benefit::Large).await?;
         if snapshot.projection.index(index).is_none() {
             service.want_indexes(std::slice::from_ref(index));
@@ -402,7 +402,7 @@ impl Transaction {
 
     /// The transaction's projection or else the node's latest, for what does not depend on time.
     pub(crate) fn any_projection(&self) -> Option<Arc<Projection>> {
-        let snapshot = self.snapshot().cloned().or_else(|| self.shell.projection.latest())?;
+        let snapshot = self.snapshot().cloned().or_else(|| self.manager.projection.latest())?;
         Some(Arc::clone(&snapshot.projection))
     }
 

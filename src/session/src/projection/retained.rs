@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
 use kotoba_query::{Projection, Share};
 
 use super::Snapshot;
-use crate::{Transactions, supervision::activity::Abort};
+use crate::{TransactionManager, supervision::activity::Abort};
 
 /// About the pages that one changed entity copies.
 const CHANGE_BYTES: usize = 16 << 10;
@@ -34,7 +34,7 @@ impl Retained {
     }
 
     /// Updates the charge, and returns it.
-    pub(super) fn charge(&mut self, shell: &Transactions) -> usize {
+    pub(super) fn charge(&mut self, manager: &TransactionManager) -> usize {
         let mut skipped = 0;
         self.versions.retain_mut(|version| {
             version.changes = version.changes.saturating_add(std::mem::take(&mut skipped));
@@ -48,12 +48,17 @@ impl Retained {
         };
         let bytes = self.versions.windows(2).map(own_bytes).sum();
         // Half of the statements' memory stays theirs.
-        let memory =
-            self.memory.insert(Share::new(shell.pool.clone(), "old snapshots", shell.budget.query_bytes / 2));
-        if memory.hold(bytes).is_err() && bytes > shell.budget.query_bytes / 8 {
+        let memory = self.memory.insert(Share::new(
+            manager.pool.clone(),
+            "old snapshots",
+            manager.budget.query_bytes / 2,
+        ));
+        if memory.hold(bytes).is_err() && bytes > manager.budget.query_bytes / 8 {
             let oldest = self.versions[0].number;
-            let readers =
-                shell.registry.all().filter(|(_, reader)| reader.projection_version.load(Relaxed) == oldest);
+            let readers = manager
+                .registry
+                .all()
+                .filter(|(_, reader)| reader.projection_version.load(Relaxed) == oldest);
             readers.for_each(|(_, reader)| _ = reader.terminate(Abort::SnapshotTooOld));
         }
         bytes

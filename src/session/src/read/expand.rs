@@ -12,7 +12,7 @@ use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    lookup::Living,
+    lookup::LiveNode,
     requests::{Blocks, PartitionRead},
     scan::{Part, resumed},
 };
@@ -157,7 +157,7 @@ impl Transaction {
         for (from, node) in stored {
             if expansion.direction != Direction::In {
                 leaving
-                    .entry(self.shell.partition_of_node(&Cid::from_digest(node.0)))
+                    .entry(self.manager.partition_of_node(&Cid::from_digest(node.0)))
                     .or_default()
                     .push(from);
             }
@@ -168,7 +168,7 @@ impl Transaction {
         rest.leaving =
             leaving.into_iter().map(|(partition, places)| (Part::whole(partition), places)).collect();
         if !rest.entered.is_empty() {
-            rest.entering = self.shell.partitions().map(Part::whole).collect();
+            rest.entering = self.manager.partitions().map(Part::whole).collect();
         }
         rest
     }
@@ -238,7 +238,7 @@ impl Transaction {
         let hop = |step: Step| {
             let far = match is_fetched(&step) {
                 true => far.next().flatten()?,
-                false => Living { node: Node::bare(NodeId(step.far)), generation: 0 },
+                false => LiveNode { node: Node::bare(NodeId(step.far)), generation: 0 },
             };
             let Step { from, is_incoming, relationship, target_generation, .. } = step;
             let target = if is_incoming { entered[from].as_ref()? } else { &far };

@@ -13,7 +13,7 @@ use super::{
     transport::{AdmittedRead, Answer, ReadOptions, Replicas, ResponseMemory},
 };
 use crate::{
-    Transactions,
+    TransactionManager,
     calls::{self, Call, Reply},
 };
 
@@ -59,7 +59,7 @@ impl FanOut {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// `None`: the reads have to be made through gRPC.
     pub(super) async fn fan_out(
         &self,
@@ -68,8 +68,8 @@ impl Transactions {
         memory: &ResponseMemory,
     ) -> Result<Option<Vec<Answer>>, ClusterError> {
         let count = request.partitions.len();
-        let calling = self.call(peer, || Call::FanOut(request), self.coordinator.deadline);
-        let answers = match self.coordinator.unless_silent(peer, calling).await? {
+        let calling = self.call(peer, || Call::FanOut(request), self.router.deadline);
+        let answers = match self.router.unless_silent(peer, calling).await? {
             Some(Reply::FanOut(answers)) if answers.len() == count => answers,
             Some(_) => return Err(calls::unreadable()),
             None => return Ok(None),
@@ -96,8 +96,7 @@ impl Transactions {
         let FanOut { timestamp, wants_blocks, window, question, limit, ignored, partitions } = request;
         self.window.hear(window);
         let read = |(partition, admitted)| {
-            let ask =
-                PartitionRead::new(self.coordinator.checked_partition(partition)?, Arc::clone(&question));
+            let ask = PartitionRead::new(self.router.checked_partition(partition)?, Arc::clone(&question));
             Ok(AdmittedRead { ask: PartitionRead { limit, ..ask }, admitted, ignored: ignored.clone() })
         };
         let reads = partitions.into_iter().map(read).collect::<Result<_, ClusterError>>()?;

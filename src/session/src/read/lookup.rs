@@ -22,7 +22,7 @@ const FOUND_MAX: u32 = 1024;
 
 /// A live node, with its generation.
 #[derive(Clone, Debug)]
-pub(crate) struct Living {
+pub(crate) struct LiveNode {
     pub(crate) node: Arc<Node>,
     pub(crate) generation: u64,
 }
@@ -58,7 +58,7 @@ impl Transaction {
     ) -> Result<Vec<Found>, ClusterError> {
         let mut by_partition: BTreeMap<PartitionId, Vec<Identity>> = BTreeMap::new();
         for id in ids {
-            by_partition.entry(self.shell.partition_of_node(&Cid::from_digest(id))).or_default().push(id);
+            by_partition.entry(self.manager.partition_of_node(&Cid::from_digest(id))).or_default().push(id);
         }
         let mut requests = Vec::new();
         for (partition, ids) in by_partition {
@@ -75,7 +75,7 @@ impl Transaction {
         &mut self,
         ids: &[Identity],
         blocks: Blocks,
-    ) -> Result<Vec<Option<Living>>, ClusterError> {
+    ) -> Result<Vec<Option<LiveNode>>, ClusterError> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
@@ -88,7 +88,7 @@ impl Transaction {
                 Blocks::Wanted => page.node(&found)?,
                 Blocks::Unread => Node::bare(NodeId(found.identity)),
             };
-            read.insert(found.identity, Living { node, generation: found.generation });
+            read.insert(found.identity, LiveNode { node, generation: found.generation });
         }
         Ok(ids.iter().map(|id| read.get(id).cloned()).collect())
     }
@@ -100,7 +100,7 @@ impl Transaction {
     ) -> Result<Vec<Found>, ClusterError> {
         let mut by_partition = BTreeMap::<Option<PartitionId>, Vec<Identity>>::new();
         for (id, source) in ids {
-            let partition = source.map(|source| self.shell.partition_of_node(&Cid::from_digest(source)));
+            let partition = source.map(|source| self.manager.partition_of_node(&Cid::from_digest(source)));
             by_partition.entry(partition).or_default().push(id);
         }
         let mut rounds = vec![Vec::new()];
@@ -123,7 +123,7 @@ impl Transaction {
 
     pub(crate) fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
         let question = Arc::new(question);
-        let partitions = self.shell.partitions().filter(|partition| self.may_find(*partition, &question));
+        let partitions = self.manager.partitions().filter(|partition| self.may_find(*partition, &question));
         partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()
     }
 

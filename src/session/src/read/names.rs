@@ -36,14 +36,14 @@ impl Transaction {
         if kind != NameKind::Label || !is_told || !self.write_set.is_empty() {
             return None;
         }
-        let shell = Arc::clone(&self.shell);
-        if shell.known_labels.lock().contains(name) {
+        let manager = Arc::clone(&self.manager);
+        if manager.known_labels.lock().contains(name) {
             return Some(true);
         }
         let is_used =
-            shell.estimate(Counted::Nodes(name)) > Some(0) || Box::pin(self.has_label(name)).await?;
+            manager.estimate(Counted::Nodes(name)) > Some(0) || Box::pin(self.has_label(name)).await?;
         if is_used {
-            let mut known = shell.known_labels.lock();
+            let mut known = manager.known_labels.lock();
             if known.len() >= KNOWN_LABELS_MAX {
                 known.clear();
             }
@@ -58,7 +58,8 @@ impl Transaction {
         let requests = self.everywhere(ReadOp::NodesLike(vec![filter]));
         let requests =
             Vec::from_iter(requests.into_iter().map(|request| PartitionRead { limit: 1, ..request }));
-        let responses = Arc::clone(&self.shell).ask_for(&requests, self.view(), Blocks::Unread).await.ok()?;
+        let responses =
+            Arc::clone(&self.manager).ask_for(&requests, self.view(), Blocks::Unread).await.ok()?;
         Some(responses.iter().any(|response| !response.found.is_empty() || response.resume.is_some()))
     }
 }

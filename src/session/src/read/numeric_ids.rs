@@ -16,7 +16,7 @@ use kotoba_query::{EntityKind, EntityRef, NodeFilter, Read, Value, derived_id};
 use kotoba_rpc::error::ClusterError;
 
 use super::requests::{Blocks, NAMED_MAX, PartitionRead, View};
-use crate::{Transaction, Transactions, supervision::activity::Protocol};
+use crate::{Transaction, TransactionManager, supervision::activity::Protocol};
 
 /// Ids that a transaction remembers. Larger reads amortize a lookup of their own.
 const RECENT_IDS_MAX: usize = 256;
@@ -47,7 +47,7 @@ impl Transaction {
 
     pub(crate) async fn ids_of(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, ClusterError> {
         // A restored cluster has allocated ids before it has reached their level. An older member knows only derived ones.
-        if !self.has_allocated_ids() && !self.shell.all_members_support(FeatureLevel::NUMERIC_IDS) {
+        if !self.has_allocated_ids() && !self.manager.all_members_support(FeatureLevel::NUMERIC_IDS) {
             return Ok(entities.iter().map(|entity| derived_id(entity.identity())).collect());
         }
         let projection = self.any_projection();
@@ -64,8 +64,8 @@ impl Transaction {
                 EntityRef::Node(node) => (node.0, None),
                 EntityRef::Relationship(edge) => (edge.id.0, Some(edge.start.0)),
             });
-        let (unknown, shell) = (Vec::from_iter(unknown), self.shell.clone());
-        let stored = Box::pin(shell.allocated_ids(unknown, self.view())).await?;
+        let (unknown, manager) = (Vec::from_iter(unknown), self.manager.clone());
+        let stored = Box::pin(manager.allocated_ids(unknown, self.view())).await?;
         let id = |(entity, known): (&EntityRef, Option<i64>)| {
             known
                 .or_else(|| stored.get(entity.identity()).copied())
@@ -114,7 +114,7 @@ impl Transaction {
             EntityKind::Node => IdQuery::Nodes(ids.to_vec()),
             EntityKind::Relationship => IdQuery::Edges(ids.to_vec()),
         }));
-        let responses = self.shell.clone().ask_for(&requests, self.view(), Blocks::Wanted).await?;
+        let responses = self.manager.clone().ask_for(&requests, self.view(), Blocks::Wanted).await?;
         self.note_ids(&responses);
         if !self.is_read_only() {
             let hits = requests.iter().zip(&responses).filter(|(_, response)| !response.found.is_empty());
@@ -140,9 +140,9 @@ impl Transaction {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     fn all_members_support(&self, level: FeatureLevel) -> bool {
-        let (handle, peers) = (&self.coordinator.handle, &self.coordinator.peers);
+        let (handle, peers) = (&self.router.handle, &self.router.peers);
         handle.shared.level() >= level
             || peers.offered_level() >= level
                 && handle

@@ -25,7 +25,7 @@ use super::{
     value_codec::WireValues,
 };
 use crate::{
-    Transactions,
+    TransactionManager,
     contention::LockRequest,
     statement::{
         autocommit::{context, to_cluster_error},
@@ -72,9 +72,9 @@ pub(crate) struct Outcome {
     pub(crate) parts: Vec<(Index, Option<Vec<u8>>)>,
 }
 
-impl Transactions {
+impl TransactionManager {
     pub(crate) fn has_pushdown(&self) -> bool {
-        self.coordinator.handle.shared.level() >= FeatureLevel::CATALOGUE
+        self.router.handle.shared.level() >= FeatureLevel::CATALOGUE
     }
 
     /// Has another node apply a fragment to one page of each part.
@@ -94,7 +94,7 @@ impl Transactions {
         let apply =
             Apply { timestamp, scan: scan.clone(), parts, text: fragment.text().to_owned(), parameters };
         let Applied { rows, parts } =
-            self.send(peer, &RemoteRequest::Apply(apply), self.coordinator.deadline).await?;
+            self.send(peer, &RemoteRequest::Apply(apply), self.router.deadline).await?;
         let rows = rows.into_iter().map(WireValues::into_values).collect::<Option<_>>()?;
         (parts.len() == count).then_some(Outcome { rows, parts })
     }
@@ -113,7 +113,7 @@ impl Transactions {
         let fragment = Fragment::parse(&text, Arc::unwrap_or_clone(parameters)).map_err(to_cluster_error)?;
         let mut admitted = GroupMap::default();
         for (part, index) in &parts {
-            admitted.insert(self.coordinator.checked_partition(part.partition)?.group(), *index);
+            admitted.insert(self.router.checked_partition(part.partition)?.group(), *index);
         }
         let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
         let view = View { activity: &activity, timestamp, committing: None, admitted: &mut admitted };
@@ -175,8 +175,8 @@ impl Transactions {
             RemoteRequest::Invalidations => Err(unreadable()),
             RemoteRequest::Apply(apply) => {
                 // The job is cancelled with the request: when its statement ends, or its coordinator dies.
-                let shell = Arc::clone(self);
-                self.job(Box::pin(async move { Ok(encoded(&shell.apply_here(apply).await?)) })).await?
+                let manager = Arc::clone(self);
+                self.job(Box::pin(async move { Ok(encoded(&manager.apply_here(apply).await?)) })).await?
             }
             RemoteRequest::List => Ok(encoded(&self.registry.list())),
             RemoteRequest::Terminate(ids) => Ok(encoded(&self.registry.terminate(&ids))),

@@ -18,7 +18,7 @@ use super::{
     repeated::{self, RepeatedReads},
     requests::{PartitionRead, View},
 };
-use crate::{Transaction, Transactions, locks::resolver::partition_of, statement::values};
+use crate::{Transaction, TransactionManager, locks::resolver::partition_of, statement::values};
 
 /// Predicates of a read set that a savepoint copies.
 const SAVED_PREDICATES_MAX: usize = 4096;
@@ -133,7 +133,7 @@ impl Transaction {
         if matches!(read, Read::Hops(_) | Read::Relationships(_)) {
             self.record_nodes(&self.awaited_targets());
         }
-        let everywhere = self.shell.partitions().map(PartitionId::group);
+        let everywhere = self.manager.partitions().map(PartitionId::group);
         match read {
             Read::Nodes(filter) => {
                 self.reads.keys.add(everywhere, &ReadOp::NodesLike(vec![values::filter(&filter)]));
@@ -152,7 +152,7 @@ impl Transaction {
 
     fn record_nodes(&mut self, nodes: &[Identity]) {
         for node in nodes {
-            let partition = self.shell.partition_of_node(&Cid::from_digest(*node));
+            let partition = self.manager.partition_of_node(&Cid::from_digest(*node));
             self.reads.keys.add([partition.group()], &ReadOp::Nodes(vec![*node]));
         }
     }
@@ -163,19 +163,19 @@ impl Transaction {
         // An edge vanishes with either endpoint. The caller records the far ones.
         self.record_nodes(&nodes);
         for node in nodes.iter().filter(|_| *direction != Direction::In) {
-            let partition = self.shell.partition_of_node(&Cid::from_digest(*node));
+            let partition = self.manager.partition_of_node(&Cid::from_digest(*node));
             let ends = Ends { nodes: vec![*node], labels: labels.clone() };
             self.reads.keys.add([partition.group()], &ReadOp::Out(ends));
         }
         if *direction != Direction::Out {
-            let everywhere = self.shell.partitions().map(PartitionId::group);
+            let everywhere = self.manager.partitions().map(PartitionId::group);
             self.reads.keys.add(everywhere, &ReadOp::In(Ends { nodes, labels }));
         }
     }
 
     /// Records a search for the edges of a type that have some values.
     pub(crate) fn record_edge_seek(&mut self, filter: &Filter) {
-        self.reads.keys.add_edge_seek(self.shell.partitions().map(PartitionId::group), filter);
+        self.reads.keys.add_edge_seek(self.manager.partitions().map(PartitionId::group), filter);
         self.reads.charge();
     }
 }
@@ -194,16 +194,16 @@ impl ReadValidation<'_> {
     /// Whether all reads would have the same results at a later timestamp. `on_round` reports progress.
     pub(crate) async fn holds_at(
         self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         timestamp: Timestamp,
         on_round: impl Fn(),
     ) -> Result<bool, ClusterError> {
         let Self { reads, start_ts, properties, committing } = self;
         if let Some(repeated) = &reads.repeated {
-            return Box::pin(repeated.is_unchanged(shell, committing, timestamp)).await;
+            return Box::pin(repeated.is_unchanged(manager, committing, timestamp)).await;
         }
         let mut validation = reads.keys.validation(start_ts, properties);
-        let (activity, mut admitted) = (shell.internal_activity(), GroupMap::default());
+        let (activity, mut admitted) = (manager.internal_activity(), GroupMap::default());
         loop {
             let checks = validation.next_round();
             if checks.is_empty() {
@@ -216,7 +216,7 @@ impl ReadValidation<'_> {
                 requests.push(PartitionRead { after: check.after.clone(), limit, ..ask });
             }
             let view = View { activity: &activity, timestamp, committing, admitted: &mut admitted };
-            let responses = match shell.ask(&requests, view).await {
+            let responses = match manager.ask(&requests, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 responses => responses?,
             };

@@ -6,14 +6,14 @@ use kotoba_consensus::{placement::PartitionId, raft::GroupMap};
 use kotoba_graph::{
     Cid,
     mvcc::{Filter, Identity, ReadOp, ReadResponse, Until},
-    transaction::{Place, Seen},
+    transaction::{RowKey, Seen},
 };
 use kotoba_query::{Pool, Share};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Attempt, Timestamp};
 
 use super::requests::{NAMED_MAX, PartitionRead, View};
-use crate::{Transaction, Transactions};
+use crate::{Transaction, TransactionManager};
 
 /// Nodes that a one-phase commit may have read.
 const SEEN_MAX: usize = 1000;
@@ -115,7 +115,7 @@ impl RepeatedReads {
         }
         let nodes = self.nodes.get(&primary).into_iter().flatten();
         let seen = |(node, version): (&Identity, &Option<Identity>)| Seen {
-            place: Place::node(Cid::from_digest(*node)),
+            place: RowKey::node(Cid::from_digest(*node)),
             version: *version,
         };
         let seen: Vec<Seen> = nodes.map(seen).collect();
@@ -176,14 +176,14 @@ impl RepeatedReads {
     /// Whether every read has the same result at this timestamp and, if `committing`, no older transaction is about to change it.
     pub(crate) async fn is_unchanged(
         &self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         committing: Option<Attempt>,
         timestamp: Timestamp,
     ) -> Result<bool, ClusterError> {
         self.check()?;
         assert!(self.deferred.is_empty(), "a transaction that writes has asked for all that it has read");
         let (reads, mut admitted) = (self.again(), GroupMap::default());
-        let activity = shell.internal_activity();
+        let activity = manager.internal_activity();
         let (mut rest, mut count) = (&reads[..], bound!(REPEATED_MAX));
         while !rest.is_empty() {
             let mut entities = 0;
@@ -194,7 +194,7 @@ impl RepeatedReads {
             let requests: Vec<PartitionRead> =
                 rest.iter().take(count).take_while(fits).map(|read| read.ask.clone()).collect();
             let view = View { activity: &activity, timestamp, committing, admitted: &mut admitted };
-            let answers = match shell.ask(&requests, view).await {
+            let answers = match manager.ask(&requests, view).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 Err(error) if error.code() == ErrorCode::TooLarge && requests.len() > 1 => {
                     count = requests.len().div_ceil(4);

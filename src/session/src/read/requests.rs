@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::transport::{AdmittedRead, ReadOptions, Replicas, ResponseMemory};
 use crate::{
-    Transaction, Transactions, backoff, locks::resolver::LockResolutions, supervision::activity::Activity,
+    Transaction, TransactionManager, backoff, locks::resolver::LockResolutions,
+    supervision::activity::Activity,
 };
 
 /// Entities that one request reads by identity.
@@ -78,7 +79,7 @@ impl Transaction {
         blocks: Blocks,
     ) -> Result<Vec<ReadResponse>, ClusterError> {
         let blocks = if self.is_read_only() { blocks } else { Blocks::Wanted };
-        let answers = Arc::clone(&self.shell).ask_for(&requests, self.view(), blocks).await?;
+        let answers = Arc::clone(&self.manager).ask_for(&requests, self.view(), blocks).await?;
         self.note_ids(&answers);
         if self.is_read_only() {
             return Ok(answers);
@@ -107,7 +108,7 @@ struct Pending {
     resolutions: LockResolutions,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Reads partitions in parallel, and retries until each has returned a result.
     pub(crate) async fn ask(
         &self,
@@ -125,7 +126,7 @@ impl Transactions {
         blocks: Blocks,
     ) -> Result<Vec<ReadResponse>, ClusterError> {
         let began = Instant::now();
-        let mut until = began + self.coordinator.deadline;
+        let mut until = began + self.router.deadline;
         let mut answers: Vec<Option<ReadResponse>> = requests.iter().map(|_| None).collect();
         let (resolutions, mut reading) = (
             LockResolutions::new(view.committing),
@@ -186,7 +187,7 @@ impl Transactions {
                         until = self.deadline();
                         pending.push(one);
                     }
-                    Err(error) if errors::is_passing(&error) && Instant::now() < until => {
+                    Err(error) if errors::is_transient(&error) && Instant::now() < until => {
                         failure = Some(error);
                         pending.push(one);
                     }
@@ -224,7 +225,7 @@ impl Transactions {
         for attempt in 0.. {
             match self.read_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {
                 Some(Ok((_, looked))) => return Ok(looked),
-                Some(Err(error)) if !errors::is_passing(&error) || Instant::now() >= until => {
+                Some(Err(error)) if !errors::is_transient(&error) || Instant::now() >= until => {
                     return Err(error);
                 }
                 Some(Err(_)) | None => sleep(backoff::polling(began.elapsed())).await,

@@ -10,7 +10,7 @@ use kotoba_graph::watch::{CacheLoad, CachedTable};
 use kotoba_rpc::types::resources::NoProjection;
 use tokio::time::sleep;
 
-use crate::Transactions;
+use crate::TransactionManager;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -48,22 +48,22 @@ impl Planner {
 }
 
 /// Keeps the cache filled, as long as the node runs.
-pub(crate) async fn run(weak: Weak<Transactions>) {
+pub(crate) async fn run(weak: Weak<TransactionManager>) {
     let mut planner = Planner::default();
     loop {
-        let Some(shell) = weak.upgrade() else { return };
-        let has_loaded = shell.adjust_row_cache(&mut planner).await;
-        drop(shell);
+        let Some(manager) = weak.upgrade() else { return };
+        let has_loaded = manager.adjust_row_cache(&mut planner).await;
+        drop(manager);
         if !has_loaded {
             sleep(INTERVAL).await;
         }
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Evicts what does not fit, and loads one table. Returns whether it has.
     async fn adjust_row_cache(&self, planner: &mut Planner) -> bool {
-        let (reads, candidates) = (&self.coordinator.reads, self.cache_candidates());
+        let (reads, candidates) = (&self.router.reads, self.cache_candidates());
         let budget = match self.why_no_projection() {
             Some(NoProjection::Never | NoProjection::WriteRate | NoProjection::TooLarge) => {
                 self.budget.projection_bytes
@@ -79,7 +79,7 @@ impl Transactions {
                 (None, false) => {}
             }
         }
-        self.coordinator.handle.shared.metrics.projection.set_row_cache_bytes(used);
+        self.router.handle.shared.metrics.projection.set_row_cache_bytes(used);
         for Candidate { partition, table, .. } in missing {
             let (reads, room) = (Arc::clone(reads), budget - used);
             let loading = self.step(true, move || reads.cache_rows(partition, table, room));
@@ -96,7 +96,7 @@ impl Transactions {
 
     /// Leaders serve all nodes. A follower serves this one, and no incoming hops.
     fn cache_candidates(&self) -> Vec<Candidate> {
-        let (routing, reads) = (&self.coordinator.routing, &self.coordinator.reads);
+        let (routing, reads) = (&self.router.routing, &self.router.reads);
         let here = self.partitions().filter(|partition| routing.is_here(partition.group()));
         let (led, followed): (Vec<_>, Vec<_>) = here.partition(|partition| routing.leads(partition.group()));
         let mut candidates = Vec::new();

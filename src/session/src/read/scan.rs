@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::requests::{Blocks, PartitionRead, View};
 use crate::{
-    Transaction, Transactions,
+    Transaction, TransactionManager,
     statement::values,
     supervision::reservation::{Cost, Reservation, cluster_error},
 };
@@ -143,7 +143,7 @@ fn together(parts: Vec<Part>, pages: Vec<NodePage>) -> (Vec<Arc<Node>>, Vec<Read
 impl Transaction {
     fn rest(&self, after: Option<&[u8]>) -> Result<Rest, ClusterError> {
         after.map_or_else(
-            || Ok(Rest { rounds: 0, parts: self.shell.partitions().map(Part::whole).collect() }),
+            || Ok(Rest { rounds: 0, parts: self.manager.partitions().map(Part::whole).collect() }),
             resumed,
         )
     }
@@ -190,7 +190,7 @@ impl Transaction {
             return Ok(Scanned { rows: Vec::new(), nodes: page.items, resume: page.resume });
         }
         let mut rest = self.rest(after)?;
-        let (shell, timestamp) = (&*self.shell, self.timestamp);
+        let (manager, timestamp) = (&*self.manager, self.timestamp);
         let (mut own, mut routes) = (Vec::new(), BTreeMap::<PeerId, Vec<(Part, Index)>>::new());
         for part in rest.take(
             if fragment.may_end_early() { bound!(FIRST_ROUND, 2) } else { bound!(ROUND, 2) },
@@ -198,7 +198,7 @@ impl Transaction {
         ) {
             let partition = PartitionId(part.partition);
             let admitted = self.admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO);
-            match shell.server_of(partition, admitted, 0).filter(|server| *server != shell.peer()) {
+            match manager.server_of(partition, admitted, 0).filter(|server| *server != manager.peer()) {
                 Some(server) => routes.entry(server).or_default().push((part, admitted)),
                 None => own.push(part),
             }
@@ -210,11 +210,11 @@ impl Transaction {
         let (scan, mut memory) = (Scan::new(labels), self.page_memory());
         let there = routes
             .iter()
-            .map(|(peer, parts)| shell.apply_at(*peer, timestamp, &scan, parts.clone(), fragment));
+            .map(|(peer, parts)| manager.apply_at(*peer, timestamp, &scan, parts.clone(), fragment));
         let view =
             View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
         let (outcomes, pages) =
-            join(join_all(there), shell.pages(&scan, &own, fragment, view, &mut memory)).await;
+            join(join_all(there), manager.pages(&scan, &own, fragment, view, &mut memory)).await;
         let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
         for (parts, outcome) in routes.into_values().zip(outcomes) {
             let parts = parts.into_iter().map(|(part, _)| part);
@@ -231,7 +231,7 @@ impl Transaction {
         }
         let view =
             View { activity: &self.activity, timestamp, committing: None, admitted: &mut self.admitted };
-        pages.extend(shell.pages(&scan, &own[pages.len()..], fragment, view, &mut memory).await?);
+        pages.extend(manager.pages(&scan, &own[pages.len()..], fragment, view, &mut memory).await?);
         let (nodes, mut read) = together(own, pages);
         read.extend(applied);
         self.record_pages(&scan, &read);
@@ -276,7 +276,7 @@ impl Transaction {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// The next page of each part, with as much of the nodes as a fragment reads.
     pub(crate) async fn pages(
         &self,

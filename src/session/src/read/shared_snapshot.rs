@@ -14,30 +14,30 @@ use kotoba_node::handle::Admission;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
-use crate::{Access, Locality, Transaction, Transactions, supervision::activity::Activity};
+use crate::{Access, Locality, Transaction, TransactionManager, supervision::activity::Activity};
 
 #[derive(Debug, Default)]
 pub(crate) struct SharedSnapshot(Mutex<SnapshotState>);
 
 #[derive(Debug, Default)]
 struct SnapshotState {
-    /// What [`Shared::stirred`](kotoba_node::handle::Shared::stirred) was when the last reader came.
+    /// What [`Shared::append_epoch`](kotoba_node::handle::Shared::append_epoch) was when the last reader came.
     since: u64,
     /// A timestamp allocated after that, and its admission index in each partition.
     snapshot: Option<(Timestamp, GroupMap<Index>)>,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Begins a read-only transaction. `after` is the timestamp of an earlier transaction of its client.
     pub(crate) async fn begin_reading(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
         after: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
-        let handle = &self.coordinator.handle;
+        let handle = &self.router.handle;
         let (since, is_second) = {
             let mut state = self.shared_state();
-            let since = handle.shared.stirred.load(Acquire);
+            let since = handle.shared.append_epoch.load(Acquire);
             let is_second = std::mem::replace(&mut state.since, since) == since;
             state.snapshot.take_if(|(timestamp, _)| !is_second || after > Some(*timestamp));
             if let Some((timestamp, admitted)) = state.snapshot.clone() {
@@ -71,8 +71,8 @@ impl Transactions {
 impl Transaction {
     /// Returns whether this node is the only voter of each partition, and has admitted the reader.
     async fn admit_alone(&mut self) -> bool {
-        let groups: Vec<_> = self.shell.partitions().map(PartitionId::group).collect();
-        let admissions = self.shell.coordinator.handle.admit(groups.clone(), self.timestamp, None).await;
+        let groups: Vec<_> = self.manager.partitions().map(PartitionId::group).collect();
+        let admissions = self.manager.router.handle.admit(groups.clone(), self.timestamp, None).await;
         for (group, admission) in groups.iter().zip(admissions.into_iter().flatten()) {
             if let Admission::Now(index) = admission {
                 self.admitted.insert(*group, index);
@@ -87,6 +87,6 @@ impl Transaction {
     /// Whether a partition has to be read.
     pub(crate) fn may_find(&self, partition: PartitionId, question: &ReadOp) -> bool {
         !self.is_shared_snapshot()
-            || !self.shell.coordinator.reads.finds_nothing(partition, question, self.timestamp)
+            || !self.manager.router.reads.finds_nothing(partition, question, self.timestamp)
     }
 }

@@ -39,7 +39,7 @@ use tonic::Request;
 
 use super::{fan_out::FanOut, requests::PartitionRead};
 use crate::{
-    Transactions,
+    TransactionManager,
     calls::{self, Call, Reply},
     supervision::{activity::Activity, reservation::LARGE_ENCODED_BYTES},
     timestamp::leader_window,
@@ -234,10 +234,10 @@ impl AdmittedRead {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// The node to ask about a partition, which may be this one.
     pub(crate) fn leader_of(&self, partition: PartitionId, attempt: u32) -> Option<PeerId> {
-        match self.coordinator.route(partition.group(), attempt) {
+        match self.router.route(partition.group(), attempt) {
             Route::Here => Some(self.peer()),
             Route::Peer(peer) => Some(peer),
             Route::Nobody => None,
@@ -245,7 +245,7 @@ impl Transactions {
     }
 
     pub(crate) fn peer(&self) -> PeerId {
-        self.coordinator.handle.shared.peer
+        self.router.handle.shared.peer
     }
 
     /// The node to ask first for a reader with this admission index.
@@ -259,12 +259,12 @@ impl Transactions {
 
     /// This node's follower or learner, if it can serve a read. A learner may be far from the leaders, so it serves pruned ones too.
     fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
-        let is_learner = || self.coordinator.handle.meta().duty_of(self.peer()) == Some(Duty::Learn);
+        let is_learner = || self.router.handle.meta().duty_of(self.peer()) == Some(Duty::Learn);
         let group = Some(read.ask.partition.group())
             .filter(|_| read.admitted > Index::ZERO && (!read.is_pruned() || is_learner()))?;
-        let replica = self.coordinator.handle.hint(group)?;
+        let replica = self.router.handle.hint(group)?;
         let has_applied = replica.applied() >= read.admitted || read.admitted != CLOSED && mutant!(M353);
-        (has_applied && !replica.leads() && self.coordinator.routing.keeps_up(group)).then_some(replica)
+        (has_applied && !replica.leads() && self.router.routing.keeps_up(group)).then_some(replica)
     }
 
     /// Reads partitions, each at a local replica or at its leader.
@@ -288,11 +288,8 @@ impl Transactions {
         let mut answers = self.read_routed(visits, &servers, reading, memory, attempt).await;
         for (place, partition, replica) in followers {
             // The leader may answer where a follower fails, or is replaced by an empty one meanwhile.
-            let is_same = self
-                .coordinator
-                .handle
-                .hint(partition.group())
-                .is_some_and(|now| Arc::ptr_eq(&now, &replica));
+            let is_same =
+                self.router.handle.hint(partition.group()).is_some_and(|now| Arc::ptr_eq(&now, &replica));
             if !is_same || answers[place].as_ref().is_err_and(|error| error.code() != ErrorCode::TooLarge) {
                 answers[place] = Err(ClusterError::NoLeader);
             }
@@ -333,9 +330,9 @@ impl Transactions {
                     for (group, answer) in groups.into_iter().zip(&answers) {
                         let Some(group) = group else { continue };
                         match answer {
-                            Ok(_) if attempt > 0 => self.coordinator.routing.trust(group, peer),
+                            Ok(_) if attempt > 0 => self.router.routing.trust(group, peer),
                             Ok(_) => {}
-                            Err(_) => self.coordinator.routing.distrust(group, peer),
+                            Err(_) => self.router.routing.distrust(group, peer),
                         }
                     }
                     answers
@@ -358,7 +355,7 @@ impl Transactions {
         window: Option<LeaderWindow>,
         replicas: Replicas,
     ) -> Vec<Result<Index, ClusterError>> {
-        let (handle, until) = (&self.coordinator.handle, Instant::now() + ADMISSION);
+        let (handle, until) = (&self.router.handle, Instant::now() + ADMISSION);
         let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
         let new: Vec<_> = new.map(|(partition, _)| partition.group()).collect();
         let admissions = match new.first().copied() {
@@ -384,8 +381,8 @@ impl Transactions {
                     None => None,
                 }
             } else if admitted == CLOSED {
-                let closed = self.coordinator.reads.closed(partition, timestamp);
-                let is_served = self.coordinator.routing.is_here(partition.group())
+                let closed = self.router.reads.closed(partition, timestamp);
+                let is_served = self.router.routing.is_here(partition.group())
                     && closed.is_ok_and(|closed| closed >= timestamp);
                 is_served.then_some(Ok(CLOSED))
             } else {
@@ -423,7 +420,7 @@ impl Transactions {
         reading: ReadOptions,
         memory: &ResponseMemory,
     ) -> Vec<Answer> {
-        let reads = &self.coordinator.reads;
+        let reads = &self.router.reads;
         let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
         let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
         for (visit, admitted) in visits
@@ -479,7 +476,7 @@ impl Transactions {
                 break results;
             }
             // A read from a hung disk never returns, and by now the partition may have a leader that can answer.
-            let routing = &self.coordinator.routing;
+            let routing = &self.router.routing;
             if open
                 .iter()
                 .any(|(_, visit)| visit.admitted != CLOSED && !routing.leads(visit.ask.partition.group()))
@@ -530,7 +527,7 @@ impl Transactions {
                 request.looks.push(v1::PartitionLook { partition, look: look.into() });
             }
             let count = request.looks.len();
-            match self.request(peer, request, size, reading.window, self.coordinator.deadline).await {
+            match self.request(peer, request, size, reading.window, self.router.deadline).await {
                 Ok(answers) if answers.len() == count => {
                     let bytes: usize = answers.iter().map(|answer| answer.looked.len()).sum();
                     let decode = move || answers.iter().map(read_answer).collect();
@@ -562,7 +559,7 @@ impl Transactions {
     ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
         if size == ResponseSize::Small && request.encoded_len() <= calls::REQUEST_BYTES_MAX {
             let call = || Call::Read { window, request: request.encode_to_vec() };
-            match self.coordinator.unless_silent(peer, self.call(peer, call, within)).await? {
+            match self.router.unless_silent(peer, self.call(peer, call, within)).await? {
                 Some(Reply::Read(response)) => {
                     let response = v1::LookResponse::decode(bytes::Bytes::from(response));
                     return Ok(response.map_err(|_| calls::unreadable())?.answers);
@@ -571,8 +568,8 @@ impl Transactions {
                 None => {}
             }
         }
-        let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
-        let mut client = self.coordinator.channels.transactions(&address)?;
+        let address = self.router.routing.address(peer).ok_or(ClusterError::NoLeader)?;
+        let mut client = self.router.channels.transactions(&address)?;
         let call = |mut request: Request<_>| async move {
             if let Some(window) = window {
                 leader_window::write(window, request.metadata_mut());
@@ -581,7 +578,7 @@ impl Transactions {
         };
         let answer =
             Box::pin(net::within(within, request, call)).map_err(|status| errors::of_status(&status));
-        Ok(self.coordinator.unless_silent(peer, answer).await?.into_inner().answers)
+        Ok(self.router.unless_silent(peer, answer).await?.into_inner().answers)
     }
 
     /// Serves another node's batch of read requests.
@@ -612,7 +609,7 @@ impl Transactions {
         let (mut visits, mut timestamp) = (Vec::with_capacity(request.looks.len()), None);
         let mut codec = Codec::default();
         for look in request.looks {
-            let read = codec.read(self.coordinator.checked_partition(look.partition)?, &look.look).ok();
+            let read = codec.read(self.router.checked_partition(look.partition)?, &look.look).ok();
             let read = read.filter(|(own, _)| timestamp.get_or_insert(*own) == own);
             visits.push(
                 read.ok_or_else(|| errors::malformed("a read request of a transaction cannot be read"))?.1,

@@ -21,26 +21,26 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::catalogue::{Catalogue, Rule},
 };
-use kotoba_txn::{Outcome, Reach};
+use kotoba_txn::{Outcome, WriteScope};
 use tokio::time::sleep;
 
-use crate::{PAUSE, Transactions, statement::graph::failure};
+use crate::{PAUSE, TransactionManager, statement::graph::failure};
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions that are told of a change at a time.
 const AT_ONCE: usize = 64;
 
 /// Resumes stalled schema changes, as long as the node runs.
-pub(crate) async fn keep(transactions: Weak<Transactions>) {
+pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
     let mut before = None;
     loop {
-        sleep(PATIENCE).await;
+        sleep(STALL_TIMEOUT).await;
         let Some(transactions) = transactions.upgrade() else { return };
         let now = transactions.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
         if let Some(catalogue) = &now
             && now == before
-            && transactions.coordinator.routing.leads(GroupId::META)
+            && transactions.router.routing.leads(GroupId::META)
         {
             let done = match catalogue.rules.iter().find(|rule| !rule.is_ready) {
                 Some(rule) => transactions.establish(rule).await,
@@ -54,10 +54,10 @@ pub(crate) async fn keep(transactions: Weak<Transactions>) {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// The catalogue as of the last timestamp that this node has allocated, or a later one.
     pub(crate) fn catalogue(&self) -> Result<Catalogue, ClusterError> {
-        Catalogue::decode(self.coordinator.handle.shared.registers().get(Register::Catalogue))
+        Catalogue::decode(self.router.handle.shared.registers().get(Register::Catalogue))
     }
 
     /// Changes the schema, and returns when the change is in force. The result tells whether anything changed.
@@ -123,7 +123,7 @@ impl Transactions {
     }
 
     fn require_change_rows(&self, subject: &str) -> Result<(), Failure> {
-        if self.coordinator.handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
+        if self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
             return Ok(());
         }
         Err(Failure {
@@ -193,7 +193,7 @@ impl Transactions {
 
     async fn define(&self, partition: PartitionId, entry: bytes::Bytes) -> Result<(), ClusterError> {
         let until = self.deadline();
-        while let Outcome::Met(_) = self.propose(partition, entry.clone(), Reach::All, until).await?
+        while let Outcome::Met(_) = self.propose(partition, entry.clone(), WriteScope::All, until).await?
             && !mutant!(M269)
         {
             sleep(PAUSE * 10).await;

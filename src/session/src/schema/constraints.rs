@@ -37,7 +37,7 @@ impl Transaction {
     /// Checks the uniqueness of what a statement has created. The rest waits for the commit: later statements may still complete a
     /// swap of two values, or add required properties.
     pub(crate) async fn check_statement(&mut self) -> Result<(), ClusterError> {
-        let catalogue = self.shell.catalogue()?;
+        let catalogue = self.manager.catalogue()?;
         if catalogue.constraints().next().is_none() {
             return Ok(());
         }

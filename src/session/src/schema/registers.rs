@@ -20,9 +20,9 @@ use kotoba_rpc::{
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use crate::{PAUSE, Transactions, commit::proposal::ANSWER, random_bytes};
+use crate::{PAUSE, TransactionManager, commit::proposal::ANSWER, random_bytes};
 
-impl Transactions {
+impl TransactionManager {
     /// The registers with every change that was acknowledged before the call.
     ///
     /// # Errors
@@ -32,7 +32,7 @@ impl Transactions {
             let until = self.deadline();
             self.await_level(FeatureLevel::CATALOGUE, until).await?;
             self.allocate_timestamp(until).await?;
-            Ok(self.coordinator.handle.shared.registers())
+            Ok(self.router.handle.shared.registers())
         })
     }
 
@@ -99,11 +99,11 @@ impl Transactions {
     }
 
     async fn propose_change(&self, request: v1::SetRegisterRequest, attempt: u32) -> Option<()> {
-        let routing = &self.coordinator.routing;
+        let routing = &self.router.routing;
         match routing.route(GroupId::META, attempt) {
             Route::Here => self.answer_set(request).await.ok().map(drop),
             Route::Peer(peer) => {
-                let mut client = self.coordinator.channels.transactions(&routing.address(peer)?).ok()?;
+                let mut client = self.router.channels.transactions(&routing.address(peer)?).ok()?;
                 let call = |request| async move { client.set_register(request).await };
                 net::within(ANSWER, request, call).await.ok().map(drop)
             }
@@ -121,7 +121,7 @@ impl Transactions {
                 Ok(LevelCommand::Set(change)) if change.value.len() <= OPERATION_BYTES_MAX => {}
                 _ => return Err(errors::malformed("a change of a register cannot be read")),
             }
-            let applied = self.coordinator.handle.propose(GroupId::META, request.change).await;
+            let applied = self.router.handle.propose(GroupId::META, request.change).await;
             applied.map(|_| v1::SetRegisterResponse {}).map_err(|_| ClusterError::NoLeader)
         })
     }

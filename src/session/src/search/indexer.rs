@@ -27,7 +27,7 @@ use tokio::{
 
 use super::{Contents, LocalIndex, Status};
 use crate::{
-    Transactions,
+    TransactionManager,
     locks::resolver::partition_of,
     read::requests::{PartitionRead, View},
     statement::values,
@@ -63,7 +63,7 @@ enum Interruption {
 
 impl From<ClusterError> for Interruption {
     fn from(error: ClusterError) -> Self {
-        if errors::is_passing(&error) { Self::Unavailable(error) } else { Self::Broken(error.to_string()) }
+        if errors::is_transient(&error) { Self::Unavailable(error) } else { Self::Broken(error.to_string()) }
     }
 }
 
@@ -106,7 +106,7 @@ struct Progress {
 }
 
 pub(super) async fn run(
-    shell: Weak<Transactions>,
+    manager: Weak<TransactionManager>,
     index: SearchIndex,
     local: Arc<LocalIndex>,
     directory: Option<IndexDirectory>,
@@ -126,7 +126,7 @@ pub(super) async fn run(
     };
     let mut refreshed = now;
     while stop.try_recv() == Err(TryRecvError::Empty) {
-        let Some(shell) = shell.upgrade() else { return };
+        let Some(manager) = manager.upgrade() else { return };
         let (wanted, is_refresh) = (*demand.borrow_and_update(), refreshed.elapsed() >= REFRESH);
         if is_refresh {
             refreshed = Instant::now();
@@ -134,15 +134,15 @@ pub(super) async fn run(
         // A stopped node must not be kept alive by retries.
         let stepped = tokio::select! {
             biased;
-            stepped = Box::pin(indexer.step(&shell, wanted, is_refresh)) => stepped,
-            () = shell.coordinator.handle.commands.closed() => return,
+            stepped = Box::pin(indexer.step(&manager, wanted, is_refresh)) => stepped,
+            () = manager.router.handle.commands.closed() => return,
         };
         let pause = match stepped {
             Ok(true) => continue,
             Ok(false) => None,
-            Err(interruption) => Some(indexer.interrupt(&shell, interruption).await),
+            Err(interruption) => Some(indexer.interrupt(&manager, interruption).await),
         };
-        drop(shell);
+        drop(manager);
         let waiting = async {
             match pause {
                 Some(pause) => sleep(pause).await,
@@ -155,8 +155,8 @@ pub(super) async fn run(
             () = waiting => {}
         }
     }
-    if let Some(shell) = shell.upgrade() {
-        indexer.close(&shell).await;
+    if let Some(manager) = manager.upgrade() {
+        indexer.close(&manager).await;
     }
 }
 
@@ -164,37 +164,37 @@ impl Indexer {
     /// Does a bounded piece of work. Returns whether there is more.
     async fn step(
         &mut self,
-        shell: &Arc<Transactions>,
+        manager: &Arc<TransactionManager>,
         wanted: Timestamp,
         is_refresh: bool,
     ) -> Result<bool, Interruption> {
         if self.progress.writer.is_none() {
-            self.open(shell).await?;
+            self.open(manager).await?;
         }
         if self.progress.round.is_none()
-            && let Some(timestamp) = self.next_timestamp(shell, wanted, is_refresh).await?
+            && let Some(timestamp) = self.next_timestamp(manager, wanted, is_refresh).await?
         {
-            self.begin_round(shell, timestamp).await?;
+            self.begin_round(manager, timestamp).await?;
         }
         if self.progress.round.is_some() {
-            self.advance_round(shell).await?;
+            self.advance_round(manager).await?;
         }
         self.report();
         if self.progress.round.is_some() {
             return Ok(true);
         }
-        let is_linking = self.link(shell).await?;
+        let is_linking = self.link(manager).await?;
         let Progress { uncommitted, uncommitted_since, .. } = self.progress;
         if uncommitted >= UNCOMMITTED_MAX || uncommitted_since.is_some_and(|since| since.elapsed() >= REFRESH)
         {
-            self.commit(shell, None).await?;
+            self.commit(manager, None).await?;
         }
-        self.save(shell).await?;
+        self.save(manager).await?;
         Ok(is_linking)
     }
 
     /// Opens the index's files, or deletes them if they cannot be used.
-    async fn open(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+    async fn open(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
         self.set_status(|status| (status.busy_since, status.is_unavailable) = (Some(Instant::now()), false));
         let mut is_retry = false;
         let (writer, checkpoint) = loop {
@@ -203,7 +203,7 @@ impl Indexer {
                 directory.iter().filter(|_| is_retry).try_for_each(IndexDirectory::remove)?;
                 search::open(&index, directory)
             };
-            match shell.step(true, open).await.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
+            match manager.step(true, open).await.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
                 Ok(opened) => break opened,
                 // A node that has just stopped in this process has not closed them yet.
                 Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
@@ -211,38 +211,38 @@ impl Indexer {
                 }
                 Err(error) if is_retry => return Err(Interruption::Broken(error.to_string())),
                 Err(error) => {
-                    kotoba_runtime::warn!("search index {} is built again: {error}", self.index.name)
+                    kotoba_runtime::warn!("search index {} is built again: {error}", self.index.name);
                 }
             }
             is_retry = true;
         };
         (self.progress.writer, self.progress.through) = (Some(writer), checkpoint.map(Timestamp));
-        self.charge(shell)?;
+        self.charge(manager)?;
         if checkpoint.is_none() {
-            shell.coordinator.handle.shared.metrics.search.builds.inc();
+            manager.router.handle.shared.metrics.search.builds.inc();
             return Ok(());
         }
-        self.commit(shell, None).await
+        self.commit(manager, None).await
     }
 
     async fn next_timestamp(
         &mut self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         wanted: Timestamp,
         is_refresh: bool,
     ) -> Result<Option<Timestamp>, ClusterError> {
         let through = self.progress.through;
         // A build must not begin at a snapshot that has expired, or that a lagging replica serves with erased data.
-        let retention = shell.retention()?;
+        let retention = manager.retention()?;
         if wanted > through.unwrap_or(retention.horizon().max(retention.erased)) {
             return Ok(Some(wanted));
         }
-        let versions = shell.coordinator.reads.versions_written();
+        let versions = manager.router.reads.versions_written();
         if through.is_some() && (!is_refresh || versions == self.followed_versions) {
             return Ok(None);
         }
         // A search that needs no leader must not wait behind this for long.
-        let timestamp = match shell.allocate_timestamp(Instant::now() + REFRESH / 4).await {
+        let timestamp = match manager.allocate_timestamp(Instant::now() + REFRESH / 4).await {
             Err(_) if through.is_some() => return Ok(None),
             timestamp => timestamp?,
         };
@@ -250,10 +250,14 @@ impl Indexer {
         Ok(Some(timestamp).filter(|timestamp| Some(*timestamp) > through))
     }
 
-    async fn begin_round(&mut self, shell: &Transactions, timestamp: Timestamp) -> Result<(), ClusterError> {
+    async fn begin_round(
+        &mut self,
+        manager: &TransactionManager,
+        timestamp: Timestamp,
+    ) -> Result<(), ClusterError> {
         self.set_status(|status| _ = status.busy_since.get_or_insert_with(Instant::now));
         let (since, labels) = (self.progress.through, self.index.labels.iter().map(ToString::to_string));
-        let admission = shell.admit_any_round(timestamp, since.unwrap_or_default()).await;
+        let admission = manager.admit_any_round(timestamp, since.unwrap_or_default()).await;
         let question = Arc::new(match (since, self.index.entity) {
             (Some(since), EntityKind::Node) => {
                 ReadOp::Changes(ChangeQuery { since, entities: Entities::Nodes })
@@ -268,7 +272,7 @@ impl Indexer {
         });
         let partitions: Vec<_> = match since {
             Some(_) => admission.changed.into_iter().map(partition_of).collect::<Result<_, _>>()?,
-            None => shell.partitions().collect(),
+            None => manager.partitions().collect(),
         };
         let request = |partition| PartitionRead {
             limit: bound!(PAGE_ROWS, 2),
@@ -280,12 +284,12 @@ impl Indexer {
     }
 
     /// Reads and applies some pages, and publishes the round after its last one.
-    async fn advance_round(&mut self, shell: &Arc<Transactions>) -> Result<(), Interruption> {
+    async fn advance_round(&mut self, manager: &Arc<TransactionManager>) -> Result<(), Interruption> {
         let Round { timestamp, admitted, requests } =
             self.progress.round.as_mut().expect("a round is under way");
         let (timestamp, batch) = (*timestamp, Vec::from_iter(requests.iter().take(PAGES_MAX).cloned()));
-        let view = View { activity: &shell.internal_activity(), timestamp, committing: None, admitted };
-        let responses = shell.ask(&batch, view).await.map_err(|error| match error.code() {
+        let view = View { activity: &manager.internal_activity(), timestamp, committing: None, admitted };
+        let responses = manager.ask(&batch, view).await.map_err(|error| match error.code() {
             ErrorCode::Expired => Interruption::Broken(error.what()),
             _ => Interruption::Unavailable(error),
         })?;
@@ -301,7 +305,7 @@ impl Indexer {
         let is_complete = requests.is_empty();
         self.set_status(|status| status.is_unavailable = false);
         if !found.is_empty() {
-            self.apply(shell, found).await?;
+            self.apply(manager, found).await?;
         }
         if !is_complete {
             return Ok(());
@@ -312,7 +316,7 @@ impl Indexer {
         let is_due = !self.writer().commits_to_disk() || uncommitted >= UNCOMMITTED_MAX;
         if is_first || uncommitted > 0 && is_due {
             self.failures = 0;
-            return self.commit(shell, Some(timestamp)).await;
+            return self.commit(manager, Some(timestamp)).await;
         }
         let mut is_served = true;
         self.publish(|contents| {
@@ -323,10 +327,10 @@ impl Indexer {
             is_served = contents.log.reaches(contents.timestamp);
         });
         // After a large round the log may not reach back to the last commit.
-        if is_served { Ok(()) } else { self.commit(shell, None).await }
+        if is_served { Ok(()) } else { self.commit(manager, None).await }
     }
 
-    async fn apply(&mut self, shell: &Transactions, found: Vec<Found>) -> Result<(), Interruption> {
+    async fn apply(&mut self, manager: &TransactionManager, found: Vec<Found>) -> Result<(), Interruption> {
         let (index, bytes) =
             (Arc::clone(&self.index), found.iter().map(|found| found.block.len()).sum::<usize>());
         let is_large = self.writer().commits_to_disk() || bytes > BYTES_IN_PLACE;
@@ -338,14 +342,14 @@ impl Indexer {
                 .filter_map(|found| put(writer, &index, found).transpose())
                 .collect::<io::Result<Vec<_>>>()
         };
-        let changes = self.with_writer(shell, is_large, put_all).await?;
+        let changes = self.with_writer(manager, is_large, put_all).await?;
         self.add_uncommitted(changes.iter().filter(|(_, is_reindexed)| *is_reindexed).count());
         self.set_status(|status| {
             if let Some(Contents { log, .. }) = &mut status.contents {
                 changes.into_iter().for_each(|(key, is_reindexed)| log.record(key, is_reindexed));
             }
         });
-        self.charge(shell)
+        self.charge(manager)
     }
 
     fn add_uncommitted(&mut self, entities: usize) {
@@ -356,10 +360,14 @@ impl Indexer {
     }
 
     /// Publishes a reader of the last complete round, together with the end of that round if it is given.
-    async fn commit(&mut self, shell: &Transactions, ended: Option<Timestamp>) -> Result<(), Interruption> {
+    async fn commit(
+        &mut self,
+        manager: &TransactionManager,
+        ended: Option<Timestamp>,
+    ) -> Result<(), Interruption> {
         let (timestamp, is_large) =
             (self.progress.through.unwrap_or_default(), self.writer().commits_to_disk());
-        let reader = self.with_writer(shell, is_large, move |writer| writer.commit(timestamp.0)).await?;
+        let reader = self.with_writer(manager, is_large, move |writer| writer.commit(timestamp.0)).await?;
         (self.progress.uncommitted, self.progress.uncommitted_since) = (0, None);
         self.progress.is_unsaved &= !is_large;
         let is_linking = self.writer().unlinked() > 0;
@@ -382,17 +390,17 @@ impl Indexer {
     }
 
     /// Adds a few vectors to the HNSW graph. Returns whether more can follow at once.
-    async fn link(&mut self, shell: &Transactions) -> Result<bool, Interruption> {
+    async fn link(&mut self, manager: &TransactionManager) -> Result<bool, Interruption> {
         if self.writer().unlinked() == 0 || self.saving.as_ref().is_some_and(|job| !job.is_finished()) {
             return Ok(false);
         }
-        self.with_writer(shell, true, |writer| writer.link()).await?;
+        self.with_writer(manager, true, |writer| writer.link()).await?;
         self.progress.is_unsaved = true;
-        self.commit(shell, None).await.map(|()| true)
+        self.commit(manager, None).await.map(|()| true)
     }
 
     /// Begins to save the index, if that is due.
-    async fn save(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+    async fn save(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
         if let Some(job) = self.saving.take_if(|job| job.is_finished()) {
             self.next_save += job.await.unwrap_or_default() * SAVE_PAUSE_FACTOR;
         }
@@ -403,8 +411,8 @@ impl Indexer {
             return Ok(());
         }
         (self.progress.is_unsaved, self.next_save) = (false, Instant::now() + SAVE_INTERVAL);
-        let job = self.with_writer(shell, true, move |writer| writer.save(through.0)).await?;
-        let (scheduler, name) = (Arc::clone(&shell.scheduler), Arc::clone(&self.index.name));
+        let job = self.with_writer(manager, true, move |writer| writer.save(through.0)).await?;
+        let (scheduler, name) = (Arc::clone(&manager.scheduler), Arc::clone(&self.index.name));
         self.saving = job.map(|job| {
             kotoba_runtime::spawn(async move {
                 let began = Instant::now();
@@ -422,9 +430,9 @@ impl Indexer {
     }
 
     /// Charges the index to the statements' memory. Half of that stays theirs, whatever all indexes need.
-    fn charge(&mut self, shell: &Transactions) -> Result<(), Interruption> {
+    fn charge(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
         let (bytes, pool, bytes_max) =
-            (self.writer().bytes(), &shell.search.pool, shell.budget.query_bytes / 2);
+            (self.writer().bytes(), &manager.search.pool, manager.budget.query_bytes / 2);
         // Statements that fill the pool for a while are no reason to give the index up.
         let _ = self.progress.memory.insert(Share::new(pool.clone(), "an index", bytes_max)).hold(bytes);
         if bytes == 0 || pool.held_bytes() <= bytes_max {
@@ -449,7 +457,7 @@ impl Indexer {
     }
 
     /// Returns the pause before the next step.
-    async fn interrupt(&mut self, shell: &Transactions, interruption: Interruption) -> Duration {
+    async fn interrupt(&mut self, manager: &TransactionManager, interruption: Interruption) -> Duration {
         self.local.status.send_modify(|status| status.is_unavailable = true);
         let name = Arc::clone(&self.index.name);
         let directory = match interruption {
@@ -471,15 +479,15 @@ impl Indexer {
                 None
             }
         };
-        self.close(shell).await;
+        self.close(manager).await;
         // Files that stay are checked when they are opened.
-        drop(shell.step(true, move || directory.map(|directory| directory.remove())).await);
+        drop(manager.step(true, move || directory.map(|directory| directory.remove())).await);
         self.failures += 1;
         if self.failures == 1 { RETRY } else { REBUILD * (1 << (self.failures - 2).min(8)) }
     }
 
     /// Frees the index, and waits until nothing writes its files.
-    async fn close(&mut self, shell: &Transactions) {
+    async fn close(&mut self, manager: &TransactionManager) {
         self.local
             .status
             .send_modify(|status| *status = Status { is_unavailable: true, ..Status::default() });
@@ -487,7 +495,7 @@ impl Indexer {
             drop(job.await);
         }
         let progress = std::mem::take(&mut self.progress);
-        drop(shell.step(true, move || drop(progress)).await);
+        drop(manager.step(true, move || drop(progress)).await);
     }
 
     /// Changes the status in a way that no search has to be woken for.
@@ -505,12 +513,12 @@ impl Indexer {
     /// Works on the index, on another thread if the step is large.
     async fn with_writer<T: Send + 'static>(
         &mut self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         is_large: bool,
         step: impl FnOnce(&mut dyn IndexWriter) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Interruption> {
         let mut writer = self.progress.writer.take().expect("a step has opened the index");
-        let stepped = shell.step(is_large, move || (step(&mut *writer), writer)).await;
+        let stepped = manager.step(is_large, move || (step(&mut *writer), writer)).await;
         let (result, writer) = stepped.map_err(|panic| Interruption::Broken(panic.to_string()))?;
         self.progress.writer = Some(writer);
         result.map_err(|error| Interruption::Broken(error.to_string()))

@@ -31,7 +31,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Locality, Transaction, Transactions};
+use super::{Locality, Transaction, TransactionManager};
 
 /// How long a search waits for a round or a build, from the beginning of that. Then it scans.
 const WAIT: Duration = Duration::from_secs(10);
@@ -91,7 +91,7 @@ impl SearchService {
     }
 
     /// Without a directory, indexes live in memory.
-    pub(super) fn start(transactions: &Arc<Transactions>, directory: Option<IndexDirectory>) {
+    pub(super) fn start(transactions: &Arc<TransactionManager>, directory: Option<IndexDirectory>) {
         kotoba_runtime::spawn(supervisor::run(Arc::downgrade(transactions), directory));
     }
 
@@ -133,9 +133,9 @@ impl LocalIndex {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     fn index_id(&self, SearchIndex { kind, entity, labels, properties, .. }: &SearchIndex) -> IndexId {
-        let cluster = self.coordinator.handle.meta().cluster_id;
+        let cluster = self.router.handle.meta().cluster_id;
         // After an erasure every index is built again: its files keep deleted documents.
         let erased = self.retention().unwrap_or_default().erased;
         let bytes = postcard::to_allocvec(&(cluster, erased, kind, entity, labels, properties));
@@ -163,11 +163,11 @@ impl Transaction {
         let wait = if self.locality == Locality::Closed { CLOSED_WAIT } else { WAIT };
         // A transaction that began below feature level 9 validates results, not keys.
         let may_use_index = self.reads.repeated.is_none() && !self.reads_past();
-        let view = match self.shell.local_index(index).filter(|_| may_use_index) {
+        let view = match self.manager.local_index(index).filter(|_| may_use_index) {
             Some(local) => local.view(self.lowest_equal_timestamp(), self.timestamp, wait).await,
             None => None,
         };
-        let metrics = &self.shell.coordinator.handle.shared.metrics.search;
+        let metrics = &self.manager.router.handle.shared.metrics.search;
         if view.is_some() { &metrics.hits } else { &metrics.misses }.inc();
         let mut view = view?;
         if !mutant!(M373) {
@@ -213,7 +213,7 @@ impl Transaction {
                 status.contents.as_ref().is_some_and(|contents| contents.timestamp >= timestamp);
             status.is_unavailable || has_reached && !status.is_linking
         };
-        for local in Vec::from_iter(indexes.iter().filter_map(|index| self.shell.local_index(index))) {
+        for local in Vec::from_iter(indexes.iter().filter_map(|index| self.manager.local_index(index))) {
             local.ask_for(timestamp);
             drop(local.status.subscribe().wait_for(is_over).await);
         }

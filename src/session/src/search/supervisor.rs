@@ -12,7 +12,7 @@ use kotoba_search::{self as search, IndexDirectory};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 use super::{IndexId, indexer};
-use crate::Transactions;
+use crate::TransactionManager;
 
 /// The pause before what could not be done is tried again.
 const RETRY: Duration = Duration::from_secs(5);
@@ -25,20 +25,20 @@ struct Supervisor {
     has_orphans: bool,
 }
 
-pub(super) async fn run(shell: Weak<Transactions>, directory: Option<IndexDirectory>) {
-    let Some((mut registers, added, commands)) = shell.upgrade().map(|shell| {
-        let handle = &shell.coordinator.handle;
-        (handle.shared.registers.subscribe(), Arc::clone(&shell.search.added), handle.commands.clone())
+pub(super) async fn run(manager: Weak<TransactionManager>, directory: Option<IndexDirectory>) {
+    let Some((mut registers, added, commands)) = manager.upgrade().map(|manager| {
+        let handle = &manager.router.handle;
+        (handle.shared.registers.subscribe(), Arc::clone(&manager.search.added), handle.commands.clone())
     }) else {
         return;
     };
     let has_orphans = directory.as_ref().is_some_and(|directory| directory.path.exists());
     let mut supervisor = Supervisor { directory, indexers: BTreeMap::new(), has_orphans };
     let supervising = async {
-        while let Some(shell) = shell.upgrade() {
+        while let Some(manager) = manager.upgrade() {
             // An error means that the catalogue cannot be read now, which statements report.
-            let is_done = supervisor.reconcile(&shell).await.unwrap_or(false);
-            drop(shell);
+            let is_done = supervisor.reconcile(&manager).await.unwrap_or(false);
+            drop(manager);
             let woken = async {
                 tokio::select! {
                     biased;
@@ -58,11 +58,11 @@ pub(super) async fn run(shell: Weak<Transactions>, directory: Option<IndexDirect
 
 impl Supervisor {
     /// Returns whether nothing is left to do until the catalogue changes.
-    async fn reconcile(&mut self, shell: &Arc<Transactions>) -> Result<bool, ClusterError> {
-        let erased = shell.retention()?.erased;
-        let defined = definitions(shell)?;
+    async fn reconcile(&mut self, manager: &Arc<TransactionManager>) -> Result<bool, ClusterError> {
+        let erased = manager.retention()?.erased;
+        let defined = definitions(manager)?;
         let dropped =
-            Vec::from_iter(shell.search.indexes().extract_if(.., |id, _| !defined.contains_key(id)));
+            Vec::from_iter(manager.search.indexes().extract_if(.., |id, _| !defined.contains_key(id)));
         for (id, local) in dropped {
             if let Some((stop, indexer)) = self.indexers.remove(&id) {
                 drop(stop);
@@ -73,41 +73,43 @@ impl Supervisor {
             local.status.send_modify(|status| (status.contents, status.is_unavailable) = (None, true));
         }
         // A node without replicas builds an index only for a search.
-        let meta = shell.coordinator.handle.meta();
-        let has_replicas = shell.partitions().any(|partition| {
-            meta.map.group(partition.group()).is_some_and(|placed| placed.replica_at(shell.peer()).is_some())
+        let meta = manager.router.handle.meta();
+        let has_replicas = manager.partitions().any(|partition| {
+            meta.map
+                .group(partition.group())
+                .is_some_and(|placed| placed.replica_at(manager.peer()).is_some())
         });
         let mut is_done = true;
         for (id, index) in defined {
-            let is_wanted = has_replicas || shell.search.indexes().contains_key(&id);
+            let is_wanted = has_replicas || manager.search.indexes().contains_key(&id);
             is_done &= is_wanted;
             if is_wanted && !self.indexers.contains_key(&id) {
-                let local = Arc::clone(shell.search.indexes().entry(id).or_default());
+                let local = Arc::clone(manager.search.indexes().entry(id).or_default());
                 let directory = self.directory.as_ref().map(|directory| directory.join(name_of(id)));
                 let (stop, stopped) = oneshot::channel();
-                let indexer = indexer::run(Arc::downgrade(shell), index, local, directory, stopped);
+                let indexer = indexer::run(Arc::downgrade(manager), index, local, directory, stopped);
                 self.indexers.insert(id, (stop, kotoba_runtime::spawn(indexer)));
             }
         }
         if let Some(directory) = self.directory.clone().filter(|_| self.has_orphans) {
-            self.delete_orphans(shell, directory).await?;
+            self.delete_orphans(manager, directory).await?;
         }
         let is_clean = self.directory.is_none() || !self.has_orphans;
         if is_clean {
-            shell.search.built_after.store(erased.0, Ordering::Release);
+            manager.search.built_after.store(erased.0, Ordering::Release);
         }
         Ok(is_done && is_clean)
     }
 
     async fn delete_orphans(
         &mut self,
-        shell: &Transactions,
+        manager: &TransactionManager,
         directory: IndexDirectory,
     ) -> Result<(), ClusterError> {
         // A node that has just started may know only an early catalogue.
-        shell.latest_registers().await?;
+        manager.latest_registers().await?;
         let kept =
-            Vec::from_iter(definitions(shell)?.keys().chain(self.indexers.keys()).copied().map(name_of));
+            Vec::from_iter(definitions(manager)?.keys().chain(self.indexers.keys()).copied().map(name_of));
         let delete = move || {
             for entry in std::fs::read_dir(&directory.path).into_iter().flatten() {
                 let name = entry?.file_name();
@@ -117,20 +119,20 @@ impl Supervisor {
             }
             Ok::<_, std::io::Error>(())
         };
-        match shell.step(true, delete).await? {
+        match manager.step(true, delete).await? {
             Ok(()) => self.has_orphans = false,
             Err(error) => {
-                kotoba_runtime::warn!("the files of a dropped search index could not be deleted: {error}")
+                kotoba_runtime::warn!("the files of a dropped search index could not be deleted: {error}");
             }
         }
         Ok(())
     }
 }
 
-fn definitions(shell: &Transactions) -> Result<BTreeMap<IndexId, SearchIndex>, ClusterError> {
+fn definitions(manager: &TransactionManager) -> Result<BTreeMap<IndexId, SearchIndex>, ClusterError> {
     let indexes =
-        shell.catalogue()?.search_indexes.into_iter().filter(|index| search::is_supported(index.kind));
-    Ok(indexes.map(|index| (shell.index_id(&index), index)).collect())
+        manager.catalogue()?.search_indexes.into_iter().filter(|index| search::is_supported(index.kind));
+    Ok(indexes.map(|index| (manager.index_id(&index), index)).collect())
 }
 
 fn name_of(id: IndexId) -> String {

@@ -18,7 +18,7 @@ use super::{
     results::{Buffer, Rows, Stream},
 };
 use crate::{
-    Scope, Transaction, Transactions, conflict, random_bytes,
+    Scope, Transaction, TransactionManager, conflict, random_bytes,
     supervision::{
         activity::Activity,
         reservation::{Cost, Purpose, Reservation},
@@ -28,7 +28,7 @@ use crate::{
 /// How long a statement is repeated after its first conflict: as long as drivers repeat a transaction.
 const REPEATING: Duration = Duration::from_secs(30);
 
-impl Transactions {
+impl TransactionManager {
     /// Runs a statement as a transaction of its own, and again after a conflict.
     pub(crate) async fn run_on(
         self: &Arc<Self>,
@@ -160,7 +160,7 @@ impl Transactions {
 
     /// The deadline for retrying an operation that begins now.
     pub fn deadline(&self) -> Instant {
-        Instant::now() + self.coordinator.deadline
+        Instant::now() + self.router.deadline
     }
 }
 

@@ -30,7 +30,7 @@ use super::{
     results::{Buffer, Rows},
 };
 use crate::{
-    Transaction, Transactions,
+    Transaction, TransactionManager,
     supervision::{
         activity::{Abort, Activity},
         reservation::LARGE_ENCODED_BYTES,
@@ -58,7 +58,7 @@ impl LongStatements {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Runs an auto-commit statement.
     pub fn query<'a>(
         self: &'a Arc<Self>,
@@ -74,10 +74,10 @@ impl Transactions {
             {
                 return result.map_err(to_cluster_error);
             }
-            let (shell, owned, began) = (Arc::clone(self), text.to_owned(), Instant::now());
+            let (manager, owned, began) = (Arc::clone(self), text.to_owned(), Instant::now());
             let _cancel = Cancel(Some(Arc::clone(&activity)));
             let result = self
-                .job(Box::pin(async move { shell.table(&activity, &owned, parameters, options).await }))
+                .job(Box::pin(async move { manager.table(&activity, &owned, parameters, options).await }))
                 .await?;
             self.long_statements.note(text, began);
             result.map_err(to_cluster_error)
@@ -143,7 +143,7 @@ impl Transaction {
         parameters: Map,
     ) -> BoxFuture<'a, Result<Table, ClusterError>> {
         Box::pin(async move {
-            if !self.shell.long_statements.contains(text) {
+            if !self.manager.long_statements.contains(text) {
                 self.write_set.set_savepoint();
                 let attempted = attempt(pin!(self.table(text, parameters.clone()))).await;
                 self.return_to_present();
@@ -158,11 +158,11 @@ impl Transaction {
             let (mut moved, owned, began) = (self.take(), text.to_owned(), Instant::now());
             let result;
             (result, *self) = self
-                .shell
+                .manager
                 .job(Box::pin(async move { (moved.table(&owned, parameters).await, moved) }))
                 .await?;
             cancel.0 = None;
-            self.shell.long_statements.note(text, began);
+            self.manager.long_statements.note(text, began);
             result.map_err(to_cluster_error)
         })
     }
@@ -173,7 +173,7 @@ impl Transaction {
             if self.activity.pool.held_bytes() <= LARGE_ENCODED_BYTES {
                 return Ok(self.commit().await?);
             }
-            Ok(Arc::clone(&self.shell).job(Box::pin(self.commit())).await??)
+            Ok(Arc::clone(&self.manager).job(Box::pin(self.commit())).await??)
         })
     }
 
@@ -181,7 +181,7 @@ impl Transaction {
         let activity = Arc::clone(&self.activity);
         let result = {
             let running = pin!(async {
-                let (statement, _plan_memory) = self.shell.prepare(&activity, text)?;
+                let (statement, _plan_memory) = self.manager.prepare(&activity, text)?;
                 self.attach_projection(&statement).await?;
                 if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
                     return Ok(buffer.into_table());

@@ -78,7 +78,7 @@ impl Transaction {
             },
         };
         let is_retry = commits && outcome == Ok(false);
-        *self = self.shell.begin_again(&self.activity, is_retry.then_some(age)).await.map_err(|error| {
+        *self = self.manager.begin_again(&self.activity, is_retry.then_some(age)).await.map_err(|error| {
             match outcome {
                 Ok(true) => Failure {
                     code: Error::DATABASE,
@@ -119,13 +119,15 @@ impl Graph for Transaction {
     }
 
     fn is_spread(&self) -> bool {
-        let shell = &self.shell;
+        let manager = &self.manager;
         match self.locality {
             Locality::SharedSnapshot => false,
-            Locality::Closed => !shell.partitions().all(|partition| shell.holds(partition)),
+            Locality::Closed => !manager.partitions().all(|partition| manager.holds(partition)),
             Locality::Distributed => {
-                shell.has_pushdown()
-                    && shell.partitions().any(|partition| shell.leader_of(partition, 0) != Some(shell.peer()))
+                manager.has_pushdown()
+                    && manager
+                        .partitions()
+                        .any(|partition| manager.leader_of(partition, 0) != Some(manager.peer()))
             }
         }
     }
@@ -147,7 +149,7 @@ impl Graph for Transaction {
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
         // The planner has no checkpoints of its own. A failure comes again at the next one.
         let _ = self.activity.check();
-        self.shell.estimate(counted)
+        self.manager.estimate(counted)
     }
 
     fn projection(&self) -> Option<Arc<Projection>> {
@@ -155,14 +157,14 @@ impl Graph for Transaction {
     }
 
     fn why_no_projection(&self) -> Option<&'static str> {
-        self.shell
+        self.manager
             .why_no_projection()
             .filter(|_| self.current_projection().is_none())
             .map(NoProjection::reason)
     }
 
     fn want_indexes(&self, keys: &[IndexKey]) {
-        self.shell.projection.want_indexes(keys);
+        self.manager.projection.want_indexes(keys);
     }
 
     fn records_reads(&self) -> bool {
@@ -174,11 +176,11 @@ impl Graph for Transaction {
     }
 
     fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
-        self.shell.files.temporary.clone()
+        self.manager.files.temporary.clone()
     }
 
     fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
-        self.shell.files.csv.clone()
+        self.manager.files.csv.clone()
     }
 
     async fn knows_name(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
@@ -198,12 +200,12 @@ impl Graph for Transaction {
     }
 
     async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
-        Ok(self.shell.list(&self.activity.client.login).await)
+        Ok(self.manager.list(&self.activity.client.login).await)
     }
 
     async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
         self.activity.checkpoint(Step::Irreversible)?;
-        Ok(self.shell.terminate(ids, &self.activity.client.login).await)
+        Ok(self.manager.terminate(ids, &self.activity.client.login).await)
     }
 
     fn expect_changes(&mut self) {
@@ -371,7 +373,7 @@ impl Graph for Transaction {
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {
-        let indexes = self.shell.indexes().map_err(failure)?;
+        let indexes = self.manager.indexes().map_err(failure)?;
         Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
     }
 
@@ -381,19 +383,19 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.change_catalogue(Box::pin(self.shell.change_schema(EntityKind::Node, change))).await
+        self.change_catalogue(Box::pin(self.manager.change_schema(EntityKind::Node, change))).await
     }
 
     fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
-        Ok(self.shell.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
+        Ok(self.manager.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
     }
 
     async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.change_catalogue(Box::pin(self.shell.change_schema(EntityKind::Relationship, change))).await
+        self.change_catalogue(Box::pin(self.manager.change_schema(EntityKind::Relationship, change))).await
     }
 
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
-        Ok(self.shell.catalogue().map_err(failure)?.search_indexes)
+        Ok(self.manager.catalogue().map_err(failure)?.search_indexes)
     }
 
     async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
@@ -409,11 +411,11 @@ impl Graph for Transaction {
     }
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
-        self.change_catalogue(Box::pin(self.shell.create_search_index(index, if_missing))).await
+        self.change_catalogue(Box::pin(self.manager.create_search_index(index, if_missing))).await
     }
 
     async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
-        let moment = self.shell.point_in_time(moment).map_err(failure)?;
+        let moment = self.manager.point_in_time(moment).map_err(failure)?;
         Box::pin(self.begin_historical_read(moment)).await.map_err(failure)
     }
 
@@ -427,7 +429,7 @@ impl Graph for Transaction {
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {
-        self.shell.current_user(&self.activity.client.login).map_err(failure)
+        self.manager.current_user(&self.activity.client.login).map_err(failure)
     }
 
     fn roles(&self) -> Vec<String> {
@@ -435,12 +437,12 @@ impl Graph for Transaction {
     }
 
     async fn users(&mut self) -> Result<Vec<UserInfo>, Failure> {
-        Box::pin(self.shell.list_users(&self.activity.client.login)).await.map_err(failure)
+        Box::pin(self.manager.list_users(&self.activity.client.login)).await.map_err(failure)
     }
 
     async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {
-        let (shell, login) = (&self.shell, &self.activity.client.login);
-        let change = async move { shell.run_user_command(login, command).await.map_err(failure) };
+        let (manager, login) = (&self.manager, &self.activity.client.login);
+        let change = async move { manager.run_user_command(login, command).await.map_err(failure) };
         self.change_catalogue(Box::pin(change)).await
     }
 }

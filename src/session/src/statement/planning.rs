@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::graph::failure;
 use crate::{
-    Transactions,
+    TransactionManager,
     supervision::{
         activity::{Abort, Activity},
         reservation::{Purpose, Reservation},
@@ -53,7 +53,7 @@ struct Kept {
     estimates: [BTreeMap<String, (Instant, u64)>; 2],
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Makes a statement the activity's current one, if its client may run it. Also returns the memory of its plan.
     pub(crate) fn prepare(
         &self,
@@ -105,7 +105,7 @@ impl Transactions {
 
     /// The indexes and constraints on nodes.
     pub(crate) fn indexes(&self) -> Result<Vec<Index>, ClusterError> {
-        let version = self.coordinator.handle.shared.registers().version();
+        let version = self.router.handle.shared.registers().version();
         if let Some((_, indexes)) = self.kept().indexes.as_ref().filter(|(of, _)| *of == version) {
             return Ok(indexes.clone());
         }
@@ -129,8 +129,8 @@ impl Transactions {
         if let Some((_, count)) = self.kept().estimates[place].get(label).filter(is_fresh) {
             return Some(*count);
         }
-        let here = self.partitions().filter(|partition| self.coordinator.routing.is_here(partition.group()));
-        let samples = here.filter_map(|partition| self.coordinator.reads.estimate(partition, kind, label));
+        let here = self.partitions().filter(|partition| self.router.routing.is_here(partition.group()));
+        let samples = here.filter_map(|partition| self.router.reads.estimate(partition, kind, label));
         let (sum, sampled) =
             samples.take(SAMPLED).fold((0_u64, 0), |(sum, sampled), count| (sum + count, sampled + 1));
         let count = sum.saturating_mul(self.partitions().count() as u64).checked_div(sampled)?;

@@ -59,7 +59,6 @@ pub(crate) struct Buffer {
 pub struct Batch {
     pub rows: Vec<Vec<Value>>,
     /// The numeric ids of their entities, if they have any and the protocol sends those.
-    #[cfg_attr(madsim, expect(dead_code, reason = "only Bolt sends them"))]
     pub ids: Option<Arc<NumericIds>>,
     /// Encoding the rows is a long step.
     pub is_large: bool,

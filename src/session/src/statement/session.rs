@@ -15,7 +15,7 @@ use super::{
     results::{Batch, Buffer, Rows, Stream},
 };
 use crate::{
-    Transaction, Transactions,
+    Transaction, TransactionManager,
     supervision::{
         activity::{Activity, Client},
         drain::WorkGuard,
@@ -26,7 +26,7 @@ use crate::{
 /// One client's statements. After an error it is to be [rolled back](Self::roll_back).
 #[derive(Debug)]
 pub struct Session {
-    transactions: Arc<Transactions>,
+    transactions: Arc<TransactionManager>,
     client: Arc<Client>,
     is_in_transaction: bool,
     open: Open,
@@ -56,7 +56,7 @@ struct Open {
 }
 
 impl Session {
-    pub fn new(transactions: Arc<Transactions>, client: Client) -> Self {
+    pub fn new(transactions: Arc<TransactionManager>, client: Client) -> Self {
         let (client, open) = (Arc::new(client), Open::default());
         Self {
             transactions,

@@ -12,7 +12,7 @@ use std::{
 use kotoba_base::hashed::HashSet;
 use kotoba_graph::{
     self as graph, BlockContents, Marks, Properties,
-    mvcc::{Brief, Filter, Found, brief},
+    mvcc::{Filter, Found, ValueHash, brief},
 };
 use kotoba_query::{
     Map, Node, NodeFilter, NodeId, Point, Relationship, RelationshipId, SearchIndex, Value, excerpt,
@@ -270,7 +270,7 @@ pub(crate) fn filter(filter: &NodeFilter) -> Filter {
     }
 }
 
-pub(crate) fn brief_of(name: &str, value: &Value) -> Option<Brief> {
+pub(crate) fn brief_of(name: &str, value: &Value) -> Option<ValueHash> {
     // Equal times have one text: the same moment in two zones is two values.
     let (value, kind) = to_value(name, value).ok()?;
     brief(&value, kind)

@@ -25,7 +25,7 @@ use kotoba_txn::PropertySet;
 use tokio::{sync::Notify, time::Instant};
 
 use super::{registry::Registration, reservation::fits};
-use crate::{Transactions, contention::Contention};
+use crate::{TransactionManager, contention::Contention};
 
 const TERMINATED: &str = "Neo.ClientError.Transaction.Terminated";
 
@@ -155,7 +155,7 @@ pub(crate) struct CurrentStatement {
     pub(crate) needed: Option<Role>,
 }
 
-impl Transactions {
+impl TransactionManager {
     /// The timeout of transactions whose clients set none.
     pub fn default_timeout(&self) -> Option<Duration> {
         self.budget.timeout

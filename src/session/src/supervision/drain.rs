@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::activity::Abort;
-use crate::{PAUSE, Transactions};
+use crate::{PAUSE, TransactionManager};
 
 /// How long open transactions may go on before they are aborted.
 const GRACE: Duration = Duration::from_secs(1);
@@ -79,10 +79,10 @@ pub fn stopping() -> ClusterError {
     ClusterError::new(ErrorCode::Unavailable, "this node is stopping")
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Whether the node's driver has ended.
     pub fn has_stopped(&self) -> bool {
-        self.coordinator.handle.commands.is_closed()
+        self.router.handle.commands.is_closed()
     }
 
     /// Refuses new transactions, aborts those that stay open, and waits for commits and writes. Returns within `limit`.

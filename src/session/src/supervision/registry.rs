@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::activity::{Abort, Activity};
 use crate::{
-    Transactions,
+    TransactionManager,
     read::{pushdown::RemoteRequest, value_codec::WireValues},
 };
 
@@ -123,9 +123,9 @@ fn suffix(peer: PeerId) -> u64 {
 }
 
 /// Aborts transactions whose login expires or loses its role, as long as the node runs.
-pub(crate) async fn watch_users(transactions: Weak<Transactions>) {
+pub(crate) async fn watch_users(transactions: Weak<TransactionManager>) {
     let subscribe =
-        |transactions: Arc<Transactions>| transactions.coordinator.handle.shared.registers.subscribe();
+        |transactions: Arc<TransactionManager>| transactions.router.handle.shared.registers.subscribe();
     let Some(mut changes) = transactions.upgrade().map(subscribe) else { return };
     while changes.changed().await.is_ok() {
         let Some(transactions) = transactions.upgrade() else { return };
@@ -185,7 +185,7 @@ fn without_password(text: &str) -> String {
     before_password(text).map_or_else(|| text.to_owned(), |start| format!("{start} ******"))
 }
 
-impl Transactions {
+impl TransactionManager {
     /// The transactions of all nodes that respond, oldest first. Only admins see those of other users.
     pub(crate) async fn list(&self, login: &Login) -> Vec<TransactionInfo> {
         let asking = self.members().into_iter().map(|(peer, node)| async move {
@@ -251,6 +251,6 @@ impl Transactions {
     }
 
     fn members(&self) -> Vec<(PeerId, String)> {
-        self.coordinator.handle.meta().active().map(|(peer, member)| (peer, member.node.0.clone())).collect()
+        self.router.handle.meta().active().map(|(peer, member)| (peer, member.node.0.clone())).collect()
     }
 }

@@ -17,18 +17,18 @@ use kotoba_runtime::tasks::JoinSet;
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
-use crate::{Transactions, commit::proposal::ANSWER};
+use crate::{TransactionManager, commit::proposal::ANSWER};
 
 /// The pause between two rounds. A switch to the learner loses about this much more than its lag.
 const ROUND: Duration = Duration::from_secs(1);
 
 /// Levels the clocks while this node is a learner, as long as it runs.
-pub(crate) async fn keep_level(transactions: Weak<Transactions>) {
+pub(crate) async fn keep_level(transactions: Weak<TransactionManager>) {
     let mut clocks = BTreeMap::new();
     loop {
         sleep(ROUND).await;
         let Some(transactions) = transactions.upgrade() else { return };
-        let handle = &transactions.coordinator.handle;
+        let handle = &transactions.router.handle;
         if handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
             return;
         }
@@ -38,12 +38,12 @@ pub(crate) async fn keep_level(transactions: Weak<Transactions>) {
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Advances all clocks to the highest. `clocks` has each partition's known clock, which the local replica may lag.
     async fn level_clocks(self: &Arc<Self>, clocks: &mut BTreeMap<PartitionId, Timestamp>) {
-        let coordinator = &self.coordinator;
+        let router = &self.router;
         for partition in self.partitions() {
-            if let Ok(clock) = coordinator.reads.clock(partition) {
+            if let Ok(clock) = router.reads.clock(partition) {
                 let known = clocks.entry(partition).or_insert(clock);
                 *known = clock.max(*known);
             }
@@ -51,11 +51,11 @@ impl Transactions {
         let highest = clocks.values().copied().max().unwrap_or(Timestamp::ZERO);
         let mut raising = JoinSet::new();
         for (&partition, _) in clocks.iter().filter(|(_, clock)| **clock < highest) {
-            let route = coordinator.route(partition.group(), 0);
-            if matches!(route, Route::Peer(peer) if coordinator.peers.is_connected(peer)) {
-                let (shell, until) = (Arc::clone(self), Instant::now() + ANSWER);
+            let route = router.route(partition.group(), 0);
+            if matches!(route, Route::Peer(peer) if router.peers.is_connected(peer)) {
+                let (manager, until) = (Arc::clone(self), Instant::now() + ANSWER);
                 raising.spawn(async move {
-                    let entered = shell.propose_once(partition, &Entry::Advance(highest), until).await;
+                    let entered = manager.propose_once(partition, &Entry::Advance(highest), until).await;
                     entered.is_ok().then_some((partition, highest))
                 });
             }

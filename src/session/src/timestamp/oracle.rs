@@ -30,7 +30,7 @@ use tonic::{Request, Response};
 
 use super::leader_window::{self, Requester};
 use crate::{
-    Transactions, backoff,
+    TransactionManager, backoff,
     calls::{self, Call, Reply},
     contention::{read_hot_keys, write_hot_keys},
 };
@@ -141,28 +141,25 @@ async fn log(handle: &NodeHandle, command: &LevelCommand) -> Option<Index> {
 
 /// Allocates timestamps for this node's partition leaders.
 pub(crate) async fn provide(
-    transactions: Weak<Transactions>,
+    transactions: Weak<TransactionManager>,
     mut wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
 ) {
     while let Some((group, term)) = wanted.recv().await {
         let Some(transactions) = transactions.upgrade() else { return };
         kotoba_runtime::spawn(async move {
-            let until = Instant::now() + transactions.coordinator.deadline;
+            let until = Instant::now() + transactions.router.deadline;
             let timestamp = Step::LeaderTimestamp
                 .run(group, transactions.allocate_for(Requester::Leader, until))
                 .await
                 .ok();
             // A stopping node needs no timestamp.
-            let _ = transactions
-                .coordinator
-                .handle
-                .send(Command::LeaderTimestamp { group, term, timestamp })
-                .await;
+            let _ =
+                transactions.router.handle.send(Command::LeaderTimestamp { group, term, timestamp }).await;
         });
     }
 }
 
-impl Transactions {
+impl TransactionManager {
     /// Allocates a timestamp higher than all issued before. Afterwards this node knows the registers as of the call, or later ones.
     pub(crate) async fn allocate_timestamp(&self, until: Instant) -> Result<Timestamp, ClusterError> {
         self.allocate_for(Requester::Reader, until).await
@@ -172,24 +169,24 @@ impl Transactions {
     pub(crate) async fn refresh_timestamp(&self) {
         let allocated = timeout(REFRESH_WAIT, self.allocate_timestamp(Instant::now() + REFRESH_WAIT)).await;
         if !matches!(allocated, Ok(Ok(_))) {
-            self.coordinator.handle.shared.timestamp_age.on_unanswered();
+            self.router.handle.shared.timestamp_age.on_unanswered();
         }
     }
 
     async fn allocate_for(&self, requester: Requester, until: Instant) -> Result<Timestamp, ClusterError> {
         let began = Instant::now();
         for attempt in 0.. {
-            let timestamp = match self.coordinator.route(GroupId::META, attempt) {
+            let timestamp = match self.router.route(GroupId::META, attempt) {
                 Route::Here => self.allocate_here(requester).await.map(|window| window.through),
                 Route::Peer(peer) => {
-                    let allocating = self.coordinator.unless_silent(peer, self.allocate_at(peer, requester));
+                    let allocating = self.router.unless_silent(peer, self.allocate_at(peer, requester));
                     timeout(left(until), allocating).await.ok().and_then(Result::ok)
                 }
                 Route::Nobody => None,
             };
             if let Some(timestamp) = timestamp {
-                self.coordinator.handle.shared.learn_timestamp(timestamp);
-                self.coordinator.handle.shared.timestamp_age.on_allocated();
+                self.router.handle.shared.learn_timestamp(timestamp);
+                self.router.handle.shared.timestamp_age.on_allocated();
                 return Ok(timestamp);
             }
             if Instant::now() >= until {
@@ -203,7 +200,7 @@ impl Transactions {
 
     /// The highest known timestamp. No transaction that this node has acknowledged has a higher one.
     pub fn known(&self) -> Timestamp {
-        self.coordinator.handle.shared.known()
+        self.router.handle.shared.known()
     }
 
     /// Allocates a timestamp from the local oracle, if this node leads the meta group.
@@ -242,7 +239,7 @@ impl Transactions {
     ) -> Result<Grant, ClusterError> {
         let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };
         let window = self.allocate_here(requester).await.ok_or(ClusterError::NoLeader)?;
-        let known = self.coordinator.handle.shared.registers();
+        let known = self.router.handle.shared.registers();
         let registers = if known.version() > registers_version { known.encode() } else { Vec::new() };
         Ok(Grant {
             window,
@@ -252,9 +249,9 @@ impl Transactions {
     }
 
     async fn allocate_at(&self, peer: PeerId, requester: Requester) -> Result<Timestamp, ClusterError> {
-        let registers_version = self.coordinator.handle.shared.registers().version();
+        let registers_version = self.router.handle.shared.registers().version();
         let call = || Call::Timestamp { is_for_leader: requester == Requester::Leader, registers_version };
-        match self.call(peer, call, self.coordinator.deadline).await? {
+        match self.call(peer, call, self.router.deadline).await? {
             Some(Reply::Timestamp(Grant { window, registers, hot_keys })) => {
                 self.learn(Some(window), &registers, hot_keys).map(|()| window.through)
             }
@@ -269,13 +266,13 @@ impl Transactions {
         requester: Requester,
         registers: u64,
     ) -> Result<Timestamp, ClusterError> {
-        let address = self.coordinator.routing.address(peer).ok_or(ClusterError::NoLeader)?;
-        let mut client = self.coordinator.channels.transactions(&address)?;
+        let address = self.router.routing.address(peer).ok_or(ClusterError::NoLeader)?;
+        let mut client = self.router.channels.transactions(&address)?;
         let call = |mut request: Request<_>| async move {
             requester.write(request.metadata_mut());
             client.draw(request).await
         };
-        let answer = net::within(self.coordinator.deadline, v1::DrawRequest { registers }, call).await;
+        let answer = net::within(self.router.deadline, v1::DrawRequest { registers }, call).await;
         let (metadata, answer, _) = answer.map_err(|status| errors::of_status(&status))?.into_parts();
         self.learn(leader_window::read(&metadata), &answer.registers, read_hot_keys(&metadata))?;
         Ok(Timestamp(answer.number))
@@ -293,7 +290,7 @@ impl Transactions {
         if !registers.is_empty() {
             let registers = Registers::decode(registers)
                 .ok_or_else(|| errors::malformed("the registers cannot be read"))?;
-            self.coordinator.handle.shared.learn_registers(&registers);
+            self.router.handle.shared.learn_registers(&registers);
         }
         Ok(())
     }

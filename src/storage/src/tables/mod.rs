@@ -12,16 +12,16 @@
 mod buffer;
 mod compaction;
 mod generation;
+mod hash_memtable;
 mod leftovers;
 mod manifest;
-mod pace;
-mod pile;
 mod read;
 mod rebuild;
 mod rows;
 mod scrub;
 mod sections;
-mod sieve;
+mod table_filter;
+mod throttle;
 mod tree;
 mod workers;
 

@@ -1,10 +1,10 @@
 //! The changed rows of a group. A clone costs a pointer, and stays as it is.
 //!
-//! They begin as a pile. Once they are read in order, or changed while somebody has a clone, they are kept sorted.
+//! They begin as a hash memtable. Once they are read in order, or changed while somebody has a clone, they are kept sorted.
 
 use std::sync::Arc;
 
-use super::{pile::Pile, row::Row};
+use super::{hash_memtable::HashMemtable, row::Row};
 use crate::shared_map::SharedMap;
 
 /// Their keys are without the group's name.
@@ -18,12 +18,12 @@ pub(super) struct Rows {
 enum Held {
     #[default]
     Nothing,
-    Piled(Arc<Pile>),
+    Piled(Arc<HashMemtable>),
     Sorted(SharedMap),
 }
 
 impl Rows {
-    /// What they take of memory when they are sorted, which a pile may come to at any moment.
+    /// What they take of memory when they are sorted, which a hash memtable may come to at any moment.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -31,7 +31,7 @@ impl Rows {
     pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
         match &self.held {
             Held::Nothing => None,
-            Held::Piled(pile) => pile.get(key),
+            Held::Piled(hash_memtable) => hash_memtable.get(key),
             Held::Sorted(map) => map.get(key),
         }
     }
@@ -44,7 +44,7 @@ impl Rows {
     ) -> impl DoubleEndedIterator<Item = Row<'r>> + use<'r> {
         let (piled, sorted) = match &self.held {
             Held::Nothing => (None, None),
-            Held::Piled(pile) => (Some(pile.range(start, end)), None),
+            Held::Piled(hash_memtable) => (Some(hash_memtable.range(start, end)), None),
             Held::Sorted(map) => (None, Some(map.range(start, end))),
         };
         Either(piled, sorted)
@@ -54,9 +54,11 @@ impl Rows {
         let more = loop {
             self.held = match &mut self.held {
                 Held::Nothing => Held::Piled(Arc::default()),
-                Held::Piled(pile) => match Arc::get_mut(pile).and_then(|pile| pile.change(row)) {
+                Held::Piled(hash_memtable) => match Arc::get_mut(hash_memtable)
+                    .and_then(|hash_memtable| hash_memtable.change(row))
+                {
                     Some(more) => break more,
-                    None => Held::Sorted(SharedMap::of(&pile.range(&[], None).collect::<Vec<_>>())),
+                    None => Held::Sorted(SharedMap::of(&hash_memtable.range(&[], None).collect::<Vec<_>>())),
                 },
                 Held::Sorted(map) => break map.change(row),
             };
@@ -90,7 +92,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::tables::{pile::hash, row::Value};
+    use crate::tables::{hash_memtable::hash, row::Value};
 
     type Twin = BTreeMap<Vec<u8>, (Option<Bytes>, bool)>;
 

@@ -22,7 +22,7 @@ use lsm_tree::{
     SequenceNumberCounter, UserKey, UserValue,
     compaction::{
         CompactionStrategy, MoveDown, PullDown,
-        filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict},
+        filter::{CompactionFilter as RowFilter, Context, Factory, ItemAccessor, Verdict},
     },
     config::{
         BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
@@ -38,9 +38,9 @@ use super::{
     leftovers::Leftovers,
     lock,
     manifest::Current,
-    pace::{OVERDUE_MAX, Pace},
     sections,
-    sieve::Newest,
+    table_filter::Newest,
+    throttle::{CompactionThrottle, OVERDUE_MAX},
 };
 
 /// More than the library can write down in its manifest. Nothing may be added before a merge has made room.
@@ -58,7 +58,7 @@ const OPEN_FILES: usize = 128;
 pub(super) struct Tree {
     tables: AnyTree,
     scheduler: Mutex<Scheduler>,
-    living: Arc<Living>,
+    living: Arc<CompactionFilter>,
     newest: Newest,
     leftovers: Leftovers,
     current: Current,
@@ -96,7 +96,7 @@ impl Tree {
         }
         let sequence = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
-        let living = Arc::new(Living::default());
+        let living = Arc::new(CompactionFilter::default());
         let bloom = BloomConstructionPolicy::BitsPerKey(options.bloom_bits_per_row);
         let tables = Config::new(directory, sequence.clone(), visible.clone())
             .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes)))
@@ -396,9 +396,9 @@ impl DoubleEndedIterator for UntilFailure {
     }
 }
 
-/// Whose rows merges keep, and whether they go on.
+/// Decides which rows a compaction keeps, and whether it continues.
 #[derive(Debug, Default)]
-struct Living {
+struct CompactionFilter {
     spaces: Mutex<BTreeSet<Space>>,
     /// Spaces that have ended since the last full compaction was requested.
     ended: AtomicU32,
@@ -413,14 +413,19 @@ struct Urge {
     overdue: AtomicU32,
 }
 
-impl Factory for Living {
+impl Factory for CompactionFilter {
     fn name(&self) -> &'static str {
         "living"
     }
 
-    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+    fn make_filter(&self, _: &Context) -> Box<dyn RowFilter> {
         let spaces = lock(&self.spaces).clone();
-        Box::new(Filter { spaces, last: None, urge: Arc::clone(&self.urge), pace: Pace::default() })
+        Box::new(Filter {
+            spaces,
+            last: None,
+            urge: Arc::clone(&self.urge),
+            throttle: CompactionThrottle::default(),
+        })
     }
 }
 
@@ -429,13 +434,13 @@ struct Filter {
     /// The space of the last row, and whether it lives.
     last: Option<(Space, bool)>,
     urge: Arc<Urge>,
-    pace: Pace,
+    throttle: CompactionThrottle,
 }
 
-impl CompactionFilter for Filter {
+impl RowFilter for Filter {
     fn filter_item(&mut self, row: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
         let Urge { stop, overdue } = &*self.urge;
-        self.pace.step(|| overdue.load(Relaxed));
+        self.throttle.step(|| overdue.load(Relaxed));
         if stop.load(Relaxed) {
             return Err(io::Error::other("the store is closed").into());
         }

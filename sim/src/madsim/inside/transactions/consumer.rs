@@ -11,7 +11,7 @@ use madsim::time::sleep;
 
 use super::{
     journal::Phase,
-    worker::{PATIENCE, Worker, within},
+    worker::{WAIT_TIMEOUT, Worker, within},
 };
 use crate::check::Check;
 
@@ -37,7 +37,7 @@ pub(super) async fn run(worker: Worker) {
     let mut consumer = Consumer { worker, cursor: Value::Null, nodes: Nodes::new(), past: Vec::new() };
     let is_due = |worker: &Worker| matches!(worker.journal().phase, Phase::Faults | Phase::Recovery);
     while is_due(&consumer.worker) {
-        if let Err(error) = within(PATIENCE, consumer.advance()).await
+        if let Err(error) = within(WAIT_TIMEOUT, consumer.advance()).await
             && matches!(error.code(), ErrorCode::Expired | ErrorCode::Statement | ErrorCode::Internal)
             && !error.what().contains("MiB that a")
         {

@@ -20,7 +20,7 @@ use super::{
     failpoints::{Injection, outage},
     journal::Phase,
     leftovers, lock, schema, singles,
-    worker::{Generator, PATIENCE, Worker},
+    worker::{Generator, WAIT_TIMEOUT, Worker},
 };
 use crate::{
     check::Verdict,
@@ -64,7 +64,7 @@ impl Workload {
             cluster.note("decisions-lost", "");
             self.failpoints.inject(Injection::LoseDecisions);
             self.spawn(WORKERS.len(), |worker| async move {
-                _ = worker.write_blindly(1 + usize::from(worker.number % 2), PATIENCE).await;
+                _ = worker.write_blindly(1 + usize::from(worker.number % 2), WAIT_TIMEOUT).await;
             });
             self.join().await;
         }
@@ -92,13 +92,13 @@ impl Workload {
             }
             self.failpoints.inject(Injection::Nothing);
             self.spawn(1, |worker| async move {
-                _ = worker.run(PATIENCE, |generator| create(generator, 1)).await;
+                _ = worker.run(WAIT_TIMEOUT, |generator| create(generator, 1)).await;
             });
             self.join().await;
             self.failpoints.inject(Injection::Hold(step, now() + nanos(IMPATIENCE * 2 / 3)));
             let nodes = if step == Before(Step::OnePhaseCommit) { 1 } else { 3 };
             self.spawn(1, |worker| async move {
-                _ = worker.run(PATIENCE, |generator| create(generator, nodes)).await;
+                _ = worker.run(WAIT_TIMEOUT, |generator| create(generator, nodes)).await;
             });
             sleep(IMPATIENCE / 8).await;
             self.spawn(1, |worker| async move { schema::change(&worker, RACE_CONSTRAINT).await });
@@ -109,9 +109,9 @@ impl Workload {
             }
             self.spawn(1, |worker| async move {
                 let pattern = Pattern::Nodes(Selector::Like(Entity::labelled(RACE_LABEL)));
-                worker.run(PATIENCE, |_| Statement::Read(pattern.clone(), Projection::Count)).await;
+                worker.run(WAIT_TIMEOUT, |_| Statement::Read(pattern.clone(), Projection::Count)).await;
                 worker
-                    .run(PATIENCE, |_| {
+                    .run(WAIT_TIMEOUT, |_| {
                         Statement::Write(Write::Delete { pattern, limit: 100, detaches: true }, false)
                     })
                     .await;
@@ -146,7 +146,9 @@ impl Workload {
             ] {
                 let pattern = Pattern::Nodes(Selector::Like(like));
                 worker
-                    .run(PATIENCE, |_| Statement::Write(Write::Update { pattern, limit: 2, change }, true))
+                    .run(WAIT_TIMEOUT, |_| {
+                        Statement::Write(Write::Update { pattern, limit: 2, change }, true)
+                    })
                     .await;
             }
         });
@@ -159,16 +161,16 @@ impl Workload {
             for node in cluster.nodes() {
                 self.failpoints.conditions.stall_applier(node.id, now() + nanos(IMPATIENCE / 2));
             }
-            self.spawn(1, |worker| async move { _ = worker.write_blindly(nodes, PATIENCE).await });
+            self.spawn(1, |worker| async move { _ = worker.write_blindly(nodes, WAIT_TIMEOUT).await });
             sleep(IMPATIENCE / 8).await;
-            self.spawn(1, |worker| async move { _ = worker.run(PATIENCE, scan).await });
+            self.spawn(1, |worker| async move { _ = worker.run(WAIT_TIMEOUT, scan).await });
             self.join().await;
         }
     }
 
     /// One node reads a quiet graph until it has fenced it. Then others write, also just before the fence and after an election.
     async fn write_behind_fence(&mut self, cluster: &Cluster) {
-        let read = |worker: Worker| async move { _ = worker.run(PATIENCE, scan).await };
+        let read = |worker: Worker| async move { _ = worker.run(WAIT_TIMEOUT, scan).await };
         for _ in 0..self.below(4) {
             cluster.note("quiet-graphs-read", "");
             self.enter(Phase::Faults, Injection::Nothing);
@@ -185,7 +187,7 @@ impl Workload {
             self.spawn(2, |worker| async move {
                 match worker.number == WORKERS[0] {
                     true => read(worker).await,
-                    false => _ = worker.write_blindly(1, PATIENCE).await,
+                    false => _ = worker.write_blindly(1, WAIT_TIMEOUT).await,
                 }
             });
             self.join().await;

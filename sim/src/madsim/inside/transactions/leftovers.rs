@@ -21,7 +21,7 @@ use super::super::cluster::Cluster;
 use crate::check::{Check, Verdict, Violation};
 
 /// Time for leaders to remove what is left, and for nodes to hand that to their stores.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(500);
 
 /// The stores of the nodes that run, by the nodes' names.
@@ -43,13 +43,13 @@ impl Stores {
 
 /// Waits until no replica holds anything of a transaction, except what depends on an unavailable partition.
 pub(super) async fn are_removed(client: &Client, cluster: &Cluster, unavailable: Option<GroupId>) -> Verdict {
-    let end = TimeHandle::current().elapsed() + PATIENCE;
+    let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
     let mut marks = BTreeMap::new();
     while let Err(left) = look(client, &cluster.stores, unavailable, &mut marks).await {
         if TimeHandle::current().elapsed() >= end {
             return Err(Violation::new(
                 Check::Convergence,
-                format!("{PATIENCE:?} after the last transaction: {left}"),
+                format!("{WAIT_TIMEOUT:?} after the last transaction: {left}"),
             ));
         }
         sleep(POLL).await;

@@ -11,7 +11,7 @@ use madsim::time::sleep;
 
 use super::{
     super::clients::now,
-    worker::{PATIENCE, Worker, within},
+    worker::{WAIT_TIMEOUT, Worker, within},
 };
 use crate::{
     check::Check,
@@ -77,7 +77,8 @@ impl Schema {
 async fn run(worker: &Worker, text: &str) -> Result<Records, ClusterError> {
     let begun = now();
     let outcome =
-        within(PATIENCE, async { worker.client.statements().await?.query(text, &Map::new()).await }).await;
+        within(WAIT_TIMEOUT, async { worker.client.statements().await?.query(text, &Map::new()).await })
+            .await;
     tracing::debug!(target: "kotoba_sim", "{begun}..{} worker {}: {text}: {:?}", now(), worker.number, outcome.as_ref().err());
     outcome
 }

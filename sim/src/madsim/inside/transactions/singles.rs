@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// How long a healed cluster may leave a write without an outcome.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
     let own =
@@ -136,7 +136,7 @@ async fn execute(worker: &Worker, id: Id, write: &SingleWrite) -> Result<Receipt
             {
                 return Err(error);
             }
-            if journal.phase == Phase::Stopped && now() > journal.phase_began + nanos(PATIENCE) {
+            if journal.phase == Phase::Stopped && now() > journal.phase_began + nanos(WAIT_TIMEOUT) {
                 journal.fail(Check::Liveness, format!("a healed cluster does not settle {write:?}: {error}"));
                 return Err(error);
             }

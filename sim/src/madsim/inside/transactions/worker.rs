@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Longer than a node's own deadlines, so that its errors are heard.
-pub(super) const PATIENCE: Duration = Duration::from_secs(12);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Operations that share a focus.
 const FOCUS_OPERATIONS: Id = 10;
 /// Operations between two audits, which also refresh the known entities.
@@ -105,7 +105,14 @@ impl Worker {
             id,
             journal.known.clone(),
         );
-        Turn { id, begun: now(), generator, patience: PATIENCE, steps: Vec::new(), found: Known::default() }
+        Turn {
+            id,
+            begun: now(),
+            generator,
+            patience: WAIT_TIMEOUT,
+            steps: Vec::new(),
+            found: Known::default(),
+        }
     }
 
     pub(super) async fn work(self, turns: u32) {
@@ -122,7 +129,7 @@ impl Worker {
                 Phase::Stopped => return,
             }
             if self.journal().commits_owed > 0 {
-                let committed = self.write_blindly(3, PATIENCE).await;
+                let committed = self.write_blindly(3, WAIT_TIMEOUT).await;
                 let mut journal = self.journal();
                 journal.commits_owed = journal.commits_owed.saturating_sub(committed.into());
             } else if self.below(16) == 0 {
@@ -240,7 +247,7 @@ impl Worker {
             turn.run(&mut node, &parameters, vec![Planned::Read; statements as usize]).await?;
             Ok((asked, node.freshness().age))
         };
-        match within(PATIENCE, reading).await {
+        match within(WAIT_TIMEOUT, reading).await {
             Ok((asked, age)) => {
                 if options.max_staleness.is_some_and(|bound| age.is_none_or(|age| age > bound)) {
                     self.journal().fail(

@@ -70,7 +70,7 @@ fn marks_follow_the_delay_and_the_guards() {
 
 #[test]
 fn a_member_that_was_never_heard_is_down() {
-    assert_eq!(Presence::of_peer(&Sighting::default(), None), Presence::Down);
+    assert_eq!(Presence::of_peer(&MemberLiveness::default(), None), Presence::Down);
 }
 
 proptest! {

@@ -5,7 +5,7 @@ use kotoba_storage::graph_store::{Batch, clear_prefix};
 use super::*;
 use crate::{
     cut::Cut,
-    guard::{Deferred, Guard, Terms},
+    guard::{CommitHeader, ConstraintSet, Deferred},
     read::{Page, by_keys},
     single::{Extras, Report, UNDECIDED, target_life},
     snapshot::import_cut,
@@ -36,7 +36,7 @@ impl Partition {
         self.bench.machine.take_answers()[0].1.unwrap()
     }
 
-    fn on_terms(&mut self, terms: &Terms, entry: &Entry) -> Done {
+    fn on_terms(&mut self, terms: &CommitHeader, entry: &Entry) -> Done {
         self.requests += 1;
         self.answer(&terms.before(entry_bytes("coordinator", RequestId(self.requests), RequestId(0), entry)))
     }
@@ -51,7 +51,7 @@ fn after(number: u64) -> Extras {
 }
 
 fn define() -> Bytes {
-    Guard { version: 1, watched: vec![("L".into(), "x".into())] }.entry()
+    ConstraintSet { version: 1, watched: vec![("L".into(), "x".into())] }.entry()
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn new_entries_have_these_bytes_and_are_malformed_below_their_level() {
     assert_eq!(hex::encode(define()), "01060101014c0178");
     let mut partition = Partition::new();
     let forget = entry_bytes("c", RequestId(1), RequestId(0), &Entry::Forget(attempt(1)));
-    let terms = Terms { version: 1, operations: Vec::new() };
+    let terms = CommitHeader { version: 1, operations: Vec::new() };
     for entry in
         [define(), terms.before(forget), after(1).before(&request("c", 1, create_node("a")).encode())]
     {
@@ -100,7 +100,7 @@ fn a_constraint_waits_for_older_locks_and_refuses_who_does_not_know_it() {
     partition.bench.machine = GraphMachine::open(&partition.bench.store, GROUP).unwrap();
     assert_eq!(partition.enter(&lock(2, "b")), Done::Refused);
     assert_eq!(
-        partition.on_terms(&Terms { version: 1, operations: Vec::new() }, &lock(3, "b")),
+        partition.on_terms(&CommitHeader { version: 1, operations: Vec::new() }, &lock(3, "b")),
         Done::Locked
     );
     let commit = Entry::Commit { attempt: attempt(1), at: Timestamp(5), others: Vec::new() };
@@ -123,8 +123,8 @@ fn an_operation_under_a_constraint_has_one_outcome_whoever_gives_it() {
         if is_refused_first {
             assert_eq!(partition.single(id, update(), &breaks).0, Err(GraphError::Constraint));
         }
-        let writes = vec![Write { place: Place::node(node), block, then: None }];
-        let mut terms = Terms { version: 1, operations: Vec::new() };
+        let writes = vec![Write { place: RowKey::node(node), block, then: None }];
+        let mut terms = CommitHeader { version: 1, operations: Vec::new() };
         assert_eq!(
             partition.on_terms(&terms, &Entry::Lock { holder: holder(id, HERE), writes }),
             Done::Locked
@@ -155,7 +155,7 @@ fn a_target_tells_whether_it_had_ended_at_an_edges_number() {
         deleted: true,
         properties: Properties::new(),
     };
-    let writes = vec![Write { place: Place::node(node), block: end.encode().unwrap().into(), then: None }];
+    let writes = vec![Write { place: RowKey::node(node), block: end.encode().unwrap().into(), then: None }];
     partition.enter(&Entry::Lock { holder: holder(1, ELSEWHERE), writes });
     assert_eq!(lives(&partition), [UNDECIDED.0; 3]);
     partition.enter(&Entry::Finish { attempt: attempt(1), decision: Some(Timestamp(5)) });
@@ -235,7 +235,7 @@ fn a_search_uses_the_index_as_long_as_that_has_all() {
     let mut bench = partition.bench;
     bench.ok(update_node(node_cid("d"), "x", 2));
     let plain = bench.ok(create_node("plain")).cid;
-    let (store, one) = (crate::watch::Watched::new(bench.store), Value::Int(1));
+    let (store, one) = (crate::watch::CachingStore::new(bench.store), Value::Int(1));
     let first = store.by_index(GROUP, "x", &one, &Page::first(1)).unwrap().unwrap();
     let next = Page { after: first.resume, ..Page::first(9) };
     let rest = store.by_index(GROUP, "x", &one, &next).unwrap().unwrap();

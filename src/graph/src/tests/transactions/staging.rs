@@ -16,7 +16,7 @@ fn large_nodes(count: i64) -> (Vec<Cid>, Vec<Write>) {
         let properties = [("x".to_owned(), Value::Int(x)), ("padding".to_owned(), padding)].into();
         let block = NodeBlock { key: None, properties }.encode().unwrap();
         let cid = Cid::of(&block);
-        (cid, Write { place: Place::node(cid), block: block.to_vec(), then: None })
+        (cid, Write { place: RowKey::node(cid), block: block.to_vec(), then: None })
     };
     let mut nodes: Vec<_> = (0..count).map(node).collect();
     nodes.sort_by_key(|(_, write)| write.place.clone());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_graph::{Changes, NodeBlock, Value};
+use kotoba_graph::{NodeBlock, Value, testing::update_node};
 use proptest::prelude::*;
 
 use super::*;
@@ -10,12 +10,11 @@ use super::*;
 const PACE: Pace = Pace { burst: 3, soon: Duration::from_millis(100), later: Duration::from_secs(5) };
 
 fn update(client: u64, request_id: u64, entity: u8) -> Write {
-    let set = [("n".to_owned(), Value::Int(request_id.cast_signed()))].into();
     let cid = Cid::of(&[entity]);
     Write {
         extras: Default::default(),
         session: Session { client_id: format!("client {client}"), request_id, acked_below: 0 },
-        operation: GraphOperation::UpdateNode { cid, changes: Changes { set, ..Changes::default() } },
+        operation: update_node(cid, "n", request_id.cast_signed()),
         hint: Some(PartitionId(u32::from(entity % 3))),
     }
 }

@@ -59,7 +59,7 @@ impl Pipeline {
         let Some(target) = in_flight.target.as_mut().filter(is_doubtful) else {
             return self.answer(token, response);
         };
-        self.coordinator.handle.shared.learn_timestamp(Timestamp(response.number));
+        self.router.handle.shared.learn_timestamp(Timestamp(response.number));
         self.targets.waiting.entry(target.partition).or_default().push((token, target.node, response.number));
         (target.written, in_flight.uncertain) = (Some(response), true);
     }
@@ -67,15 +67,15 @@ impl Pipeline {
     pub(super) fn ask_targets(&mut self) {
         let TargetChecks { waiting, asking } = &mut self.targets;
         for (partition, asked) in waiting.extract_if(.., |partition, _| asking.insert(*partition)) {
-            let (coordinator, events) = (Arc::clone(&self.coordinator), self.events.0.clone());
+            let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
             kotoba_runtime::spawn(async move {
                 let (known, targets) =
-                    (coordinator.after(), asked.iter().map(|&(_, node, number)| (node, number)));
+                    (router.after(), asked.iter().map(|&(_, node, number)| (node, number)));
                 let lives = match known.unwrap_or_default() {
                     Timestamp::ZERO => {
-                        coordinator.living(partition, targets.map(|(node, _)| node).collect()).await
+                        router.living(partition, targets.map(|(node, _)| node).collect()).await
                     }
-                    _ => coordinator.target_lives(partition, targets.collect()).await,
+                    _ => router.target_lives(partition, targets.collect()).await,
                 };
                 let _ = events.send(Event::Targets(partition, TargetAnswer { asked, known, lives }));
             });
@@ -103,7 +103,7 @@ impl Pipeline {
                 );
             } else if number == 0 {
                 let command = in_flight.write.command_for_target(life);
-                in_flight.command = Some(self.coordinator.entry(&in_flight.write, command));
+                in_flight.command = Some(self.router.entry(&in_flight.write, command));
                 in_flight.target = Some(Box::new(Target { node, partition, life, known, written: None }));
                 self.attempt(token);
             } else if let Some(target) = &mut in_flight.target

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     error::Error,
     graph::Direction,
-    meter::Holding,
+    meter::MemoryReservation,
     parser::ast::Length,
     plan::Expand,
     projection::{DenseId, EntityKind, Projection, Tag},
@@ -47,7 +47,7 @@ impl Reaching {
         inbox: &mut Inbox,
         expand: &Expand,
         length: Length,
-        memory: &mut Holding,
+        memory: &mut MemoryReservation,
         step: Step<'_>,
     ) -> Result<Option<Batch>, Error> {
         let run = step.run;
@@ -80,7 +80,7 @@ impl Reaching {
         &mut self,
         expand: &Expand,
         length: Length,
-        memory: &mut Holding,
+        memory: &mut MemoryReservation,
         step: Step<'_>,
     ) -> Result<(), Error> {
         let (run, projection, max) = (step.run, step.run.projection(), length.max.unwrap_or(u64::MAX));

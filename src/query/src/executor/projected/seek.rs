@@ -18,7 +18,7 @@ use super::{
 use crate::{
     error::Error,
     eval::{equal, kind_name},
-    meter::Holding,
+    meter::MemoryReservation,
     plan::{Expr, IndexOrder, IndexScan, Seek},
     projection::{Bounds, DenseId},
     value::Value,
@@ -52,7 +52,7 @@ struct Probes {
     keys: Vec<Column>,
     /// The lower bound, the upper bound and the prefix.
     bounds: [Option<Column>; 3],
-    memory: Holding,
+    memory: MemoryReservation,
 }
 
 impl Seeking {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    meter::Holding,
+    meter::MemoryReservation,
     parser::ast::Length,
     plan::Expand,
     projection::{DenseId, EntityKind, NO_ID, Projection, Tag},
@@ -53,7 +53,7 @@ impl Walking {
         inbox: &mut Inbox,
         expand: &Expand,
         length: Length,
-        memory: &mut Holding,
+        memory: &mut MemoryReservation,
         step: Step<'_>,
     ) -> Result<Option<Batch>, Error> {
         let (run, projection) = (step.run, step.run.projection());

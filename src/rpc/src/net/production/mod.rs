@@ -39,7 +39,7 @@ use crate::{
             BUSY_PATH, CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, check_entry,
             code_refusal,
         },
-        tls::{Tls, whole_story},
+        tls::{Tls, error_chain},
     },
     types::config::NetworkTuning,
     wire::errors,
@@ -91,7 +91,7 @@ pub(crate) async fn serve(
         answer(few, routes.clone(), (interval, timeout)),
         answer(crowd, routes, seldom)
     );
-    served.map(drop).map_err(|error| ServeError::Ended { address, problem: whole_story(&error) })
+    served.map(drop).map_err(|error| ServeError::Ended { address, problem: error_chain(&error) })
 }
 
 /// Serves connections until no more can come, then lets the calls under way finish. A server pings all of them alike.

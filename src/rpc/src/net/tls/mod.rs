@@ -180,12 +180,12 @@ pub fn server_name(host: &str) -> Option<ServerName<'static>> {
 }
 
 /// An error and everything that caused it, in one line.
-pub fn whole_story(error: &dyn std::error::Error) -> String {
+pub fn error_chain(error: &dyn std::error::Error) -> String {
     with_causes(error.to_string(), error)
 }
 
-/// The same of a refused or failed call, whose own text is one for machines.
-pub fn status_story(status: &Status) -> String {
+/// A gRPC status and its causes, in one line. The status's own `Display` is meant for machines.
+pub fn status_chain(status: &Status) -> String {
     let said = match status.message() {
         "" => status.code().description(),
         message => message,
@@ -195,25 +195,25 @@ pub fn status_story(status: &Status) -> String {
 
 /// Why a call had no answer. With TLS 1.3 a side whose certificate is refused may see no more of it than a
 /// closed connection, depending on what arrives first.
-pub fn silence_story(status: &Status, secure: bool) -> String {
-    let story = status_story(status);
+pub fn transport_error_chain(status: &Status, secure: bool) -> String {
+    let chain = status_chain(status);
     if secure && is_closed(status) {
-        return format!("{story}; over TLS that may mean that it does not accept this node's certificate");
+        return format!("{chain}; over TLS that may mean that it does not accept this node's certificate");
     }
-    story
+    chain
 }
 
-fn with_causes(mut story: String, error: &dyn std::error::Error) -> String {
+fn with_causes(mut chain: String, error: &dyn std::error::Error) -> String {
     let mut source = error.source();
     while let Some(cause) = source {
         let text = cause.to_string();
-        if !story.contains(&text) {
-            story.push_str(": ");
-            story.push_str(&text);
+        if !chain.contains(&text) {
+            chain.push_str(": ");
+            chain.push_str(&text);
         }
         source = cause.source();
     }
-    story
+    chain
 }
 
 #[cfg(test)]

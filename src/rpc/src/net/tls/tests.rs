@@ -58,7 +58,7 @@ async fn server(tls: Tls) -> SocketAddr {
 
 async fn greet(address: SocketAddr, tls: Option<&Tls>) -> Result<ServingStatus, String> {
     let endpoint = endpoint(&address.to_string(), tls, &NetworkTuning::default()).expect("an endpoint");
-    let channel = endpoint.connect().await.map_err(|error| whole_story(&error))?;
+    let channel = endpoint.connect().await.map_err(|error| error_chain(&error))?;
     let answer = HealthClient::new(channel).check(HealthCheckRequest::default()).await;
     answer.map(|answer| answer.into_inner().status()).map_err(|status| status.to_string())
 }

@@ -80,7 +80,7 @@ impl Services {
     ) -> Result<Login, ClusterError> {
         let (serving, address) = (self.serving()?, client_address(&call.extensions));
         let is_member = |directory| {
-            let meta = serving.coordinator.routing.meta();
+            let meta = serving.router.routing.meta();
             meta.active().any(|(_, member)| member.incarnation == Incarnation(directory))
         };
         match (caller, certified_user(call)) {

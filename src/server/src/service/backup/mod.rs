@@ -39,21 +39,21 @@ impl Services {
         &self,
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Answers<v1::BackupPart>, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        let partition = coordinator.checked_partition(request.get_ref().partition)?;
+        let router = &self.serving()?.router;
+        let partition = router.checked_partition(request.get_ref().partition)?;
         let stated = backup::stated_level(&request)?;
-        if let Some(fault) = coordinator.routing.fault(partition.group()) {
+        if let Some(fault) = router.routing.fault(partition.group()) {
             return Err(fault);
         }
-        if !coordinator.routing.is_here(partition.group()) {
+        if !router.routing.is_here(partition.group()) {
             let what = format!("this node has no replica of partition {}", partition.0);
             return Err(ClusterError::new(ErrorCode::NotFound, what));
         }
-        let read = coordinator.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
+        let read = router.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| of_request(error, partition))?;
 
-        let (shared, began) = (&coordinator.handle.shared, Instant::now());
-        let latest = coordinator.reads.clock(partition)?.max(shared.known());
+        let (shared, began) = (&router.handle.shared, Instant::now());
+        let latest = router.reads.clock(partition)?.max(shared.known());
         let negotiation = connection_state(request.extensions());
         let format = match stated {
             Some(FeatureLevel::FIRST) => BackupFormat::First { latest },
@@ -64,7 +64,7 @@ impl Services {
         if is_first && !Catalogue::decode(shared.registers().get(Register::Catalogue))?.is_empty() {
             return Err(backup::refusal("the cluster has indexes or constraints", FeatureLevel::CATALOGUE));
         }
-        let meta = coordinator.routing.meta();
+        let meta = router.routing.meta();
         let places = meta.map.partition(partition).into_iter().flat_map(|group| &group.replicas);
         let replicas = places.map(|place| u32::from(!place.peer.is_tie_breaker())).sum();
         let delivered = std::iter::from_fn(move || {
@@ -73,7 +73,7 @@ impl Services {
             }
             None
         });
-        parts(Box::new(coordinator.reads.snapshot(partition, format)?.chain(delivered))).await
+        parts(Box::new(router.reads.snapshot(partition, format)?.chain(delivered))).await
     }
 }
 

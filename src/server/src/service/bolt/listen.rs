@@ -1,6 +1,6 @@
 //! Where drivers connect, and how many.
 //!
-//! A connection takes one of the node's places when it logs on. Until then it is a stranger, and the oldest stranger makes
+//! A connection takes one of the node's places when it logs on. Until then it is unauthenticated, and the oldest of those makes
 //! room for the next: those who say nothing keep nobody out.
 
 use std::{
@@ -34,7 +34,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::TcpListenerStream;
 
-use super::{BoltConfig, host, talk};
+use super::{BoltConfig, connection_task, host};
 use crate::service::{Services, fairness::taking_turns};
 
 /// What drivers connect to unless told otherwise.
@@ -90,7 +90,7 @@ impl Guest {
     pub(super) fn stay(&self) -> Result<(), ClusterError> {
         if self.place.get().is_none() {
             let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
-                self.services.serving()?.coordinator.handle.shared.metrics.connections_refused.inc();
+                self.services.serving()?.router.handle.shared.metrics.connections_refused.inc();
                 let what =
                     format!("drivers have all connections that node {} serves", self.services.node_id());
                 return Err(ClusterError::new(ErrorCode::Busy, what));
@@ -158,7 +158,7 @@ impl BoltListener {
         let mut incoming = select_all(self.listeners.into_iter().map(TcpListenerStream::new));
         let (mut connections, mut number, latest) = (JoinSet::new(), 0, Arc::default());
         let decoding = Arc::default();
-        let mut strangers = VecDeque::<(Weak<Guest>, AbortHandle)>::new();
+        let mut unauthenticated = VecDeque::<(Weak<Guest>, AbortHandle)>::new();
         loop {
             open.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
             let accepted = tokio::select! {
@@ -180,9 +180,10 @@ impl BoltListener {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            strangers.retain(|(guest, _)| guest.upgrade().is_some_and(|guest| guest.place.get().is_none()));
-            if strangers.len() >= places_max.min(BOLT_STRANGERS_MAX)
-                && let Some((_, oldest)) = strangers.pop_front()
+            unauthenticated
+                .retain(|(guest, _)| guest.upgrade().is_some_and(|guest| guest.place.get().is_none()));
+            if unauthenticated.len() >= places_max.min(BOLT_STRANGERS_MAX)
+                && let Some((_, oldest)) = unauthenticated.pop_front()
             {
                 oldest.abort();
                 // Its file is closed before another one is opened.
@@ -202,13 +203,13 @@ impl BoltListener {
                 places: Arc::clone(&places),
                 place: OnceLock::new(),
             });
-            let talking = talk::serve(
+            let talking = connection_task::serve(
                 stream,
                 self.tls.as_ref().map(DriversTls::acceptor),
                 Arc::clone(&guest),
                 closing.clone(),
             );
-            strangers.push_back((Arc::downgrade(&guest), connections.spawn(taking_turns(talking))));
+            unauthenticated.push_back((Arc::downgrade(&guest), connections.spawn(taking_turns(talking))));
         }
         drop(incoming);
         // Dropping the set cuts the connections that remain.

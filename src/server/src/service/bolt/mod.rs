@@ -3,17 +3,17 @@
 //! | file | subject |
 //! |---|---|
 //! | `listen` | where drivers connect, and how many |
-//! | `talk` | the bytes of one connection, and how long they may take |
+//! | `connection_task` | the bytes of one connection, and how long they may take |
 //! | `websocket` | Bolt for browsers, at the same port |
 //! | `consistency` | consistency levels and bookmarks |
 //! | `requests` | what is done about a request |
 //! | `routes` | the table that leads drivers to all nodes |
 
+mod connection_task;
 mod consistency;
 mod listen;
 mod requests;
 mod routes;
-mod talk;
 mod websocket;
 
 use std::{net::SocketAddr, path::PathBuf};

@@ -159,7 +159,7 @@ impl Requests {
                 Done::Rows(Batch::default(), self.fetch(serving, fetch, Request::Discard).await?.1)
             }
             Request::Commit => {
-                let stopwatch = Stopwatch::start(&serving.coordinator.handle.shared, Call::BoltCommit);
+                let stopwatch = Stopwatch::start(&serving.router.handle.shared, Call::BoltCommit);
                 stopwatch.stop_with(self.session.commit().await)?;
                 Done::Committed { bookmark: self.bookmark(serving) }
             }
@@ -253,12 +253,12 @@ impl Requests {
     /// Names the cluster and the transaction, once that has ended.
     fn bookmark(&self, serving: &Serving) -> Option<String> {
         let freshness = self.session.freshness.filter(|_| !self.session.is_in_transaction())?;
-        let is_inclusive = serving.coordinator.routing.level() >= FeatureLevel::CHANGE_ROWS;
+        let is_inclusive = serving.router.routing.level() >= FeatureLevel::CHANGE_ROWS;
         Some(consistency::bookmark_text(self.bookmark_prefix(serving), freshness.bookmark, is_inclusive))
     }
 
     fn bookmark_prefix(&self, serving: &Serving) -> &str {
-        self.bookmark_prefix.get_or_init(|| format!("kdb:{}:", serving.coordinator.routing.meta().cluster_id))
+        self.bookmark_prefix.get_or_init(|| format!("kdb:{}:", serving.router.routing.meta().cluster_id))
     }
 }
 

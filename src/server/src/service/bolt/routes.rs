@@ -64,7 +64,7 @@ pub(super) fn admit(
     if routing != Routing::Direct {
         serving.transactions.drain.note_routed_request();
     }
-    if routing != Routing::Full || serving.is_fit_for_clients(serving.coordinator.handle.shared.peer) {
+    if routing != Routing::Full || serving.is_fit_for_clients(serving.router.handle.shared.peer) {
         return Ok(());
     }
     let cause = own_sickness(serving);
@@ -92,7 +92,7 @@ pub(super) fn table(
     let (servers, sickness) = (servers(services, serving), own_sickness(serving));
     let Roles { routers, readers, writers } = Roles::of(&servers, sickness, level, zone);
     let voters_and_learners =
-        serving.coordinator.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
+        serving.router.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
     let lifetime = match routing {
         Routing::TableOnly => SHORT_LIFETIME,
         _ if choose(&servers, sickness).len() < voters_and_learners => PARTIAL_LIFETIME,
@@ -152,20 +152,20 @@ fn eligible(servers: &[Server], own_sickness: Option<Sickness>, level: ReadLevel
 }
 
 fn own_sickness(serving: &Serving) -> Option<Sickness> {
-    let shared = &serving.coordinator.handle.shared;
+    let shared = &serving.router.handle.shared;
     shared.health.borrow().sick.get(&shared.peer).copied()
 }
 
 fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
-    let coordinator = &serving.coordinator;
-    let (meta, has_users) = (coordinator.routing.meta(), serving.users.exist());
+    let router = &serving.router;
+    let (meta, has_users) = (router.routing.meta(), serving.users.exist());
     let servers = meta.active().filter_map(|(peer, member)| {
-        let is_own = peer == coordinator.handle.shared.peer;
+        let is_own = peer == router.handle.shared.peer;
         let address = if is_own {
             services.bolt_address(serving)?
         } else {
             // A tie-breaker is a small machine, far from the data.
-            let advertised = coordinator.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
+            let advertised = router.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
             let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
             if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? }
         };
@@ -173,7 +173,7 @@ fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
             address,
             is_own,
             is_fit: serving.is_fit_for_clients(peer),
-            is_connected: coordinator.peers.is_connected(peer),
+            is_connected: router.peers.is_connected(peer),
             is_learner: member.duty == Duty::Learn,
             zone: meta.zones.get(&member.node).map(ToString::to_string),
         })

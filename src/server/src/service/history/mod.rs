@@ -13,7 +13,7 @@ use kotoba_rpc::{
     wire::{errors, statements::datum},
 };
 use kotoba_session::{
-    Transactions,
+    TransactionManager,
     history::{
         feed::{CHANGE_COLUMNS, FeedReader, change_row},
         point_in_time,
@@ -81,7 +81,7 @@ impl Services {
             Ok(response.map(|response| (response, follower)))
         });
         // A client that keeps its stream open does not keep the node from stopping.
-        let commands = serving.coordinator.handle.commands.clone();
+        let commands = serving.router.handle.commands.clone();
         Ok(self
             .while_permitted(permit, Box::pin(responses.take_until(async move { commands.closed().await }))))
     }
@@ -89,7 +89,7 @@ impl Services {
     async fn do_get_history(&self) -> Result<v1::GetHistoryResponse, ClusterError> {
         let serving = self.serving()?;
         let (retention, usage) =
-            (serving.transactions.retention()?, serving.usage.get(&serving.coordinator).await);
+            (serving.transactions.retention()?, serving.usage.get(&serving.router).await);
         Ok(v1::GetHistoryResponse {
             retention_micros: retention.period,
             horizon: retention.horizon().0,
@@ -102,7 +102,7 @@ impl Services {
 
 /// One client's place in the feed.
 struct Follower {
-    shell: Arc<Transactions>,
+    shell: Arc<TransactionManager>,
     position: FeedPosition,
     feed: Option<FeedReader>,
     follows: bool,

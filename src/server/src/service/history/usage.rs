@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::history::{Usage, UsageScan};
-use kotoba_node::routing::Coordinator;
+use kotoba_node::routing::Router;
 use kotoba_runtime::tasks;
 use tokio::{
     sync::watch,
@@ -28,16 +28,16 @@ struct State {
 
 impl UsageMeter {
     /// `None` until the first scan has ended.
-    pub(crate) async fn get(self: &Arc<Self>, coordinator: &Arc<Coordinator>) -> Option<Usage> {
+    pub(crate) async fn get(self: &Arc<Self>, router: &Arc<Router>) -> Option<Usage> {
         let begins = self.0.send_if_modified(|state| {
             let begins = !state.is_scanning && state.kept_until.is_none_or(|until| until <= Instant::now());
             state.is_scanning |= begins;
             begins
         });
         if begins {
-            let (meter, coordinator, began) = (Arc::clone(self), Arc::clone(coordinator), Instant::now());
+            let (meter, router, began) = (Arc::clone(self), Arc::clone(router), Instant::now());
             kotoba_runtime::spawn(async move {
-                let usage = scan(&coordinator).await;
+                let usage = scan(&router).await;
                 let kept_until = Some(Instant::now() + began.elapsed() * KEPT_FACTOR);
                 meter.0.send_modify(|state| {
                     *state = State { usage: usage.or(state.usage), is_scanning: false, kept_until }
@@ -50,13 +50,13 @@ impl UsageMeter {
 }
 
 /// `None`: a replica could not be read, or the node has stopped.
-async fn scan(coordinator: &Coordinator) -> Option<Usage> {
-    let (routing, mut total, began) = (&coordinator.routing, Usage::default(), Instant::now());
+async fn scan(router: &Router) -> Option<Usage> {
+    let (routing, mut total, began) = (&router.routing, Usage::default(), Instant::now());
     let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
     for partition in partitions.filter(|partition| routing.is_here(partition.group())) {
         let mut scan = UsageScan::new(partition.group());
         let usage = loop {
-            let (reads, step) = (Arc::clone(&coordinator.reads), Instant::now());
+            let (reads, step) = (Arc::clone(&router.reads), Instant::now());
             let usage;
             (usage, scan) =
                 tasks::blocking(move || (reads.measure_history(partition, &mut scan), scan)).await.ok()?;
@@ -67,7 +67,7 @@ async fn scan(coordinator: &Coordinator) -> Option<Usage> {
             let usage = usage.inspect_err(|error| {
                 kotoba_runtime::debug!("the history of partition {} was not measured: {error}", partition.0);
             });
-            if let Some(usage) = usage.ok().filter(|_| !coordinator.handle.commands.is_closed())? {
+            if let Some(usage) = usage.ok().filter(|_| !router.handle.commands.is_closed())? {
                 break usage;
             }
         };

@@ -16,7 +16,7 @@ impl Http {
         // They are of all users.
         let shows_slow = closed.is_none() && serving.users.allows(&login, Some(Role::Admin));
         let slow = if shows_slow { serving.slow.latest() } else { Vec::new() };
-        let problems = serving.coordinator.handle.health_problems();
+        let problems = serving.router.handle.health_problems();
         Ok(json!({
             "node": self.services.node_id().0,
             "version": env!("CARGO_PKG_VERSION"),

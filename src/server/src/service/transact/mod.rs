@@ -24,7 +24,7 @@ use kotoba_rpc::{
 };
 use kotoba_runtime::scheduler::RunnerHandle;
 use kotoba_session::{
-    Transactions,
+    TransactionManager,
     statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
     supervision::{
         activity::{Client, Protocol},
@@ -72,11 +72,11 @@ impl Services {
         let client =
             Client::new(Protocol::Grpc, permit.login.clone(), net::client_address(request.extensions()));
         // A client that keeps its stream open does not keep the node from stopping.
-        let commands = serving.coordinator.handle.commands.clone();
+        let commands = serving.router.handle.commands.clone();
         let requests = Box::pin(request.into_inner().take_until(async move { commands.closed().await }));
         let (answers, mut waiting) = mpsc::channel(ANSWERS_WAITING_MAX);
         let dialogue = Box::new(Dialogue {
-            shared: Arc::clone(&serving.coordinator.handle.shared),
+            shared: Arc::clone(&serving.router.handle.shared),
             clock: StatementClock::new(serving, Call::TransactRun),
             transactions: Arc::clone(&serving.transactions),
             session: Session::new(Arc::clone(&serving.transactions), client),
@@ -101,7 +101,7 @@ impl Services {
 struct Dialogue {
     shared: Arc<Shared>,
     clock: StatementClock,
-    transactions: Arc<Transactions>,
+    transactions: Arc<TransactionManager>,
     session: Session,
     /// Its bookmark includes the statements so far.
     options: QueryOptions,

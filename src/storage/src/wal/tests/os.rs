@@ -20,7 +20,7 @@ use super::{
 use crate::wal::LogIndex;
 
 /// Long enough for the slowest machine; a test that gets here has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(writer: WalWriter<MemDisk>, spare: MemDisk) -> (WalHandle<u64>, Receiver<WalEvent<u64>>) {
     let (events, received) = channel();
@@ -33,7 +33,8 @@ fn answers(received: &Receiver<WalEvent<u64>>, count: usize) -> Vec<Completion<u
     let mut completions = Vec::new();
     let mut tags = 0;
     while tags < count {
-        if let WalEvent::Completed(completion) = received.recv_timeout(PATIENCE).expect("it is answered") {
+        if let WalEvent::Completed(completion) = received.recv_timeout(WAIT_TIMEOUT).expect("it is answered")
+        {
             tags += completion.tags.len();
             completions.push(completion);
         }
@@ -210,7 +211,7 @@ fn a_full_disk_is_reported_and_waited_for() {
     }
     let (mut transitions, mut answered) = (Vec::new(), 0);
     while answered < 2 {
-        match received.recv_timeout(PATIENCE).expect("it is answered") {
+        match received.recv_timeout(WAIT_TIMEOUT).expect("it is answered") {
             WalEvent::Full(full) => transitions.push(full),
             WalEvent::Completed(completion) => {
                 assert!(completion.result.is_ok());
@@ -238,7 +239,7 @@ async fn a_log_on_a_full_disk_can_be_closed() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // Nobody is left to hear of room: the end comes now, whatever that makes of the last mark.
-    let closed = tokio::time::timeout(PATIENCE, handle.close()).await.expect("it ends");
+    let closed = tokio::time::timeout(WAIT_TIMEOUT, handle.close()).await.expect("it ends");
     assert_eq!(closed, Err(WriteError::Full));
     let refused = |completion: &Completion<u64>| completion.result == Err(WriteError::Full);
     assert!(answers(&received, 3).iter().all(refused));

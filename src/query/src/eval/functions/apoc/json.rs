@@ -8,7 +8,7 @@ use super::super::{Environment, Function, Kind, mismatch, string::text};
 use crate::{
     Error, Value,
     eval::{bounds, text::to_text},
-    meter::Reservation,
+    meter::ScopedReservation,
 };
 
 /// Memory while JSON is parsed and converted: a map allocates at least one tree node in each form.
@@ -26,7 +26,8 @@ pub(in super::super) const FUNCTIONS: &[Function] = &[
     })
     .gives(Kind::MAP),
     Function::new("apoc.convert.toJson", (1, 1), |a, env| {
-        let mut writer = Writer { json: String::new(), memory: Reservation::new(env.meter, TO_JSON), env };
+        let mut writer =
+            Writer { json: String::new(), memory: ScopedReservation::new(env.meter, TO_JSON), env };
         writer.value(&a[0])?;
         let Writer { json, memory, .. } = writer;
         drop(memory);
@@ -77,7 +78,7 @@ fn from_json(json: Json) -> Value {
 /// Charges the text as it grows: a value whose parts are shared can be far smaller than its JSON.
 struct Writer<'a, 'e> {
     json: String,
-    memory: Reservation<'a>,
+    memory: ScopedReservation<'a>,
     env: &'a Environment<'e>,
 }
 

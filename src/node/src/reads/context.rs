@@ -1,4 +1,4 @@
-//! How a read is to be made, as every part of it needs to know.
+//! The settings of a single read.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -24,9 +24,9 @@ pub enum Freshness {
     Eventual,
 }
 
-/// How a read is to be made.
+/// The consistency and routing settings that all parts of one read share.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Terms<'a> {
+pub struct ReadContext<'a> {
     pub freshness: Freshness,
     pub mode: ReadMode,
     pub place: ReadPlace,
@@ -52,7 +52,7 @@ fn lock(basis: &Mutex<Basis>) -> MutexGuard<'_, Basis> {
     basis.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Terms<'_> {
+impl ReadContext<'_> {
     /// The same for a partition that the index of the entity's is not of.
     pub(crate) fn elsewhere(self) -> Self {
         match (self.freshness, self.session) {
@@ -92,7 +92,7 @@ impl Terms<'_> {
         }
     }
 
-    /// The terms for the node that a read of a partition is passed on to.
+    /// The settings for the node to which a partition's read is forwarded.
     pub(crate) fn to_wire(self, partition: PartitionId) -> v1::ReadOptions {
         let (consistency, min_index) = match self.freshness {
             Freshness::Strong => (v1::Consistency::Strong, 0),
@@ -112,9 +112,9 @@ impl Terms<'_> {
     }
 }
 
-/// What a caller wants, and what is found out about the answer.
+/// A caller's read settings, and the staleness that the read turns out to have.
 #[derive(Debug, Default)]
-pub struct Wanted {
+pub struct ReadRequest {
     freshness: Freshness,
     mode: ReadMode,
     place: ReadPlace,
@@ -124,8 +124,8 @@ pub struct Wanted {
     basis: Mutex<Basis>,
 }
 
-impl Wanted {
-    /// What a request says of how it is to be read.
+impl ReadRequest {
+    /// Takes the settings from a request's fields.
     pub fn of_wire(
         options: Option<v1::ReadOptions>,
         partition: impl FnOnce(u32) -> Result<PartitionId, ClusterError>,
@@ -155,9 +155,9 @@ impl Wanted {
         })
     }
 
-    /// The terms that the parts of the read are made by.
-    pub fn terms(&self) -> Terms<'_> {
-        Terms {
+    /// The context for the parts of the read.
+    pub fn context(&self) -> ReadContext<'_> {
+        ReadContext {
             freshness: self.freshness,
             mode: self.mode,
             place: self.place,
@@ -183,7 +183,7 @@ impl Wanted {
     }
 }
 
-impl From<ReadOptions> for Wanted {
+impl From<ReadOptions> for ReadRequest {
     fn from(ReadOptions { consistency, mode, place }: ReadOptions) -> Self {
         let (freshness, session) = match consistency {
             Consistency::Strong => (Freshness::Strong, None),

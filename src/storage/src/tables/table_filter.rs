@@ -1,7 +1,7 @@
-//! Which of the newest tables may hold a row.
+//! Bloom filters over the newest tables.
 //!
-//! Most rows that a state machine looks for are in none of them, or in one. A few looks into memory say so, instead of one
-//! into the filter of each of these tables, which has to be found among the blocks of the cache first.
+//! Most rows that a state machine looks for are in none of them, or in one. A few memory accesses tell which, where
+//! each table's own filter would first need a lookup in the block cache.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,13 +16,13 @@ const FLUSHES: usize = 4;
 const BITS_PER_ROW: u32 = 6;
 
 /// A bloom filter that looks into one cache line for a key. Rows are only ever added, and by one flush at a time.
-struct Sieve(Box<[Line]>);
+struct TableFilter(Box<[Line]>);
 
 #[derive(Default)]
 #[repr(align(64))]
 struct Line([AtomicU64; 8]);
 
-impl Sieve {
+impl TableFilter {
     fn new(bytes: usize) -> Self {
         Self((0..(bytes / size_of::<Line>()).max(1)).map(|_| Line::default()).collect())
     }
@@ -51,7 +51,7 @@ impl Sieve {
 
 /// The rows of a few flushes, and the tables that they became.
 pub(super) struct Part {
-    rows: Sieve,
+    rows: TableFilter,
     tables: Mutex<(usize, BTreeSet<u64>)>,
 }
 
@@ -88,13 +88,13 @@ impl Newest {
         if let Some(part) = parts.last().filter(has_room) {
             return Arc::clone(part);
         }
-        let part = Arc::new(Part { rows: Sieve::new(self.part_bytes), tables: Mutex::default() });
+        let part = Arc::new(Part { rows: TableFilter::new(self.part_bytes), tables: Mutex::default() });
         parts.push(Arc::clone(&part));
         part
     }
 
     /// What is known of these tables, which are all that are newest.
-    pub(super) fn sift(&self, tables: &BTreeSet<u64>) -> Sifted {
+    pub(super) fn sift(&self, tables: &BTreeSet<u64>) -> FilteredTables {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         let mut known = BTreeMap::new();
         let last = parts.last().cloned();
@@ -105,14 +105,14 @@ impl Newest {
             // The last one may be of use to a flush that is under way.
             !ids.is_empty() || last.as_ref().is_some_and(|last| Arc::ptr_eq(last, part))
         });
-        Sifted(known)
+        FilteredTables(known)
     }
 }
 
 /// The newest tables that were flushed since the store was opened, with their rows.
-pub(super) struct Sifted(BTreeMap<u64, Arc<Part>>);
+pub(super) struct FilteredTables(BTreeMap<u64, Arc<Part>>);
 
-impl Sifted {
+impl FilteredTables {
     /// Gives runs of tables their filters. The order stays.
     pub(super) fn sort<R>(&self, runs: impl Iterator<Item = (impl Iterator<Item = u64>, R)>) -> Runs<R> {
         let same = |one: Option<&Arc<Part>>, other: Option<&Arc<Part>>| {
@@ -152,7 +152,7 @@ mod tests {
         xxhash_rust::xxh3::xxh3_64(&number.to_le_bytes())
     }
 
-    impl Sifted {
+    impl FilteredTables {
         fn may_hold(&self, run: &[u64], hash: u64) -> bool {
             self.sort([(run.iter().copied(), ())].into_iter()).that_may_hold(hash).next().is_some()
         }
@@ -160,10 +160,10 @@ mod tests {
 
     #[test]
     fn what_was_added_is_found_and_hardly_anything_else() {
-        let sieve = Sieve::new(16 << 10);
-        (0..10_000).map(hash).for_each(|hash| sieve.add(hash));
-        assert!((0..10_000).map(hash).all(|hash| sieve.may_hold(hash)));
-        let wrong = (10_000..20_000).map(hash).filter(|&hash| sieve.may_hold(hash)).count();
+        let table_filter = TableFilter::new(16 << 10);
+        (0..10_000).map(hash).for_each(|hash| table_filter.add(hash));
+        assert!((0..10_000).map(hash).all(|hash| table_filter.may_hold(hash)));
+        let wrong = (10_000..20_000).map(hash).filter(|&hash| table_filter.may_hold(hash)).count();
         assert!(wrong < 500, "{wrong} of 10,000");
     }
 

@@ -10,14 +10,14 @@ use super::{
     super::{
         error::Error,
         eval::{Overlay, put},
-        meter::{Holding, Meter, node_bytes, relationship_bytes},
+        meter::{MemoryReservation, Meter, node_bytes, relationship_bytes},
         parser::ast::OnError,
         plan::{Batches, Consumer, Slot},
         value::Value,
     },
     BATCH, DynContext, Output, Pipeline, Row, Run, STEP_WORK, Stage, State, arguments,
+    context::EntityIds,
     rows::row_count,
-    session::EntityIds,
 };
 
 const NAME: &str = "CALL { } IN TRANSACTIONS";
@@ -28,7 +28,7 @@ const ATTEMPTS: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Batching {
     input: VecDeque<Row>,
-    input_memory: Holding,
+    input_memory: MemoryReservation,
     /// Rows that later clauses get after the last batch.
     withheld: Vec<Row>,
     has_begun: bool,

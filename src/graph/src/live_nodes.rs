@@ -1,7 +1,7 @@
-//! Which nodes live, without looking into the store.
+//! A cache of live nodes.
 //!
-//! A new edge needs nothing of its source but that it lives, and in which life. Most nodes are in their first one, and those
-//! are remembered here, in a few bytes each. Whoever is not remembered is looked up.
+//! A new edge needs only the generation of its source, which must be live. Most nodes are in their first generation, and those
+//! are cached in a few bytes each. A miss reads the store.
 
 use std::{
     fmt,
@@ -13,24 +13,24 @@ use std::{
 
 use crate::Cid;
 
-/// Nodes that share a place: one cache line.
+/// Entries of a bucket: one cache line.
 const BUCKET: usize = 4;
-/// Where nobody says how many a state machine may remember.
+/// The size of a cache that is not shared.
 const BYTES_ALONE: usize = 64 << 10;
 
-/// Remembers nodes for any number of state machines; the more there are of, the sooner one is forgotten.
-pub struct LivingNodes {
+/// The memory that the live-node caches of all state machines share.
+pub struct SharedLiveNodes {
     buckets: Mutex<Buckets>,
     machines: AtomicU64,
 }
 
-impl fmt::Debug for LivingNodes {
+impl fmt::Debug for SharedLiveNodes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LivingNodes").field("machines", &self.machines).finish_non_exhaustive()
+        f.debug_struct("SharedLiveNodes").field("machines", &self.machines).finish_non_exhaustive()
     }
 }
 
-/// Zero is nobody.
+/// Zero marks an empty slot.
 #[derive(Clone, Default)]
 #[repr(align(64))]
 struct Bucket([u128; BUCKET]);
@@ -41,7 +41,7 @@ struct Buckets {
     most: usize,
 }
 
-impl LivingNodes {
+impl SharedLiveNodes {
     /// Takes this much memory at most, and less while there are few nodes.
     pub fn new(bytes: usize) -> Self {
         let most = (bytes / size_of::<Bucket>()).max(1);
@@ -89,15 +89,15 @@ impl Buckets {
     }
 }
 
-/// What one state machine remembers. A clone remembers nothing: it may go another way.
-pub(super) struct Living {
-    shared: Arc<LivingNodes>,
+/// One state machine's cache of live nodes. A clone starts empty, because its state may diverge.
+pub(super) struct LiveNodeCache {
+    shared: Arc<SharedLiveNodes>,
     /// Tells this machine's nodes from those of all others, one that had the same group before included.
     machine: u64,
 }
 
-impl Living {
-    pub(super) fn new(shared: Arc<LivingNodes>) -> Self {
+impl LiveNodeCache {
+    pub(super) fn new(shared: Arc<SharedLiveNodes>) -> Self {
         let machine = shared.machines.fetch_add(1, Relaxed);
         Self { shared, machine }
     }
@@ -111,18 +111,18 @@ impl Living {
         u128::from_le_bytes(*blake3::hash(&input).as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
 
-    /// Whether a node is known to be in its first life.
+    /// Whether a node is known to be in its first generation.
     pub(super) fn holds(&self, node: Cid) -> bool {
         let name = self.name(node);
         self.shared.lock().bucket(name).contains(&name)
     }
 
-    /// A node is in its first life.
+    /// A node is in its first generation.
     pub(super) fn add(&self, node: Cid) {
         self.shared.lock().add(self.name(node));
     }
 
-    /// A node's first life ended.
+    /// A node's first generation ended.
     pub(super) fn remove(&self, node: Cid) {
         let name = self.name(node);
         let mut buckets = self.shared.lock();
@@ -133,21 +133,21 @@ impl Living {
     }
 }
 
-impl Default for Living {
+impl Default for LiveNodeCache {
     fn default() -> Self {
-        Self::new(Arc::new(LivingNodes::new(BYTES_ALONE)))
+        Self::new(Arc::new(SharedLiveNodes::new(BYTES_ALONE)))
     }
 }
 
-impl Clone for Living {
+impl Clone for LiveNodeCache {
     fn clone(&self) -> Self {
         Self::new(Arc::clone(&self.shared))
     }
 }
 
-impl fmt::Debug for Living {
+impl fmt::Debug for LiveNodeCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Living")
+        f.write_str("LiveNodeCache")
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn nodes_are_remembered_until_their_first_life_ends() {
-        let living = Living::new(Arc::new(LivingNodes::new(1 << 20)));
+        let living = LiveNodeCache::new(Arc::new(SharedLiveNodes::new(1 << 20)));
         (0..10_000).map(node).for_each(|node| living.add(node));
         let remembered = (0..10_000).map(node).filter(|&node| living.holds(node)).count();
         assert!(remembered > 9_000, "{remembered}");
@@ -172,8 +172,8 @@ mod tests {
 
     #[test]
     fn more_nodes_than_there_is_room_for_drive_others_out() {
-        let shared = Arc::new(LivingNodes::new(64 << 10));
-        let living = Living::new(Arc::clone(&shared));
+        let shared = Arc::new(SharedLiveNodes::new(64 << 10));
+        let living = LiveNodeCache::new(Arc::clone(&shared));
         (0..100_000).map(node).for_each(|node| living.add(node));
         assert!(living.holds(node(99_999)));
         assert_eq!(shared.lock().all.len(), 1024);
@@ -181,15 +181,15 @@ mod tests {
 
     #[test]
     fn state_machines_do_not_share_nodes() {
-        let first = Living::default();
+        let first = LiveNodeCache::default();
         first.add(node(1));
-        let (second, clone) = (Living::new(Arc::clone(&first.shared)), first.clone());
+        let (second, clone) = (LiveNodeCache::new(Arc::clone(&first.shared)), first.clone());
         assert!(first.holds(node(1)) && !second.holds(node(1)) && !clone.holds(node(1)));
     }
 
     #[test]
     fn a_cid_that_differs_in_one_bit_is_not_found() {
-        let first = Living::default();
+        let first = LiveNodeCache::default();
         let second = first.clone();
         first.add(node(1));
         for bit in 0..256 {

@@ -1,9 +1,9 @@
-//! Members compare their states in the background.
+//! Background consistency checks between replicas.
 //!
 //! From time to time the leader of a partition enters a marker into its log. Each replica remembers the digest that its
 //! state machine keeps there, and the leader asks for it; no row is read. A replica that holds another state than a
 //! majority is told so. Its node asks the others itself, takes the replica out of service as a damaged one, and has it
-//! replaced ([`super::healing`]). Where no state has a majority nothing is replaced.
+//! replaced ([`super::replica_repair`]). Where no state has a majority nothing is replaced.
 //!
 //! Where nothing was appended behind the last marker there is no new one, so groups that hibernate are not woken.
 
@@ -21,7 +21,7 @@ use kotoba_db_cluster_proto::v1;
 use kotoba_graph::Command as Entry;
 use kotoba_node::{
     handle::{Command, of_request, status::GroupFault},
-    routing::Coordinator,
+    routing::Router,
     state::views::BACKGROUND,
 };
 use kotoba_rpc::{
@@ -37,7 +37,7 @@ use super::Services;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// Compares the replicas of the partitions that this node leads, one partition after the other.
-pub(crate) struct Comparing {
+pub(crate) struct ConsistencyChecker {
     services: Services,
     /// In this time each partition has its turn.
     interval: Duration,
@@ -54,7 +54,7 @@ struct Compared {
 
 type Digests = BTreeMap<ReplicaId, u128>;
 
-impl Comparing {
+impl ConsistencyChecker {
     /// Where the interval is zero, nothing is ever compared.
     pub(crate) fn new(services: &Services, interval: Duration) -> Self {
         let services = services.clone();
@@ -79,14 +79,14 @@ impl Comparing {
             last = next.copied();
             if let Ok(serving) = self.services.serving() {
                 let disputed = i64::try_from(self.disputed.len()).unwrap_or(i64::MAX);
-                serving.coordinator.handle.shared.metrics.disputed.set(disputed);
+                serving.router.handle.shared.metrics.disputed.set(disputed);
             }
         }
     }
 
     async fn compare(&mut self, partition: PartitionId) -> Result<(), ClusterError> {
-        let coordinator = &self.services.serving()?.coordinator;
-        let handle = &coordinator.handle;
+        let router = &self.services.serving()?.router;
+        let handle = &router.handle;
         // As long as a member may be of a version that does not know these markers the level is lower.
         if handle.shared.level() < FeatureLevel::CONTENTS {
             return Ok(());
@@ -98,9 +98,9 @@ impl Comparing {
         let known = self.compared.remove(&partition).filter(|known| applied == Some(known.marker));
         let mut compared = match known {
             Some(known) => known,
-            None => Compared { marker: enter_marker(coordinator, partition).await?, digests: Digests::new() },
+            None => Compared { marker: enter_marker(router, partition).await?, digests: Digests::new() },
         };
-        let comparison = Comparison { coordinator, members, partition, marker: compared.marker };
+        let comparison = Comparison { router, members, partition, marker: compared.marker };
         comparison.ask(&mut compared.digests).await;
         let verdict = judge(&members.replicas, &compared.digests);
         if verdict != Verdict::Disputed {
@@ -130,10 +130,10 @@ impl Comparing {
 }
 
 /// Has the members remember what they hold.
-async fn enter_marker(coordinator: &Coordinator, partition: PartitionId) -> Result<Index, ClusterError> {
-    let proposing = coordinator.handle.propose(partition.group(), Entry::Verify(BACKGROUND).encode());
+async fn enter_marker(router: &Router, partition: PartitionId) -> Result<Index, ClusterError> {
+    let proposing = router.handle.propose(partition.group(), Entry::Verify(BACKGROUND).encode());
     let slow = |_| ClusterError::new(ErrorCode::Unavailable, "its marker is not committed in time");
-    let applied = timeout(coordinator.deadline, proposing).await.map_err(slow)?;
+    let applied = timeout(router.deadline, proposing).await.map_err(slow)?;
     Ok(applied.map_err(|error| of_request(error, partition))?.index)
 }
 
@@ -146,7 +146,7 @@ enum Is {
 
 /// The replicas of a partition at a marker.
 struct Comparison<'a> {
-    coordinator: &'a Coordinator,
+    router: &'a Router,
     members: &'a GroupDescriptor,
     partition: PartitionId,
     marker: Index,
@@ -169,14 +169,14 @@ impl Comparison<'_> {
     }
 
     async fn digest_of(&self, place: &ReplicaPlace, is: Is) -> Result<u128, ClusterError> {
-        let Self { coordinator, partition, marker, .. } = self;
-        if place.peer == coordinator.handle.shared.peer {
-            return own_digest(coordinator, *partition, *marker);
+        let Self { router, partition, marker, .. } = self;
+        if place.peer == router.handle.shared.peer {
+            return own_digest(router, *partition, *marker);
         }
         let away = || ClusterError::new(ErrorCode::Unavailable, "its node is not connected");
-        let address = coordinator.routing.address(place.peer);
-        let address = address.filter(|_| coordinator.peers.is_connected(place.peer)).ok_or_else(away)?;
-        let mut client = coordinator.channels.cluster(&address)?;
+        let address = router.routing.address(place.peer);
+        let address = address.filter(|_| router.peers.is_connected(place.peer)).ok_or_else(away)?;
+        let mut client = router.channels.cluster(&address)?;
         let request = v1::VerifyDigestRequest {
             partition: partition.0,
             log_index: marker.0,
@@ -184,19 +184,15 @@ impl Comparison<'_> {
             differs: is == Is::Wrong,
         };
         let call = |request| async move { client.verify_digest(request).await };
-        let told = net::within(coordinator.deadline, request, call).await;
+        let told = net::within(router.deadline, request, call).await;
         let told = told.map_err(|status| errors::of_status(&status))?.into_inner();
         u128::from_str_radix(&told.digest, 16).map_err(|_| errors::malformed("a node tells no digest"))
     }
 }
 
 /// The digest of this node's replica at a marker.
-fn own_digest(
-    coordinator: &Coordinator,
-    partition: PartitionId,
-    marker: Index,
-) -> Result<u128, ClusterError> {
-    let hint = coordinator.handle.hint(partition.group());
+fn own_digest(router: &Router, partition: PartitionId, marker: Index) -> Result<u128, ClusterError> {
+    let hint = router.handle.hint(partition.group());
     hint.filter(|hint| hint.fault().is_none()).and_then(|hint| hint.digest_at(marker)).ok_or_else(|| {
         let what = format!("this node knows no digest of partition {} at index {marker}", partition.0);
         ClusterError::new(ErrorCode::NotFound, what)
@@ -207,7 +203,7 @@ impl Services {
     /// The partitions that this node leads, in order.
     fn led(&self) -> Vec<PartitionId> {
         let Ok(serving) = self.serving() else { return Vec::new() };
-        let hints = serving.coordinator.handle.shared.hints.read().expect("no holder of this lock panics");
+        let hints = serving.router.handle.shared.hints.read().expect("no holder of this lock panics");
         let led = hints.iter().filter(|(_, hint)| hint.leads());
         led.filter_map(|(&group, _)| PartitionId::of_group(group)).collect()
     }
@@ -217,15 +213,14 @@ impl Services {
         &self,
         request: v1::VerifyDigestRequest,
     ) -> Result<v1::VerifyDigestResponse, ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        let (partition, marker) =
-            (coordinator.checked_partition(request.partition)?, Index(request.log_index));
-        let applying = coordinator.handle.wait_applied(partition.group(), marker);
-        let Ok(applied) = timeout(coordinator.deadline, applying).await else {
+        let router = &self.serving()?.router;
+        let (partition, marker) = (router.checked_partition(request.partition)?, Index(request.log_index));
+        let applying = router.handle.wait_applied(partition.group(), marker);
+        let Ok(applied) = timeout(router.deadline, applying).await else {
             return Ok(v1::VerifyDigestResponse::default());
         };
         applied.map_err(|error| of_request(error, partition))?;
-        let digest = own_digest(coordinator, partition, marker)?;
+        let digest = own_digest(router, partition, marker)?;
         if request.differs {
             self.check_own(partition, marker).await?;
         }
@@ -235,13 +230,13 @@ impl Services {
     /// Takes this node's replica out of service where it holds another state than a majority. Whoever says that it does
     /// is not believed: the others are asked.
     async fn check_own(&self, partition: PartitionId, marker: Index) -> Result<(), ClusterError> {
-        let coordinator = &self.serving()?.coordinator;
-        let (handle, meta) = (&coordinator.handle, coordinator.handle.meta());
+        let router = &self.serving()?.router;
+        let (handle, meta) = (&router.handle, router.handle.meta());
         let members = meta.map.group(partition.group()).filter(|members| members.is_settled());
         let Some(members) = members else { return Ok(()) };
         let Some(replica) = members.replica_at(handle.shared.peer) else { return Ok(()) };
         let mut digests = Digests::new();
-        Comparison { coordinator, members, partition, marker }.ask(&mut digests).await;
+        Comparison { router, members, partition, marker }.ask(&mut digests).await;
         let verdict = judge(&members.replicas, &digests);
         if !matches!(verdict, Verdict::Wrong(wrong) if wrong.contains(&replica)) {
             return Ok(());

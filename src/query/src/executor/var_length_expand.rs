@@ -1,4 +1,4 @@
-//! Follows relationships over many steps: all ways of one length at a time, with one question for each step.
+//! Variable-length expansion: all paths of one length at a time, with one read for each step.
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use super::{
         error::Error,
         eval::{Environment, Memo, Overlay},
         graph::{DynGraph, Schema},
-        meter::{Holding, Meter},
+        meter::{MemoryReservation, Meter},
         notification::{NOTIFICATIONS_MAX, Notification},
         plan::{Annotation, Operator},
         projection::Projection,
@@ -28,15 +28,15 @@ const BATCH_VALUES: usize = 64 * BATCH;
 
 /// A graph, and a statement's run over it.
 #[derive(Debug)]
-pub(crate) struct Session<G: ?Sized> {
+pub(crate) struct ExecutionContext<G: ?Sized> {
     pub(crate) run: Run,
     pub(crate) graph: G,
 }
 
 /// What the operators run on, whatever the type of the graph.
-pub(crate) type DynContext<'graph> = Session<dyn DynGraph + 'graph>;
+pub(crate) type DynContext<'graph> = ExecutionContext<dyn DynGraph + 'graph>;
 
-impl<G: DynGraph> Session<G> {
+impl<G: DynGraph> ExecutionContext<G> {
     pub(crate) fn as_dyn(&mut self) -> &mut DynContext<'_> {
         self
     }
@@ -50,7 +50,7 @@ pub(crate) struct Run {
     pub(crate) counters: Counters,
     pub(crate) notifications: Vec<Notification>,
     pub(crate) overlay: Overlay,
-    pub(super) overlay_memory: Holding,
+    pub(super) overlay_memory: MemoryReservation,
     pub(super) pending: PendingDeletes,
     pub(crate) meter: Meter,
     /// Rows that stages pass on at a time.
@@ -88,7 +88,7 @@ impl Run {
             counters: Counters::default(),
             notifications: Vec::new(),
             overlay: Overlay::default(),
-            overlay_memory: Holding::default(),
+            overlay_memory: MemoryReservation::default(),
             pending: PendingDeletes::default(),
             meter,
             batch: (BATCH_VALUES / width.max(1)).clamp(1, bound!(BATCH, 2)),

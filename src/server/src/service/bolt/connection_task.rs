@@ -1,4 +1,4 @@
-//! The bytes of one connection, and how long they may take.
+//! A Bolt connection's I/O and timeouts.
 //!
 //! The connection's task polls its own requests, so a short statement costs no task switch. When the scheduler detaches such a
 //! poll, a second task takes the connection over until the poll returns: it sends keep-alives, and cancels on RESET or hang-up.
@@ -91,7 +91,7 @@ pub(super) async fn serve(
         connection.set_routed_silence_max(ROUTED_SILENCE);
     }
     let custody = Arc::default();
-    let talk = Talk {
+    let connection_task = ConnectionTask {
         socket,
         connection,
         guest,
@@ -106,7 +106,7 @@ pub(super) async fn serve(
         heard: Instant::now(),
         commit_abandoned_at: None,
     };
-    Box::new(talk).run(&custody, closing).await
+    Box::new(connection_task).run(&custody, closing).await
 }
 
 fn connection(guest: &Guest, silence_max: Option<Duration>) -> Connection {
@@ -127,9 +127,9 @@ fn connection(guest: &Guest, silence_max: Option<Duration>) -> Connection {
 struct Custody(Mutex<Option<Holder>>);
 
 enum Holder {
-    Parked(Box<Talk>),
+    Parked(Box<ConnectionTask>),
     /// A task that gives it back when the sender is dropped, unless the connection has ended.
-    Task(oneshot::Sender<()>, JoinSet<io::Result<Box<Talk>>>),
+    Task(oneshot::Sender<()>, JoinSet<io::Result<Box<ConnectionTask>>>),
 }
 
 impl Custody {
@@ -139,9 +139,9 @@ impl Custody {
 
     fn hand_over(&self) {
         let holder = match self.replace(None) {
-            Some(Holder::Parked(talk)) => {
+            Some(Holder::Parked(connection_task)) => {
                 let ((recall, recalled), mut task) = (oneshot::channel(), JoinSet::new());
-                task.spawn(talk.attend(recalled));
+                task.spawn(connection_task.attend(recalled));
                 Some(Holder::Task(recall, task))
             }
             other => other,
@@ -153,7 +153,7 @@ impl Custody {
 /// What came of a request, and what is open after it.
 type Outcome = Result<(Box<Requests>, Done), Error>;
 
-struct Talk {
+struct ConnectionTask {
     socket: Box<dyn Socket>,
     connection: Connection,
     guest: Arc<Guest>,
@@ -176,7 +176,7 @@ struct Talk {
     commit_abandoned_at: Option<Instant>,
 }
 
-impl Talk {
+impl ConnectionTask {
     async fn run(mut self: Box<Self>, custody: &Custody, mut closing: Receiver<bool>) -> io::Result<()> {
         let mut closing = pin!(closing.changed());
         let mut buffer = vec![0; INPUT_BYTES];
@@ -229,8 +229,8 @@ impl Talk {
         let mut work = self.work.take().expect("there is work");
         custody.replace(Some(Holder::Parked(self)));
         let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
-        let (mut talk, is_waiting) = match custody.replace(None).expect("it was parked") {
-            Holder::Parked(talk) => (talk, polled.is_pending()),
+        let (mut connection_task, is_waiting) = match custody.replace(None).expect("it was parked") {
+            Holder::Parked(connection_task) => (connection_task, polled.is_pending()),
             Holder::Task(recall, mut task) => {
                 drop(recall);
                 (task.join_next().await.expect("it was spawned")??, false)
@@ -238,11 +238,11 @@ impl Talk {
         };
         match polled {
             // A RESET has answered the request meanwhile.
-            _ if talk.runner.is_none() => {}
-            Poll::Ready(outcome) => talk.tell(outcome).await?,
-            Poll::Pending => talk.work = Some(work),
+            _ if connection_task.runner.is_none() => {}
+            Poll::Ready(outcome) => connection_task.tell(outcome).await?,
+            Poll::Pending => connection_task.work = Some(work),
         }
-        Ok((talk, is_waiting))
+        Ok((connection_task, is_waiting))
     }
 
     /// Serves the client while the connection's own task computes.

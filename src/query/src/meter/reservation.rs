@@ -15,7 +15,7 @@ use super::{
 
 /// The bytes charged by one operator, until it releases them or is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Holding {
+pub(crate) struct MemoryReservation {
     bytes: usize,
     /// Addresses of shared allocations that are charged already.
     charged: HashSet<usize>,
@@ -23,7 +23,7 @@ pub(crate) struct Holding {
     abandoned: Option<Arc<AtomicUsize>>,
 }
 
-impl Drop for Holding {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         if let Some(abandoned) = self.abandoned.as_ref().filter(|_| self.bytes > 0) {
             abandoned.fetch_add(self.bytes, Relaxed);
@@ -31,7 +31,7 @@ impl Drop for Holding {
     }
 }
 
-impl Holding {
+impl MemoryReservation {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -98,13 +98,13 @@ impl Holding {
 
 /// The bytes charged for a value under construction, until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Reservation<'a> {
+pub(crate) struct ScopedReservation<'a> {
     meter: &'a Meter,
     holder: &'a str,
     bytes: usize,
 }
 
-impl<'a> Reservation<'a> {
+impl<'a> ScopedReservation<'a> {
     pub(crate) fn new(meter: &'a Meter, holder: &'a str) -> Self {
         Self { meter, holder, bytes: 0 }
     }
@@ -116,7 +116,7 @@ impl<'a> Reservation<'a> {
     }
 }
 
-impl Drop for Reservation<'_> {
+impl Drop for ScopedReservation<'_> {
     fn drop(&mut self) {
         self.meter.release(self.bytes);
     }

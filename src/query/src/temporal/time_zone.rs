@@ -13,17 +13,17 @@ use crate::{DateTime, LocalDateTime, Zone, excerpt::excerpt};
 /// No place on Earth is further from UTC, in seconds.
 const FURTHEST: i32 = 18 * 3600;
 
-/// A place that tells a time.
+/// A fixed offset, or a zone of the time zone database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum TimeZone {
     /// At an offset from UTC, in seconds east of Greenwich.
     Offset(i32),
-    /// In a zone of the time zone database. The offset is the one to prefer where clocks are set back, so that they
-    /// tell a time twice.
+    /// In a zone of the time zone database. The offset is the one to prefer for a local time
+    /// that is ambiguous.
     Zone(Arc<str>, Option<i32>),
 }
 
-impl From<&DateTime> for Place {
+impl From<&DateTime> for TimeZone {
     /// A datetime stored under other zone rules counts as having a fixed offset, which preserves both its instant and its
     /// local time in calculations.
     fn from(instant: &DateTime) -> Self {
@@ -36,7 +36,7 @@ impl From<&DateTime> for Place {
     }
 }
 
-impl Place {
+impl TimeZone {
     /// Reads an offset such as `+01:00`, `GMT+01:00` or `Z`, or the name of a zone.
     pub(super) fn parse(text: &str) -> Result<Self, Problem> {
         if text.eq_ignore_ascii_case("z") {
@@ -67,8 +67,8 @@ impl Place {
         in_range(DateTime { seconds, nanoseconds, zone })
     }
 
-    /// The instant when clocks here tell this time. Where they are set forward past it, it is as much later; where they
-    /// tell it twice, it is the first, unless this place prefers the second.
+    /// The instant of a local time. In a gap it is later by the length of the gap; in an overlap it is the first,
+    /// unless the preferred offset is that of the second.
     pub(super) fn instant(&self, local: LocalDateTime) -> Result<DateTime, Problem> {
         let (name, preferred) = match self {
             Self::Offset(offset) => {

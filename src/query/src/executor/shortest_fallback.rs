@@ -1,4 +1,4 @@
-//! The shortest paths that meet conditions which the shortest of all do not: every path is tried, one length after the other.
+//! The exhaustive fallback of a shortest-path search whose predicate rejects the shortest paths. It tries one length after the other.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Damage heals by itself: a node asks for new replicas in the place of its damaged ones.
+//! Replica repair: a node requests replacements for its damaged replicas.
 //!
 //! It is refused as long as the others cannot do without what the damaged replica may still hold
 //! ([`do_repair_replica`](Services::do_repair_replica)), and asks again. A node hears of its new replicas as a
@@ -36,15 +36,15 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Names no partition: a program that does not know the metadata beside it refuses the request.
 const NO_PARTITION: u32 = u32::MAX;
 
-/// Asks for new replicas as long as the node runs.
-pub(crate) struct Healing {
+/// Requests replacements for this node's damaged replicas.
+pub(crate) struct ReplicaRepair {
     services: Services,
     introduction: v1::JoinRequest,
     /// Replicas that were replaced. The node may not have heard of it yet.
     replaced: BTreeMap<GroupId, ReplicaId>,
 }
 
-impl Healing {
+impl ReplicaRepair {
     pub(crate) fn new(services: &Services, identity: &Identity, membership: &Membership) -> Self {
         let (node_id, address) = (identity.node_id(), services.address());
         let (cluster, level) = (membership.cluster_id, FeatureLevel::CURRENT);
@@ -83,7 +83,7 @@ impl Healing {
     /// group's the node would not hear of the others'.
     fn damaged(&self) -> Vec<(GroupId, ReplicaId)> {
         let Ok(serving) = self.services.serving() else { return Vec::new() };
-        let handle = &serving.coordinator.handle;
+        let handle = &serving.router.handle;
         let is_damaged = |group: GroupId| {
             handle.hint(group).is_some_and(|hint| hint.fault().is_some_and(|fault| fault.is_damage()))
         };
@@ -101,7 +101,7 @@ impl Healing {
     fn count(&mut self, group: GroupId, replica: ReplicaId) {
         self.replaced.insert(group, replica);
         if let Ok(serving) = self.services.serving() {
-            serving.coordinator.handle.shared.metrics.replaced.inc();
+            serving.router.handle.shared.metrics.replaced.inc();
         }
     }
 
@@ -116,12 +116,12 @@ impl Healing {
             let request = v1::RepairReplicaRequest { node_id, partition };
             return self.services.do_repair_replica(request, None, Hop::First).await.map(drop);
         }
-        let coordinator = &self.services.serving()?.coordinator;
-        let (meta, own) = (coordinator.handle.meta(), coordinator.handle.shared.peer);
+        let router = &self.services.serving()?.router;
+        let (meta, own) = (router.handle.meta(), router.handle.shared.peer);
         let mut last = ClusterError::NoLeader;
         for (_, member) in meta.active().filter(|(peer, _)| *peer != own) {
             let request = v1::RepairReplicaRequest { node_id: node_id.clone(), partition: NO_PARTITION };
-            let told = match coordinator.channels.cluster(&member.address) {
+            let told = match router.channels.cluster(&member.address) {
                 Ok(client) => self.ask(client, request, replica).await,
                 Err(error) => Err(error),
             };
@@ -140,7 +140,7 @@ impl Healing {
         request: v1::RepairReplicaRequest,
         replica: ReplicaId,
     ) -> Result<MetaGroup, ClusterError> {
-        let coordinator = &self.services.serving()?.coordinator;
+        let router = &self.services.serving()?.router;
         let (mut repairing, mut telling) = (client.clone(), client);
         let repair = |mut request: Request<_>| async move {
             name_meta_replica(&mut request, Some(replica));
@@ -148,13 +148,12 @@ impl Healing {
         };
         let tell = |request| async move { telling.join_cluster(request).await };
         let refused = |status| errors::of_status(&status);
-        net::within(coordinator.deadline, request, repair).await.map_err(refused)?;
-        let told =
-            net::within(coordinator.deadline, self.introduction.clone(), tell).await.map_err(refused)?;
+        net::within(router.deadline, request, repair).await.map_err(refused)?;
+        let told = net::within(router.deadline, self.introduction.clone(), tell).await.map_err(refused)?;
         let unreadable =
             |error| errors::malformed(format!("the meta group's state is not readable: {error}"));
         let meta = MetaGroup::decode(&told.into_inner().meta_state).map_err(unreadable)?;
-        let own = coordinator.handle.shared.peer;
+        let own = router.handle.shared.peer;
         let is_new = |living: ReplicaId| living != replica;
         if meta.state().map.group(GroupId::META).and_then(|group| group.living_at(own)).is_some_and(is_new) {
             return Ok(meta);
@@ -165,7 +164,7 @@ impl Healing {
     /// Goes on from another node's word. Durable first: a restart must not take the new replica for the old one.
     async fn adopt(&self, meta: MetaGroup, identity: &mut Identity) -> Result<(), ClusterError> {
         identity.follow_anew(meta.encode())?;
-        let handle = &self.services.serving()?.coordinator.handle;
+        let handle = &self.services.serving()?.router.handle;
         if let Some(meta) = handle.shared.learn_meta(meta) {
             // A node that is stopping begins as it was told.
             let _ = handle.send(Command::AdoptMeta(meta)).await;

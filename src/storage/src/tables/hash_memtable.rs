@@ -1,7 +1,7 @@
-//! Rows in the order in which they came, found by the hash of their keys.
+//! A memtable in insertion order, indexed by the hashes of its keys.
 //!
-//! To keep rows sorted takes several waits for memory with each of them, and most are never read in order before they leave for
-//! the disk. Here a row is appended, and all are sorted once, by the first one who asks.
+//! A sorted insert costs several cache misses, and most rows are not scanned before they are flushed. Here a row is
+//! appended, and the first scan sorts all of them.
 
 use std::{collections::hash_map::Entry, fmt, sync::OnceLock};
 
@@ -24,9 +24,9 @@ struct Place {
     offset: u16,
 }
 
-/// Rows, no two of whose keys have the same hash.
+/// An unsorted memtable. No two of its keys have the same hash.
 #[derive(Default)]
-pub(super) struct Pile {
+pub(super) struct HashMemtable {
     places: HashMap<u32, Place>,
     records: Records,
     /// With the first bytes of their keys.
@@ -44,7 +44,7 @@ struct Records {
     wasted: usize,
 }
 
-impl fmt::Debug for Pile {
+impl fmt::Debug for HashMemtable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Pile of {} rows", self.places.len())
     }
@@ -54,7 +54,7 @@ pub(super) fn hash(key: &[u8]) -> u32 {
     xxhash_rust::xxh3::xxh3_64(key) as u32
 }
 
-impl Pile {
+impl HashMemtable {
     pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
         Some(self.records.row(*self.places.get(&hash(key))?)).filter(|row| row.key == key)
     }

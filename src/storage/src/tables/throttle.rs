@@ -1,7 +1,7 @@
-//! How fast a merge goes.
+//! Compaction throttling.
 //!
-//! Replicas get the same rows, so they all merge at the same moment. Where processors are scarce that would take most of them from
-//! the clients. So a merge that had to wait for one rests, and the less the more tables wait for it.
+//! Replicas get the same rows, so they all compact at the same moment. With few CPUs that would take most of them from
+//! the clients. So a compaction that had to wait for a CPU pauses: the larger its backlog, the shorter.
 
 use std::{fs, time::Duration};
 
@@ -11,18 +11,18 @@ const STRETCH_ROWS: u32 = 8192;
 const REST_MAX: u32 = 10;
 /// … and at most this, which a store that closes waits for.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// With so many tables beyond those that start a merge there is no pause.
+/// With so many tables beyond those that start a compaction there is no pause.
 pub(super) const OVERDUE_MAX: u32 = 32;
 
-/// The stretch of a merge since its last pause.
+/// Pauses a compaction, by the CPU time that it has used and waited for since its last pause.
 #[derive(Default)]
-pub(super) struct Pace {
+pub(super) struct CompactionThrottle {
     rows: u32,
     before: Option<Times>,
 }
 
-impl Pace {
-    /// Counts a row, and rests where that is due.
+impl CompactionThrottle {
+    /// Counts a row, and pauses where that is due.
     #[expect(clippy::disallowed_methods, reason = "time decides when a merge ends, not what it writes")]
     pub(super) fn step(&mut self, overdue: impl FnOnce() -> u32) {
         self.rows = (self.rows + 1) % STRETCH_ROWS;
@@ -36,7 +36,7 @@ impl Pace {
     }
 }
 
-/// How long a thread has had a processor, and has waited for one. Waiting for the disk is neither.
+/// How long a thread has run on a CPU, and has waited for one. Waiting for the disk is neither.
 #[derive(Clone, Copy)]
 struct Times {
     worked: Duration,

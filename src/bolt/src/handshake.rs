@@ -42,21 +42,21 @@ impl ProtocolError {
     }
 }
 
-/// A greeting, as far as it has arrived.
+/// The bytes of the handshake that have arrived.
 #[derive(Debug, Default)]
-pub(super) struct Greeting {
+pub(super) struct Handshake {
     bytes: [u8; GREETING_BYTES],
     length: usize,
 }
 
-impl Greeting {
-    /// Takes bytes off the front until the greeting is whole. `None`: all are taken, and it is not.
+impl Handshake {
+    /// Takes bytes off the front until the handshake is whole. `None`: all are taken, and it is not.
     pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<Version>, ProtocolError> {
         let (taken, rest) = bytes.split_at(bytes.len().min(GREETING_BYTES - self.length));
         *bytes = rest;
         self.bytes[self.length..self.length + taken.len()].copy_from_slice(taken);
         self.length += taken.len();
-        let (first, offers) = self.bytes.split_first_chunk().expect("a greeting is longer than its magic");
+        let (first, offers) = self.bytes.split_first_chunk().expect("a handshake is longer than its magic");
         if self.length >= MAGIC.len() && *first != MAGIC {
             return Err(match first {
                 _ if HTTP_METHODS.contains(&first) => ProtocolError::Http,
@@ -67,7 +67,7 @@ impl Greeting {
         if self.length < GREETING_BYTES {
             return Ok(None);
         }
-        let offers = offers.try_into().expect("the rest of a greeting are offers");
+        let offers = offers.try_into().expect("the rest of a handshake are offers");
         Version::agreed(offers).map(Some).ok_or(ProtocolError::NoCommonVersion)
     }
 }
@@ -77,9 +77,9 @@ mod tests {
     use super::*;
 
     fn greet(bytes: &[u8], step: usize) -> Result<Option<Version>, ProtocolError> {
-        let mut greeting = Greeting::default();
+        let mut handshake = Handshake::default();
         for mut part in bytes.chunks(step) {
-            if let Some(version) = greeting.next(&mut part)? {
+            if let Some(version) = handshake.next(&mut part)? {
                 return Ok(Some(version));
             }
         }

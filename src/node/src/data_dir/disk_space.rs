@@ -1,4 +1,4 @@
-//! Room on the disk.
+//! Free disk space.
 //!
 //! The log can wait on a full disk and go on; the graph store below the state machines cannot, and stops
 //! for good. So the last bytes of a disk are not used: with less than a reserve free, the log begins no
@@ -14,14 +14,14 @@ use std::{
 use kotoba_runtime::{fs, thread};
 use tokio::time::Instant;
 
-/// Jobs between two looks at a disk that had room.
+/// Jobs between two checks of a disk that had space.
 const JOBS_PER_LOOK: u32 = 16;
 /// How long jobs still pass once the reserve is touched. The store keeps what they change in memory if it must.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Watches the room on the disk of a directory.
+/// Monitors the free space on a directory's disk.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct DiskSpaceMonitor {
     directory: PathBuf,
     reserve_bytes: u64,
     poll_interval: Duration,
@@ -29,7 +29,7 @@ pub(crate) struct Room {
     given_up: AtomicBool,
 }
 
-impl Room {
+impl DiskSpaceMonitor {
     pub(crate) fn new(directory: PathBuf, reserve_bytes: u64, poll_interval: Duration) -> Self {
         Self { directory, reserve_bytes, poll_interval, given_up: AtomicBool::new(false) }
     }
@@ -44,27 +44,27 @@ impl Room {
         self.given_up.store(true, Relaxed);
     }
 
-    /// Where it cannot be told, there is room: using it will tell.
+    /// Free space that cannot be measured counts as enough: a write will report the error.
     pub(crate) fn is_there(&self) -> bool {
         self.given_up.load(Relaxed)
             || fs::free_bytes(&self.directory).map_or(true, |free| free >= self.reserve_bytes)
     }
 }
 
-/// Stands before a thread's jobs and waits for room.
-pub(crate) struct Gate<F, B> {
-    room: std::sync::Arc<Room>,
+/// Blocks a thread's jobs while the disk is at its reserve.
+pub(crate) struct DiskSpaceGuard<F, B> {
+    room: std::sync::Arc<DiskSpaceMonitor>,
     /// Whether what was done before still waits for room, whatever the disk says: a user may have used up a quota.
     is_blocked: B,
-    /// Hears that there is no room (`true`), and that there is again (`false`).
+    /// Called with `true` when the disk is full, and with `false` when it has space again.
     full: F,
     jobs: u32,
     /// Since when it has found no room.
     short_since: Option<Instant>,
 }
 
-impl<F: Fn(bool), B: Fn() -> bool> Gate<F, B> {
-    pub(crate) fn new(room: std::sync::Arc<Room>, is_blocked: B, full: F) -> Self {
+impl<F: Fn(bool), B: Fn() -> bool> DiskSpaceGuard<F, B> {
+    pub(crate) fn new(room: std::sync::Arc<DiskSpaceMonitor>, is_blocked: B, full: F) -> Self {
         Self { room, is_blocked, full, jobs: 0, short_since: None }
     }
 
@@ -102,10 +102,10 @@ mod tests {
     async fn jobs_wait_for_room_and_whoever_cares_is_told() {
         let directory = tempfile::tempdir().expect("there is room for a directory");
         let poll = Duration::from_millis(1);
-        let room = Arc::new(Room::new(directory.path().to_owned(), u64::MAX, poll));
+        let room = Arc::new(DiskSpaceMonitor::new(directory.path().to_owned(), u64::MAX, poll));
         let (told, hears) = mpsc::channel();
         let gives_up = Arc::clone(&room);
-        let mut gate = Gate::new(
+        let mut gate = DiskSpaceGuard::new(
             room,
             || false,
             move |full| {
@@ -119,8 +119,8 @@ mod tests {
         gate.pass().await;
         assert_eq!(hears.try_iter().collect::<Vec<_>>(), [true, false]);
 
-        let room = Arc::new(Room::new(directory.path().to_owned(), 1, poll));
-        let mut open = Gate::new(room, || false, |_| panic!("there is room"));
+        let room = Arc::new(DiskSpaceMonitor::new(directory.path().to_owned(), 1, poll));
+        let mut open = DiskSpaceGuard::new(room, || false, |_| panic!("there is room"));
         for _ in 0..100 {
             open.pass().await;
         }
