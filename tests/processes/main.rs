@@ -16,6 +16,7 @@ mod bolt;
 mod bulk_load;
 mod certificates;
 mod checks;
+mod cli_usage;
 mod cluster_secret;
 mod command;
 mod conflicts;

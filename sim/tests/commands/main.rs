@@ -3,6 +3,7 @@
 mod mock;
 #[cfg(kotoba_mutants)]
 mod mutants;
+mod program;
 
 use std::{
     fs,

@@ -6,7 +6,7 @@ use kotoba_db_cluster::{
     storage::wal::{Disk as _, MemDisk, ReadDisk as _},
 };
 
-use crate::cluster::{Cluster, Journal, config, damage};
+use super::cluster::{Cluster, Journal, config, damage};
 
 const MARKED: [u8; 64] = [4; 64];
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 const SOURCES: [&str; 2] =
-    [include_str!("../src/base/src/limits.rs"), include_str!("../src/consensus/src/placement/mod.rs")];
-const PAGE: &str = include_str!("../docs/limits.md");
+    [include_str!("../../src/base/src/limits.rs"), include_str!("../../src/consensus/src/placement/mod.rs")];
+const PAGE: &str = include_str!("../../docs/limits.md");
 
 /// The value of a constant as the sources write it: a number, a shifted number, or seconds.
 fn value(expression: &str) -> String {

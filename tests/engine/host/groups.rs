@@ -8,7 +8,7 @@ use kotoba_db_cluster::{
     storage::wal::MemDisk,
 };
 
-use crate::cluster::{Journal, config, damage};
+use super::cluster::{Journal, config, damage};
 
 type Opened = (Host<Journal, u32>, Storage<MemDisk>);
 

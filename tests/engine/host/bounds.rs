@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kotoba_db_cluster::{host::*, storage::wal::ReadDisk as _};
 
-use crate::cluster::{Cluster, Journal, config};
+use super::cluster::{Cluster, Journal, config};
 
 fn installs(cluster: &Cluster) -> usize {
     cluster.events.iter().filter(|(_, event)| matches!(event, Event::SnapshotInstalled(..))).count()

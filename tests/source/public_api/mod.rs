@@ -1,7 +1,7 @@
 //! The public API of the workspace's libraries: a golden listing for review, and frozen baselines that it must stay
 //! compatible with.
 //!
-//! `UPDATE_GOLDEN=1 cargo test --no-default-features --test public_api` rewrites the listing, never a baseline. The listing
+//! `UPDATE_GOLDEN=1 cargo test --no-default-features --test source public_api` rewrites the listing, never a baseline. The listing
 //! comes from the source, so it covers every feature without building any. It does not show auto traits (`Send`, `Sync`).
 
 mod cases;

@@ -9,7 +9,7 @@ use syn::{
     Token, TraitItem, parse_quote, punctuated::Punctuated,
 };
 
-use crate::{
+use super::{
     features::{self, Builds},
     modules::{Access, Crate, Id, ROOT, Target, has, is_hidden},
     signature::Printer,

@@ -1,7 +1,7 @@
 //! An embedder's state machine runs unchanged, and its bugs are found.
 
 #[allow(dead_code, reason = "its main function is that of the example")]
-#[path = "../examples/kv.rs"]
+#[path = "../../examples/kv.rs"]
 mod kv;
 
 use std::collections::BTreeMap;

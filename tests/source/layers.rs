@@ -8,7 +8,7 @@ use std::{
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
-const PAGE: &str = include_str!("../ARCHITECTURE.md");
+const PAGE: &str = include_str!("../../ARCHITECTURE.md");
 
 /// The table that begins with `heading`. A row may use the rows that its last cell names; a crate also all that those may use.
 fn table(heading: &str) -> BTreeMap<String, BTreeSet<String>> {

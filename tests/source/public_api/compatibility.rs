@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
+use super::{
     features,
     listing::{self, Facts, REQUIRES},
     modules::Crate,

@@ -92,7 +92,7 @@ fn serve(
 #[test]
 fn the_page_shows_this_code() {
     let bare = |text: &str| text.replace(|c: char| c.is_whitespace() || "{},;".contains(c), "");
-    let blocks: Vec<_> = include_str!("../../docs/embedding.md").split("```rust").skip(1).collect();
+    let blocks: Vec<_> = include_str!("../../../docs/embedding.md").split("```rust").skip(1).collect();
     assert_eq!(blocks.len(), 2);
     for block in blocks {
         assert!(

@@ -1,9 +1,5 @@
 //! Whatever a remote says, and whatever an embedder reports late or twice, no replica panics.
 
-#[allow(dead_code, reason = "each test uses a part of it")]
-#[path = "raft/shell.rs"]
-mod shell;
-
 use std::time::Duration;
 
 use kotoba_db_cluster::raft::{
@@ -14,7 +10,8 @@ use kotoba_db_cluster::raft::{
     VoteAsk, VoteReply, WriteToken,
 };
 use proptest::prelude::*;
-use shell::{Cargo, Entry, Payload, Shell, Wire};
+
+use crate::shell::{self, Cargo, Entry, Payload, Shell, Wire};
 
 const OWN: ReplicaId = ReplicaId(1);
 

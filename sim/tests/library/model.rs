@@ -6,20 +6,20 @@
     reason = "what was explored stands in the test's output"
 )]
 
-#[path = "../examples/model/checker.rs"]
+#[path = "../../examples/model/checker.rs"]
 mod checker;
-#[path = "../examples/model/network.rs"]
+#[path = "../../examples/model/network.rs"]
 mod network;
-#[path = "../examples/model/node.rs"]
+#[path = "../../examples/model/node.rs"]
 mod node;
-#[path = "../examples/model/observer.rs"]
+#[path = "../../examples/model/observer.rs"]
 mod observer;
 #[allow(dead_code, reason = "the program that shares it sums up several scopes")]
-#[path = "../examples/model/report.rs"]
+#[path = "../../examples/model/report.rs"]
 mod report;
-#[path = "../examples/model/scope.rs"]
+#[path = "../../examples/model/scope.rs"]
 mod scope;
-#[path = "../examples/model/world.rs"]
+#[path = "../../examples/model/world.rs"]
 mod world;
 
 use stateright::CheckerBuilder;

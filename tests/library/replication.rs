@@ -1,5 +1,4 @@
 //! Replication lag and failure handling, as an application sees them.
-#![cfg(feature = "node")]
 
 use std::time::Duration;
 

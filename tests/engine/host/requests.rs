@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kotoba_db_cluster::{host::*, raft::PeerId, storage::wal::ReadDisk as _};
 
-use crate::cluster::{Cluster, Journal, config};
+use super::cluster::{Cluster, Journal, config};
 
 #[test]
 fn a_follower_names_the_leader_and_serves_current_reads() {

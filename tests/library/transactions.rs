@@ -1,7 +1,5 @@
 //! Transactions and statements on clusters of three nodes and of one.
 
-#![cfg(feature = "node")]
-
 use std::{
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},

@@ -1,13 +1,10 @@
 //! Priority: one replica waits longer than the others before it stands, and less so the longer nobody leads.
 
-#[allow(dead_code, reason = "each test uses a part of it")]
-#[path = "raft/shell.rs"]
-mod shell;
-
 use std::time::Duration;
 
 use kotoba_db_cluster::raft::{Configuration, Input, Now, ReplicaId};
-use shell::Shell;
+
+use crate::shell::Shell;
 
 const HESITATION: Duration = Duration::from_millis(400);
 

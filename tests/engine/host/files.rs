@@ -4,7 +4,7 @@ use std::{env, path::Path, process::Command, time::Duration};
 
 use kotoba_db_cluster::{host::*, storage::wal::OsDisk};
 
-use crate::cluster::config;
+use super::cluster::config;
 
 #[test]
 fn a_data_directory_is_refused_while_it_is_in_use() {

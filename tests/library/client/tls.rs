@@ -10,7 +10,7 @@ use kotoba_db_cluster::{
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tonic::transport::{Certificate, Identity, ServerTlsConfig};
 
-use crate::{
+use super::{
     LONG, PARTITION,
     fake::{Act, Cluster},
     operation,

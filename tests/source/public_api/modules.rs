@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, path::Path};
 use proc_macro2::TokenStream;
 use syn::{Attribute, Ident, Item, ItemImpl, ItemMacro, LitStr, Meta, UseTree, Visibility};
 
-use crate::{
+use super::{
     features::{Builds, Features},
     macros,
 };

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kotoba_db_cluster::{raft::*, storage::wal::*};
 
-use crate::cluster::damage;
+use super::cluster::damage;
 
 const IDS: [ReplicaId; 3] = [ReplicaId(0), ReplicaId(1), ReplicaId(2)];
 const OPTIONS: WalOptions = WalOptions { segment_bytes: 64 << 10, ..WalOptions::new(LogId([7; 16])) };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{compatibility, listing, modules::Crate};
+use super::{compatibility, listing, modules::Crate};
 
 const MANIFEST: &str = "[features]\nstd = []\nnode = [\n  \"std\",\n]\n";
 const SOURCE: &str = r#"

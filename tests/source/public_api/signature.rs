@@ -7,7 +7,7 @@ use syn::{
     visit_mut::{self, VisitMut},
 };
 
-use crate::modules::{Crate, Id, Target};
+use super::modules::{Crate, Id, Target};
 
 /// Names of the standard library that are written without their path.
 const UNQUALIFIED: [&str; 7] = ["Box", "Debug", "Future", "Hash", "Option", "String", "Vec"];

@@ -3,11 +3,11 @@
 //! it starts itself, and `idle_groups.rs` is an example, for it counts what its whole process allocates.
 #![allow(clippy::disallowed_methods, reason = "programs for people read clocks and start threads")]
 
-#[path = "released/custom_state_machine.rs"]
+#[path = "../released/custom_state_machine.rs"]
 mod custom_state_machine;
-#[path = "released/embed.rs"]
+#[path = "../released/embed.rs"]
 mod embed;
-#[path = "released/embed_members.rs"]
+#[path = "../released/embed_members.rs"]
 mod embed_members;
-#[path = "released/three_nodes.rs"]
+#[path = "../released/three_nodes.rs"]
 mod three_nodes;

@@ -1,0 +1,8 @@
+//! Nodes and clients inside the test's process, through the library's interface.
+
+mod answers;
+mod client;
+mod members;
+mod released_0_1;
+mod replication;
+mod transactions;
