@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Backups between this program and releases 0.1 and 0.2, on one node, three, and four with one absent. Each is restored."""
+"""Backups between this program and the releases, on one node, three, and four with one absent. Each is restored."""
 
 import contextlib
 import json
@@ -11,8 +11,10 @@ from nodes import Nodes, arguments, until
 parser = arguments(__doc__)
 parser.add_argument("release_0_1", type=os.path.abspath)
 parser.add_argument("release_0_2", type=os.path.abspath)
+parser.add_argument("release_4e3137c6", type=os.path.abspath)
 options = parser.parse_args()
 TODAY, FIRST, SECOND = options.program, options.release_0_1, options.release_0_2
+THIRD = options.release_4e3137c6
 
 
 def run(program, address, *words, code=0):
@@ -76,7 +78,8 @@ for count in 1, 3, 4:
         assert "KDB-0030" in refusal and "0.2.0 or later" in refusal, refusal
         run(TODAY, address, "query", "CREATE CONSTRAINT FOR (n:L) REQUIRE n.on IS UNIQUE")
         round_trip(SECOND, address, directory / "labelled", TODAY)
-    for server in FIRST, SECOND:
+        round_trip(THIRD, address, directory / "third", TODAY)
+    for server in FIRST, SECOND, THIRD:
         with cluster(server, count) as (address, directory):
             fill(address, directory)
             round_trip(TODAY, address, directory / "today", server)

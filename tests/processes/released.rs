@@ -1,4 +1,4 @@
-//! What release 0.1 (commit e2d22dc) left on disk: the directory of a node that was killed, and a backup.
+//! What each release left on disk: the directory of a node that was killed, and a backup.
 
 use std::{
     collections::BTreeSet,
@@ -19,13 +19,16 @@ use crate::{
 
 /// The release's program made it: a graph with updates, a node in its second life and a deleted edge; `expected.jsonl` and
 /// `history.json` are what it said then.
-const RELEASED: &[u8] = include_bytes!("released/e2d22dc.tar.gz");
+const RELEASE_0_1: &[u8] = include_bytes!("released/e2d22dc.tar.gz");
+/// These also have labels, constraints and indexes, and `rows.jsonl` with the release's answers to `queries.cypher`.
+const WITH_CYPHER: [&[u8]; 2] =
+    [include_bytes!("released/f32e9b9.tar.gz"), include_bytes!("released/4e3137c6.tar.gz")];
 
 /// One node, to begin where the release stopped, and the directory with what it left.
-fn prepare() -> (Cluster, PathBuf) {
+fn prepare(archive: &[u8]) -> (Cluster, PathBuf) {
     let cluster = Cluster::prepare(1, 4);
     let left = cluster.path("released");
-    Archive::new(GzDecoder::new(RELEASED)).unpack(&left).expect("an archive of ours");
+    Archive::new(GzDecoder::new(archive)).unpack(&left).expect("an archive of ours");
     (cluster, left)
 }
 
@@ -58,7 +61,7 @@ async fn check(cluster: &Cluster, left: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_of_release_0_1_goes_on_after_kills_at_any_moment() {
-    let (mut cluster, left) = prepare();
+    let (mut cluster, left) = prepare(RELEASE_0_1);
     fs::rename(left.join("data"), &cluster.nodes[0].data_dir).expect("both are in one directory");
     for pause in (0..400).step_by(20) {
         cluster.launch(0);
@@ -87,7 +90,7 @@ async fn a_directory_of_release_0_1_goes_on_after_kills_at_any_moment() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_release_0_1_is_restored() {
-    let (mut cluster, left) = prepare();
+    let (mut cluster, left) = prepare(RELEASE_0_1);
     restore(&left.join("saved"), &cluster, 0).await.success();
     cluster.launch(0);
     check(&cluster, &left).await;
@@ -96,8 +99,41 @@ async fn a_backup_of_release_0_1_is_restored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_release_0_1_is_repartitioned() {
-    let (mut cluster, left) = prepare();
+    let (mut cluster, left) = prepare(RELEASE_0_1);
     cluster.start_from(&left.join("saved"), &["--partitions=3"]).await;
     check(&cluster, &left).await;
     cluster.finish();
+}
+
+async fn check_with_cypher(cluster: Cluster, left: &Path) {
+    check(&cluster, left).await;
+    let mut answers = Vec::new();
+    for statement in text(&left.join("queries.cypher")).lines() {
+        answers.push(cluster.command(&["query", "--output=json", statement]).await.success().json());
+    }
+    let parse = |line: &str| serde_json::from_str::<serde_json::Value>(line).expect("JSON");
+    assert_eq!(answers, Vec::from_iter(text(&left.join("rows.jsonl")).lines().map(parse)));
+    assert_eq!(cluster.command(&["query", "CREATE (:Person {id: 1})"]).await.code, 1, "the constraint holds");
+    cluster.command(&["query", "CREATE (:Person {id: 100})"]).await.success();
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn directories_of_later_releases_give_the_same_answers() {
+    for archive in WITH_CYPHER {
+        let (mut cluster, left) = prepare(archive);
+        fs::rename(left.join("data"), &cluster.nodes[0].data_dir).expect("both are in one directory");
+        cluster.launch(0);
+        check_with_cypher(cluster, &left).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_of_later_releases_give_the_same_answers() {
+    for archive in WITH_CYPHER {
+        let (mut cluster, left) = prepare(archive);
+        restore(&left.join("saved"), &cluster, 0).await.success();
+        cluster.launch(0);
+        check_with_cypher(cluster, &left).await;
+    }
 }
