@@ -64,7 +64,7 @@ spec:
             matchLabels: {app: kotoba}
       containers:
         - name: node
-          image: kotoba-cluster:0.2.0
+          image: kotoba-cluster:0.2.1
           args:
             - --node-id=$(POD)
             - --advertised-address=$(POD).$(DOMAIN):8080

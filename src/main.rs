@@ -11,5 +11,5 @@ use std::{env, process::ExitCode};
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
-    kotoba_db_cluster::cli::run(env::args_os())
+    kotoba_cli::run_as(kotoba_version::version!(), env::args_os().collect())
 }

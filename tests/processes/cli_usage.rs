@@ -105,3 +105,20 @@ fn a_reader_that_has_seen_enough_is_no_error() {
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+#[test]
+fn completions_and_manual_pages_know_the_flags() {
+    for shell in ["bash", "fish", "zsh"] {
+        assert!(
+            String::from_utf8(run(&["completions", shell]).stdout).unwrap().contains("date-order"),
+            "{shell}"
+        );
+    }
+    refused(&["completions", "csh"], 2, "KDB-0001", "bash");
+    let directory = tempfile::tempdir().unwrap();
+    assert!(run(&["manual", directory.path().join("man1").to_str().unwrap()]).status.success());
+    let page = directory.path().join("man1/kotoba-cluster-import.1");
+    assert!(std::fs::read_to_string(&page).unwrap().contains(r"date\-order"));
+    let code = kotoba_db_cluster::ErrorCode::File.to_string();
+    refused(&["manual", page.to_str().unwrap()], 1, &code, "kotoba-cluster-import.1");
+}

@@ -302,6 +302,16 @@ pub(super) enum Command {
     Bench(BenchArgs),
     /// Compares the replicas of each partition at one log position. Exits with 1 where they differ.
     Verify(VerifyArgs),
+    /// Prints a shell's completion script.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Writes the manual pages, one for each command.
+    Manual {
+        /// Where to write them, such as ~/.local/share/man/man1.
+        directory: PathBuf,
+    },
 }
 
 /// How a statement's result is printed.

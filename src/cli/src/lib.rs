@@ -24,6 +24,7 @@ mod generate;
 mod history;
 mod import;
 mod logging;
+mod manual;
 mod member;
 mod names;
 mod neighbors;
@@ -48,19 +49,21 @@ mod verify;
 
 use std::{ffi::OsString, pin::Pin, process::ExitCode, time::Duration};
 
-use clap::{Parser as _, error::ErrorKind};
+use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use self::args::{Arguments, Command};
 
 /// Runs the program with these arguments, the program's own name first.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_all(arguments.into_iter().collect())
+    run_as(env!("CARGO_PKG_VERSION"), arguments.into_iter().collect())
 }
 
-/// Not generic: else the whole program would be compiled once more for whoever calls it.
-fn run_all(arguments: Vec<OsString>) -> ExitCode {
-    let arguments = match Arguments::try_parse_from(arguments) {
+/// Like [`run`], with the text that `--version` prints.
+#[doc(hidden)]
+pub fn run_as(version: &'static str, arguments: Vec<OsString>) -> ExitCode {
+    let matches = Arguments::command().version(version).try_get_matches_from(arguments);
+    let arguments = match matches.and_then(|mut matches| Arguments::from_arg_matches_mut(&mut matches)) {
         Ok(arguments) => arguments,
         Err(error) => return refuse_arguments(&error),
     };
@@ -151,6 +154,8 @@ fn dispatch(command: Command) -> Running {
         Command::Generate(args) => Box::pin(async move { generate::run(args) }),
         Command::Bench(args) => Box::pin(bench::run(args)),
         Command::Verify(args) => Box::pin(verify::run(args)),
+        Command::Completions { shell } => Box::pin(async move { manual::completions(shell) }),
+        Command::Manual { directory } => Box::pin(async move { manual::write_pages(&directory) }),
     }
 }
 
