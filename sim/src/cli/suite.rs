@@ -3,7 +3,7 @@
 mod parts;
 mod summary;
 
-use std::{num::NonZeroUsize, time::Duration};
+use std::{num::NonZeroUsize, thread, time::Duration};
 
 use self::{
     parts::Part,
@@ -16,7 +16,7 @@ use super::{
     failure,
     output::{self, Format},
 };
-use crate::runner;
+use crate::{madsim::launch, runner};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -39,6 +39,17 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     runner::silence_panics();
+    let summary = thread::scope(|scope| {
+        if arguments.engine.is_none() {
+            scope.spawn(|| launch::build_in_background(output::message));
+        }
+        run_parts(arguments)
+    });
+    let printed = summary.print(arguments.output);
+    failure::check(summary.failures).and(printed)
+}
+
+fn run_parts(arguments: &Arguments) -> Summary {
     let parts = parts::all();
     let is_selected = |part: &&Part| arguments.engine.is_none_or(|engine| engine == part.engine());
     let mut summary = Summary::new(arguments.budget);
@@ -71,6 +82,5 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
         output::message(&format!("{heading}: {}, {}", row.status.name(), row.detail));
         summary.add(row);
     }
-    let printed = summary.print(arguments.output);
-    failure::check(summary.failures).and(printed)
+    summary
 }

@@ -103,12 +103,25 @@ const QUICKLY_BUILT: [&str; 6] = [
     "profile.release.lto=\"off\"",
 ];
 
-/// Large dependencies in which a simulated node spends no time.
-const UNOPTIMISED: [&str; 7] =
-    ["aho-corasick", "clap_builder", "fjall", "indicatif", "lsm-tree", "rustyline", "toml"];
+/// The crates that change most often and finish last. They are compiled incrementally, and on all cores.
+const INCREMENTAL: [&str; 4] =
+    ["kotoba-db-cluster-node", "kotoba-db-cluster-session", "kotoba-db-cluster-server", "kotoba-sim"];
+
+/// The CPU priority of a build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Priority {
+    Normal,
+    /// Seeds run meanwhile, and have the terminal's progress bar.
+    Background,
+}
+
+/// Builds the default engine at a low priority. [`Engine::build`] waits for this, and repeats a failed build to report it.
+pub(crate) fn build_in_background(talk: fn(&str)) {
+    _ = program(&Settings::default(), Priority::Background, talk);
+}
 
 /// The engine's program. Cargo is called once for each kind of build.
-fn program(settings: &Settings, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
+fn program(settings: &Settings, priority: Priority, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
     static BUILT: Mutex<Vec<((bool, Build), PathBuf)>> = Mutex::new(Vec::new());
     if settings.build == Build::Release
         && let Some(prebuilt) = env::var_os(ENGINE_VARIABLE).filter(|path| !path.is_empty())
@@ -122,7 +135,7 @@ fn program(settings: &Settings, talk: fn(&str)) -> Result<PathBuf, LaunchError> 
     if let Some((_, program)) = built.iter().find(|(known, _)| *known == kind) {
         return Ok(program.clone());
     }
-    let program = build(with_mutants, settings.build, talk)?;
+    let program = build(with_mutants, settings.build, priority, talk)?;
     built.push((kind, program.clone()));
     Ok(program)
 }
@@ -141,7 +154,12 @@ fn cpu_seconds_max(build: Build) -> io::Result<u64> {
 
 /// Has cargo build the engine, in a target directory of its own, because every crate is built
 /// another way. Returns the program.
-fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
+fn build(
+    with_mutants: bool,
+    build: Build,
+    priority: Priority,
+    talk: fn(&str),
+) -> Result<PathBuf, LaunchError> {
     let workspace = workspace();
     let (name, flags) = match with_mutants {
         false => ("madsim", "--cfg madsim"),
@@ -155,26 +173,33 @@ fn build(with_mutants: bool, build: Build, talk: fn(&str)) -> Result<PathBuf, La
     let program = target.join(directory).join(PROGRAM);
     let first = if program.exists() { "" } else { " (the first time this takes some minutes)" };
     talk(&format!("building {PROGRAM} with {flags:?} in target/{name}/{directory}{first}"));
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let path = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let mut cargo = Command::new(&path);
+    if priority == Priority::Background {
+        cargo = Command::new("nice");
+        cargo.arg(path).env("CARGO_TERM_PROGRESS_WHEN", "never");
+    }
+    let incremental = |name| {
+        ["incremental=true", "codegen-units=16"]
+            .map(|setting| format!("--config=profile.release.package.{name}.{setting}"))
+    };
     cargo
         .args(["build", "--profile", profile, "--package", "kotoba-sim", "--bin", PROGRAM])
         .args(QUICKLY_BUILT)
-        .args(UNOPTIMISED.map(|name| format!("--config=profile.release.package.{name}.opt-level=0")))
+        .args(INCREMENTAL.map(incremental).concat())
         .arg("--target-dir")
         .arg(&target)
         .current_dir(&workspace)
         .env("RUSTFLAGS", flags)
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
         .stdin(Stdio::null());
-    let built = with_heartbeat(talk, || cargo.status()).map_err(LaunchError::NoCargo)?;
-    if built.success() { Ok(program) } else { Err(LaunchError::Unbuilt) }
+    let has_progress_bar = priority == Priority::Normal && io::stderr().is_terminal();
+    let built = if has_progress_bar { cargo.status() } else { with_heartbeat(talk, || cargo.status()) };
+    if built.map_err(LaunchError::NoCargo)?.success() { Ok(program) } else { Err(LaunchError::Unbuilt) }
 }
 
-/// Reports the elapsed time while `build` runs. Without a terminal, cargo is silent for the minutes that a large crate takes.
+/// Reports the elapsed time while `build` runs. Without its progress bar, cargo is silent for the minutes that a large crate takes.
 fn with_heartbeat<T>(talk: fn(&str), build: impl FnOnce() -> T) -> T {
-    if io::stderr().is_terminal() {
-        return build();
-    }
     thread::scope(|scope| {
         let (_building, done) = mpsc::channel::<()>();
         scope.spawn(move || {
@@ -211,7 +236,7 @@ impl Engine {
     /// # Errors
     /// Where it cannot be built.
     pub fn build(settings: &Settings, talk: fn(&str)) -> Result<Self, LaunchError> {
-        let program = program(settings, talk)?;
+        let program = program(settings, Priority::Normal, talk)?;
         let cpu_seconds_max = cpu_seconds_max(settings.build)
             .map_err(|error| LaunchError::Unstarted { program: program.clone(), error })?;
         let mut options = Vec::new();

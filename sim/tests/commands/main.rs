@@ -87,6 +87,27 @@ fn the_madsim_build_shows_progress_and_is_outside_the_budget() {
 }
 
 #[test]
+fn the_fast_engine_runs_while_madsim_builds() {
+    let workspace = Workspace::new("background");
+    let mut suite = workspace
+        .shell("slow-build", "$SIM suite --budget 2s")
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the shell starts");
+    let mut text = String::new();
+    for line in BufReader::new(suite.stdout.take().expect("a pipe")).lines() {
+        text += &(line.expect("text") + "\n");
+        // Until here the build cannot end.
+        if last_line(&text).contains("] madsim build") {
+            fs::write(workspace.0.join("finish"), "").expect("a file");
+            assert!(text.contains("building kotoba-sim-madsim") && text.contains("] corpus: "), "{text}");
+        }
+    }
+    assert!(suite.wait().expect("the suite ends").success() && workspace.0.join("finish").exists(), "{text}");
+    assert_eq!(text.matches("Compiling mock").count(), 1, "{text}");
+}
+
+#[test]
 fn a_loop_that_never_yields_fails_its_seed() {
     let line = "KOTOBA_SIM_CPU_LIMIT=1 $SIM run --engine madsim --seeds 7";
     let text = Workspace::new("livelock").run("endless-loop", line, 1);

@@ -3,11 +3,13 @@
 // The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![allow(missing_docs, missing_debug_implementations, reason = "not a part of the public API")]
+#![cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no tables, Bolt or restore"))]
 #![forbid(unsafe_code)]
 
 #[macro_use]
 extern crate kotoba_base;
 
+#[cfg(not(madsim))]
 pub mod backup;
 pub mod bootstrap;
 pub mod data_dir;

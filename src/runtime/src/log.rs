@@ -10,6 +10,8 @@ const TARGET_PREFIX: &str = "kotoba_db_cluster::";
 
 /// Prefixes of module paths, and their replacements. The first match counts; without one, the crate's short name stays.
 const MOVED: &[(&str, &str)] = &[
+    ("node::state::graph_dir::open", "node::state::graph_dir"),
+    ("node::launch", "node::start"),
     ("rpc::", ""),
     ("server::api", "api"),
     ("server::service::bolt::connection_task", "node::service::bolt::talk"),

@@ -4,6 +4,7 @@
 //! The log's byte format, recovery and writer are pure and reach the disk through a trait; with the
 //! feature `disk` there is a disk of files and a lock on the data directory, with `node` a thread that writes.
 #![cfg_attr(not(feature = "std"), no_std)]
+#![cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no tables"))]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
@@ -19,10 +20,9 @@ pub mod graph_store;
 #[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the tables use the rest"))]
 #[doc(hidden)]
 pub mod shared_map;
-#[cfg(feature = "node")]
-#[cfg_attr(madsim, allow(dead_code, reason = "the simulator's nodes are given no commands"))]
+#[cfg(all(feature = "node", not(madsim)))]
 #[doc(hidden)]
 pub mod sort;
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 pub(crate) mod tables;
 pub mod wal;

@@ -36,7 +36,7 @@ pub(super) struct PartResult {
     pub(super) failures: Vec<Failure>,
 }
 
-/// All parts, in order. The world's come first because they need no build.
+/// All parts, in order. The world's come first, and run while madsim builds.
 pub(super) fn all() -> Vec<Part> {
     let part =
         |name: &str, subject: &Subject, work| Part { name: name.to_owned(), subject: subject.clone(), work };

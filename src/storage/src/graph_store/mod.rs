@@ -8,32 +8,32 @@
 
 mod batch;
 mod buffered;
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 mod fjall;
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 mod key_length;
 mod memory;
 #[cfg(feature = "redb")]
 mod redb;
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 mod tables;
 #[cfg(test)]
 mod tests;
 
 #[doc(hidden)]
 pub use self::batch::{Change, Known};
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 pub use self::fjall::{Compaction, FjallStore, FjallView, StoreOptions};
 #[cfg(feature = "redb")]
 pub use self::redb::{RedbStore, RedbView};
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 pub use self::tables::{TablesStore, TablesView};
 pub use self::{
     batch::{Batch, BatchIntoIter},
     buffered::{BufferedStore, BufferedView},
     memory::{MemoryStore, MemoryView},
 };
-#[cfg(feature = "node")]
+#[cfg(all(feature = "node", not(madsim)))]
 pub use crate::tables::TablesOptions;
 
 use std::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! Where a node's graph store is, and what release 0.1 left in its place.
+//! Opens a node's graph store, and converts what release 0.1 left in its place.
 //!
 //! That release kept the graph in `graph/`. Its rows are written to `tables/` once, at the first start, and `graph/` goes; then
 //! they are brought into today's order, group by group. Whatever ends the program on the way, the next start goes on.
@@ -10,28 +10,19 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_graph::{self as graph, GraphMachine, SharedLiveNodes, watch::CachingStore};
+use kotoba_graph::{self as graph, GraphMachine, watch::CachingStore};
 use kotoba_rpc::types::config::StoreTuning;
 use kotoba_storage::graph_store::{FjallStore, GraphStore, StoreError, TablesOptions, TablesStore};
 use tokio::time::Instant;
 
+use super::{LIVING_SHARE, OLD, TABLES};
 use crate::data_dir::identity::Identity;
 
-pub(crate) const TABLES: &str = "tables";
-const OLD: &str = "graph";
 /// How often a conversion says how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 fn failed(action: &'static str) -> impl Fn(io::Error) -> StoreError {
     move |error| StoreError::Io { action, cause: error.to_string() }
-}
-
-/// What part of the cache says which nodes live: those who write edges need no more of their sources.
-const LIVING_SHARE: u64 = 2;
-
-/// Where the state machines remember living nodes.
-pub(crate) fn living_nodes(tuning: &StoreTuning) -> SharedLiveNodes {
-    SharedLiveNodes::new(usize::try_from(tuning.cache_bytes / LIVING_SHARE).unwrap_or(usize::MAX))
 }
 
 /// Opens the graph store of a data directory, or begins it. Where it is damaged it is kept beside an empty one: the node's
@@ -127,17 +118,6 @@ fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), Sto
     });
     TablesStore::import(tables, options, rows)?;
     kotoba_runtime::info!("converted the graph store: {done} rows in {:.1?}", began.elapsed());
-    Ok(())
-}
-
-/// Removes the damaged stores that were kept, which may hold erased data.
-pub fn remove_damaged(data_dir: &Path) -> io::Result<()> {
-    for store in [TABLES, OLD] {
-        match fs::remove_dir_all(data_dir.join(store).with_extension("damaged")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
     Ok(())
 }
 
