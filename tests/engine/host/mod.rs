@@ -11,4 +11,6 @@ mod groups;
 mod guide;
 mod low_level;
 mod recovery;
+#[cfg(feature = "disk")]
+mod released;
 mod requests;
